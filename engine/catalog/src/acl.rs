@@ -42,6 +42,8 @@ impl Privileges {
     pub const SET: Self = Self(1 << 12);
     /// `A`
     pub const ALTER_SYSTEM: Self = Self(1 << 13);
+    /// `m`, of PostgreSQL 17. ALL does not include it, and owners have it without an entry.
+    pub const MAINTAIN: Self = Self(1 << 14);
 
     /// No privilege.
     pub const NONE: Self = Self(0);
@@ -83,7 +85,10 @@ impl Privileges {
 }
 
 /// The letters of the privileges, in bit order.
-const LETTERS: &[u8; 14] = b"arwdDxtXUCTcsA";
+const LETTERS: &[u8; 15] = b"arwdDxtXUCTcsAm";
+
+/// The bootstrap superuser, who counts as the owner of configuration parameters.
+pub const PARAMETER_OWNER: Oid = 10;
 
 /// Privileges that one role granted to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -212,6 +217,16 @@ pub enum AclObject {
 
 impl AclObject {
     /// Every privilege that the kind knows.
+    pub fn known(self) -> Privileges {
+        if self == AclObject::Table { self.all().union(Privileges::MAINTAIN) } else { self.all() }
+    }
+
+    /// What ALL PRIVILEGES grants, or revokes.
+    pub fn all_for(self, is_grant: bool) -> Privileges {
+        if is_grant { self.all() } else { self.known() }
+    }
+
+    /// The privileges that the kind has in PostgreSQL 15.
     pub fn all(self) -> Privileges {
         match self {
             AclObject::Table => Privileges::ALL_TABLE,
@@ -254,7 +269,7 @@ impl Acl {
         if !kind.public().is_empty() {
             items.push(item(0, kind.public()));
         }
-        if kind != AclObject::Column && kind != AclObject::Parameter {
+        if kind != AclObject::Column {
             items.push(item(owner, kind.all()));
         }
         Acl(items.into())

@@ -76,6 +76,7 @@ pub enum Lookup {
     DatabaseByName,
     TablespaceByOid,
     TablespaceByName,
+    MembershipOptions,
 }
 
 impl Lookup {
@@ -86,6 +87,7 @@ impl Lookup {
             Lookup::RoleByOid
                 | Lookup::RoleByName
                 | Lookup::MembershipsByMember
+                | Lookup::MembershipOptions
                 | Lookup::DatabaseByOid
                 | Lookup::DatabaseByName
                 | Lookup::TablespaceByOid

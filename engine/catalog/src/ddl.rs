@@ -46,6 +46,7 @@ pub use objects::ObjectTies;
 pub use operators::{NewOperator, OperatorKey};
 pub use ranges::NewRange;
 pub use relations::NewRelation;
+pub use roles::MembershipOption;
 pub use roles::NewRole;
 pub use sequences::NewSequence;
 pub use types::{NewDomain, NewEnumLabel};
@@ -68,6 +69,8 @@ pub mod class {
     pub const ROLE: Oid = 1260;
     pub const DATABASE: Oid = 1262;
     pub const TABLESPACE: Oid = 1213;
+    pub const PARAMETER_ACL: Oid = 6243;
+    pub const MEMBERSHIP: Oid = 1261;
     pub const ACCESS_METHOD: Oid = 2601;
     pub const AMOP: Oid = 2602;
     pub const AMPROC: Oid = 2603;

@@ -201,6 +201,7 @@ impl Keys {
                 self.named(Lookup::RoleByOid, row.oid, Lookup::RoleByName, 0, &row.rolname);
             }
             1261 => self.oid(Lookup::MembershipsByMember, PgAuthMembers::from_datums(row)?.member),
+            3592 => self.oid(Lookup::MembershipOptions, crate::rows::PgShseclabel::from_datums(row)?.objoid),
             1262 => {
                 let row = PgDatabase::from_datums(row)?;
                 self.named(Lookup::DatabaseByOid, row.oid, Lookup::DatabaseByName, 0, &row.datname);

@@ -153,11 +153,11 @@ fn kinds(kind: char) -> &'static str {
 /// Privileges of which any one permits a mode.
 fn sufficient(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
-    match mode {
+    Privileges::MAINTAIN.union(match mode {
         LockMode::AccessShare => Privileges::SELECT,
         LockMode::RowExclusive => changes.union(Privileges::INSERT),
         _ => changes,
-    }
+    })
 }
 
 fn lock_mode(mode: ast::LockMode) -> LockMode {

@@ -106,7 +106,7 @@ pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
 /// Whether the user may do this to a table; a warning says that it is passed over (`vacuum_is_permitted_for_relation`).
 fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgResult<bool> {
     let (catalog, user) = (scope.catalog(), scope.facts().user_oid());
-    if scope.facts().superuser() || catalog.has_privileges_of(user, class.relowner)? {
+    if scope.facts().superuser() || catalog.may_maintain(user, class)? {
         return Ok(true);
     }
     let database = catalog.database_by_oid(scope.facts().database)?;

@@ -164,6 +164,7 @@ pub mod code {
     pub const NO_ACTIVE_SQL_TRANSACTION: SqlState = SqlState::new("25P01");
     pub const IN_FAILED_SQL_TRANSACTION: SqlState = SqlState::new("25P02");
     pub const IDLE_IN_TRANSACTION_SESSION_TIMEOUT: SqlState = SqlState::new("25P03");
+    pub const TRANSACTION_TIMEOUT: SqlState = SqlState::new("25P04");
     pub const INVALID_SQL_STATEMENT_NAME: SqlState = SqlState::new("26000");
     pub const TRIGGERED_DATA_CHANGE_VIOLATION: SqlState = SqlState::new("27000");
     pub const INVALID_AUTHORIZATION_SPECIFICATION: SqlState = SqlState::new("28000");
@@ -448,6 +449,7 @@ pub mod code {
         (NO_ACTIVE_SQL_TRANSACTION, "no_active_sql_transaction"),
         (IN_FAILED_SQL_TRANSACTION, "in_failed_sql_transaction"),
         (IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "idle_in_transaction_session_timeout"),
+        (TRANSACTION_TIMEOUT, "transaction_timeout"),
         (INVALID_SQL_STATEMENT_NAME, "invalid_sql_statement_name"),
         (TRIGGERED_DATA_CHANGE_VIOLATION, "triggered_data_change_violation"),
         (INVALID_AUTHORIZATION_SPECIFICATION, "invalid_authorization_specification"),

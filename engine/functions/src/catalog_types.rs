@@ -57,7 +57,7 @@ fn no_binary(direction: &str, name: &str) -> PgError {
 }
 
 /// The letters of the privileges.
-const LETTERS: &str = "arwdDxtXUCTcsA";
+const LETTERS: &str = "arwdDxtXUCTcsAm";
 /// The role that owns everything at first, and grants where nobody is said to.
 const BOOTSTRAP_SUPERUSER: Oid = 10;
 
@@ -85,7 +85,9 @@ fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
     let end = letters.find(|c: char| !c.is_ascii_alphabetic() && c != '*').unwrap_or(letters.len());
     let (letters, rest) = letters.split_at(end);
     if letters.chars().any(|c| c != '*' && !LETTERS.contains(c)) {
-        return Err(syntax_error(&format!("invalid mode character: must be one of \"{LETTERS}\"")));
+        // The message is PostgreSQL 15's, which has no MAINTAIN.
+        let listed = LETTERS.trim_end_matches('m');
+        return Err(syntax_error(&format!("invalid mode character: must be one of \"{listed}\"")));
     }
     let (grantor, rest) = match rest.strip_prefix('/') {
         Some(rest) => {

@@ -175,6 +175,8 @@ pub struct Report<'a> {
     pub planning: NodeUsage,
     /// Settings to show, by name.
     pub settings: &'a [(&'static str, String)],
+    /// The statement's number in `pg_stat_statements`.
+    pub query_id: Option<i64>,
 }
 
 /// The lines of an explanation; the formats for programs are one row with line breaks in it.
@@ -229,6 +231,7 @@ fn explain_one(
         planning: if options.buffers { report.planning.buffers() } else { Vec::new() },
         analyzed: measured.is_some(),
         settings: report.settings,
+        query_id: report.query_id,
     };
     Ok(match options.format {
         ExplainFormat::Text => text::write(&root, &summary),

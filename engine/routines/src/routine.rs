@@ -86,7 +86,7 @@ pub fn with_settings_of<T>(
     let mut result = Ok(());
     for setting in row.proconfig.iter().flatten() {
         let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
-        match tx.settings.set_for_call(name, value, tx.facts.superuser()) {
+        match tx.may_set_restricted(name).and_then(|may| tx.settings.set_for_call(name, value, may)) {
             Ok(saved) => before.push(saved),
             Err(error) => {
                 result = Err(error);

@@ -78,6 +78,8 @@ impl Session {
     /// Commits the transaction, and leaves it there, ended.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
         let ready = self.finish_deferred_work().and_then(|()| ddl::act_on_commit(self.tx()));
+        let ready = ready.and_then(|()| self.record_origin_progress());
+        let ready = ready.and_then(|()| self.stop_transaction_timer());
         if let Err(error) =
             ready.and_then(|()| self.check_room_to_speak()).and_then(|()| self.foreign.commit())
         {

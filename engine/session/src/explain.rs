@@ -29,6 +29,7 @@ impl Session {
     pub(crate) fn explain(
         &self,
         statement: &Explain,
+        text: &str,
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<()> {
@@ -69,6 +70,7 @@ impl Session {
             planning_ms: Some(planning_ms),
             planning,
             settings: &settings,
+            query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.shown.verbose),
         };
         // All formats are text already.
         let columns = [OutputColumn { type_oid: types::TEXT, ..columns(statement)[0].clone() }];

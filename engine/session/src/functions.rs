@@ -17,6 +17,7 @@ mod archive;
 mod class_validation;
 mod clock;
 mod column_cache;
+mod control;
 mod definitions;
 mod extensions;
 mod index_properties;
@@ -105,6 +106,7 @@ static FAMILIES: &[Family] = &[
     archive::BUILTINS,
     clock::BUILTINS,
     column_cache::BUILTINS,
+    control::BUILTINS,
     definitions::BUILTINS,
     extensions::BUILTINS,
     class_validation::BUILTINS,
@@ -127,6 +129,7 @@ static FAMILIES: &[Family] = &[
     xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
     crate::notify::BUILTINS,
+    crate::replication_origins::BUILTINS,
     crate::subscriber::BUILTINS,
     crate::replication::functions::BUILTINS,
     crate::sequence_functions::BUILTINS,

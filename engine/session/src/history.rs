@@ -147,7 +147,13 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
         return Ok(all_rows(Vec::new()));
     };
     let context = ExplainContext { catalog: env.catalog, env, path: &env.scope.path };
-    let report = Report { measured: None, planning_ms: None, planning: NodeUsage::default(), settings: &[] };
+    let report = Report {
+        measured: None,
+        planning_ms: None,
+        planning: NodeUsage::default(),
+        settings: &[],
+        query_id: None,
+    };
     Ok(all_rows(
         explain(&plan, &ExplainOptions::default(), &report, &context)?.into_iter().map(Datum::text).collect(),
     ))

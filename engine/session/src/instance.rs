@@ -62,6 +62,7 @@ pub struct Instance {
     pub(crate) notifications: Notifications,
     pub(crate) asynchronous_commits: crate::commit::AsynchronousCommits,
     pub(crate) timekeeper: Timekeeper,
+    pub(crate) origins: Arc<crate::replication_origins::Holders>,
     pub(crate) history: Mutex<crate::history::History>,
     totals: Mutex<statistics::Totals>,
     /// Makes up the salts of users that there are not.
@@ -111,6 +112,15 @@ impl Registration {
     pub(crate) fn set_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
         *self.waker.lock() = Some(Box::new(wake));
     }
+
+    /// What interrupts the session from another thread, also while it waits for its client.
+    pub(crate) fn interrupter(&self, interrupt: Interrupt) -> impl FnOnce() + Send + use<> {
+        let (lifeline, waker) = (self.lifeline.clone(), self.waker.clone());
+        move || {
+            lifeline.raise(interrupt);
+            waker.lock().iter().for_each(|wake| wake());
+        }
+    }
 }
 
 impl Drop for Registration {
@@ -154,6 +164,7 @@ impl Instance {
             notifications: Notifications::default(),
             asynchronous_commits: Default::default(),
             timekeeper: Timekeeper::default(),
+            origins: Arc::default(),
             history: Mutex::default(),
             totals: Mutex::default(),
             mock_key: random_key(),

@@ -66,6 +66,10 @@ impl Connection for Session {
         Session::apply_timeouts(self);
     }
 
+    fn update_transaction_timer(&self) -> PgResult<()> {
+        Session::update_transaction_timer(self)
+    }
+
     fn catch_up(&self) -> PgResult<()> {
         Session::catch_up(self)
     }

@@ -31,6 +31,7 @@ mod notify;
 mod portal;
 mod prepared;
 mod replication;
+mod replication_origins;
 mod sequence_functions;
 mod session;
 mod set;

@@ -44,7 +44,10 @@ impl Lifeline {
     }
 
     pub(crate) fn raise(&self, interrupt: Interrupt) {
-        let is_end = matches!(interrupt, Interrupt::Terminate | Interrupt::RecoveryConflict);
+        let is_end = matches!(
+            interrupt,
+            Interrupt::Terminate | Interrupt::RecoveryConflict | Interrupt::TransactionTimeout
+        );
         self.0.terminated.fetch_or(is_end, Ordering::SeqCst);
         self.0.interrupts.raise(interrupt);
     }

@@ -125,7 +125,12 @@ impl Session {
     pub fn describe_for_move(&self) -> Option<MovedSession> {
         let is_tied = self.state.temporary.schema_name().is_some() || !self.cursors.borrow().is_empty();
         let has_slot = self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id()));
-        if is_tied || has_slot || self.replication.is_some() || self.facts.backend.has_session_locks() {
+        if is_tied
+            || has_slot
+            || self.origin.borrow().is_some()
+            || self.replication.is_some()
+            || self.facts.backend.has_session_locks()
+        {
             return None;
         }
         let (settings, sequences) = (self.settings.borrow(), self.sequences.borrow());

@@ -83,6 +83,8 @@ pub struct Session {
     pub(crate) seen_reloads: u32,
     /// `statement_timeout`, while a statement runs.
     pub(crate) statement_timer: Option<Timer>,
+    pub(crate) transaction_timer: RefCell<Option<Timer>>,
+    pub(crate) origin: RefCell<Option<crate::replication_origins::SessionOrigin>>,
     pub(crate) foreign: redoubt_commands::postgres_fdw::Connections,
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
     /// Whether a client waits for its answers. The server's own sessions get no messages.
@@ -195,6 +197,8 @@ impl Session {
             seen_reloads,
             has_client: false,
             statement_timer: None,
+            transaction_timer: RefCell::default(),
+            origin: RefCell::default(),
             replication,
         };
         session.apply_timeouts();
@@ -355,6 +359,9 @@ impl Session {
         self.facts.backend.set_deadlock_timeout(millis(Parameter::DeadlockTimeout));
         self.registration.lifeline.check_client_after(millis(Parameter::ClientConnectionCheckInterval));
         self.apply_log_lock_waits();
+        if let Err(error) = self.update_transaction_timer() {
+            self.notice(error.with_severity(Severity::Warning));
+        }
     }
 
     /// What a transaction has to finish before it commits: deferred events, and cursors WITH HOLD, whose queries may
@@ -379,6 +386,8 @@ impl Drop for Session {
     fn drop(&mut self) {
         // Clearing up goes on without the client.
         self.has_client = false;
+        self.transaction_timer.take();
+        self.origin.take();
         self.registration.lifeline.check_client_after(std::time::Duration::ZERO);
         self.portals.clear();
         self.cursors.get_mut().clear();

@@ -57,7 +57,7 @@ impl Session {
             SetAction::ResetAll => return denied("perform ALTER SYSTEM RESET ALL"),
             _ => return Err(PgError::new(code::SYNTAX_ERROR, "ALTER SYSTEM takes a parameter and a value")),
         };
-        if !self.facts.superuser() {
+        if !self.tx().has_parameter_privilege(name, redoubt_catalog::acl::Privileges::ALTER_SYSTEM)? {
             return denied(&format!("set parameter \"{name}\""));
         }
         // A custom parameter must be known to the session.

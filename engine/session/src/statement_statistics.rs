@@ -55,6 +55,30 @@ impl Session {
         }
     }
 
+    /// A statement's `queryid`, unless `compute_query_id` says to show none.
+    pub(crate) fn query_id(&self, text: &str) -> Option<i64> {
+        let is_wanted = match &*self.settings.text(Parameter::ComputeQueryId) {
+            "on" => true,
+            "off" => false,
+            _ => self.instance.statement_statistics.is_some(),
+        };
+        is_wanted.then(|| redoubt_extensions::normalized_statement(text))?.map(|(id, _)| id)
+    }
+
+    /// The same for EXPLAIN VERBOSE. EXECUTE has that of what it runs.
+    pub(crate) fn explained_query_id(&self, statement: &Statement, text: &str) -> Option<i64> {
+        if &*self.settings.text(Parameter::ComputeQueryId) == "regress" {
+            return None;
+        }
+        if let StatementKind::Utility(utility) = &statement.kind
+            && let UtilityStatement::Execute(execute) = &**utility
+        {
+            let prepared = self.find_prepared(execute.name.as_str()).ok()?;
+            return self.query_id(prepared.text.get(prepared.statement.as_ref()?.text_range.clone())?);
+        }
+        self.query_id(text.get(statement.text_range.clone())?)
+    }
+
     pub(crate) fn tracks(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
         self.instance.statement_statistics.is_some()
             && is_enough(&self.settings.text(Parameter::PgStatStatementsTrack))

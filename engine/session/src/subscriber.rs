@@ -133,7 +133,7 @@ impl Instance {
         engine.pool().wait_durable(engine.txns().last_commit())?;
         let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
         let exists = |oid| rows.iter().any(|row| row.oid == oid);
-        engine.txns().retain_origins(exists)?;
+        engine.txns().retain_origins(|id| id < redoubt_catalog::memory::FIRST_NORMAL_OID || exists(id))?;
         let mut state = self.subscriptions.state.lock();
         state.all.retain(|oid, status| exists(*oid) || status.is_running);
         state.is_in_use |= !rows.is_empty();
@@ -215,15 +215,18 @@ fn workers(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
 
 fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let session = Session::of(env.tx);
-    let rows =
-        env.catalog.scan::<PgSubscription>()?.into_iter().filter(|_| !session.in_recovery()).map(|row| {
-            Ok(record([
-                ("local_id", OID, Datum::Oid(row.oid)),
-                ("external_id", TEXT, Datum::text(format!("pg_{}", row.oid))),
-                ("remote_lsn", PG_LSN, Datum::Lsn(session.txns().origin_progress(row.oid)?)),
-                ("local_lsn", PG_LSN, Datum::Null),
-            ]))
-        });
+    let named = env.catalog.scan::<redoubt_catalog::rows::PgReplicationOrigin>()?;
+    let named = named.into_iter().map(|row| (row.roident, row.roname.to_string()));
+    let subscribed =
+        env.catalog.scan::<PgSubscription>()?.into_iter().map(|row| (row.oid, format!("pg_{}", row.oid)));
+    let rows = named.chain(subscribed).filter(|_| !session.in_recovery()).map(|(id, name)| {
+        Ok(record([
+            ("local_id", OID, Datum::Oid(id)),
+            ("external_id", TEXT, Datum::text(name)),
+            ("remote_lsn", PG_LSN, Datum::Lsn(session.txns().origin_progress(id)?)),
+            ("local_lsn", PG_LSN, Datum::Null),
+        ]))
+    });
     Ok(all_rows(rows.collect::<PgResult<_>>()?))
 }
 

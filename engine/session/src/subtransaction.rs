@@ -22,6 +22,7 @@ impl Session {
 
     /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
     pub(crate) fn undo(&self, level: u32) {
+        self.transaction_timer.take();
         self.drop_cursors(0);
         self.large_objects.take();
         self.state.triggers.deferred.take();
@@ -91,6 +92,6 @@ impl TransactionControl for Session {
             self.tx().txn().set_isolation(isolation_named(&level));
             self.settings.set_fact(Parameter::TransactionIsolation, &level);
         }
-        ended.and(chained.map_or(Ok(()), |modes| self.set_modes(&modes)))
+        ended.and(self.update_transaction_timer()).and(chained.map_or(Ok(()), |modes| self.set_modes(&modes)))
     }
 }

@@ -23,6 +23,7 @@ impl Session {
             Interrupt::IdleInTransactionTimeout,
             Interrupt::IdleSessionTimeout,
             Interrupt::ClientGone,
+            Interrupt::TransactionTimeout,
         ];
         all.into_iter().for_each(|interrupt| interrupts.clear(interrupt));
         self.state.temporary.on_commit.borrow_mut().clear();

@@ -1,4 +1,4 @@
-//! Timers of running statements: one thread for all sessions, asleep while no timer runs.
+//! Timers of statements and transactions: one thread for all sessions, asleep while no timer runs.
 //!
 //! A statement keeps its session's thread, so that somebody else has to look at the clock.
 
@@ -24,7 +24,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     /// By when they are due; the number tells timers of one moment apart.
-    due: BTreeMap<(Instant, u64), (Arc<Interrupts>, Interrupt)>,
+    due: BTreeMap<(Instant, u64), Box<dyn FnOnce() + Send>>,
     next: u64,
     /// There is a thread.
     started: bool,
@@ -35,8 +35,8 @@ struct State {
 pub(crate) struct Timer {
     shared: Arc<Shared>,
     key: (Instant, u64),
-    interrupts: Arc<Interrupts>,
-    interrupt: Interrupt,
+    /// Nothing if what it does cannot be withdrawn.
+    raises: Option<(Arc<Interrupts>, Interrupt)>,
 }
 
 impl Timekeeper {
@@ -50,6 +50,13 @@ impl Timekeeper {
         interrupts: &Arc<Interrupts>,
         interrupt: Interrupt,
     ) -> PgResult<Timer> {
+        let target = interrupts.clone();
+        let mut timer = self.schedule(after, move || target.raise(interrupt))?;
+        timer.raises = Some((interrupts.clone(), interrupt));
+        Ok(timer)
+    }
+
+    fn schedule(&self, after: Duration, action: impl FnOnce() + Send + 'static) -> PgResult<Timer> {
         let mut state = self.0.state.lock();
         if !state.started {
             let shared = self.0.clone();
@@ -62,12 +69,12 @@ impl Timekeeper {
         let key = (Instant::now() + after, state.next);
         state.next += 1;
         let is_first = state.due.first_key_value().is_none_or(|(first, _)| key < *first);
-        state.due.insert(key, (interrupts.clone(), interrupt));
+        state.due.insert(key, Box::new(action));
         drop(state);
         if is_first {
             self.0.changed.notify_one();
         }
-        Ok(Timer { shared: self.0.clone(), key, interrupts: interrupts.clone(), interrupt })
+        Ok(Timer { shared: self.0.clone(), key, raises: None })
     }
 }
 
@@ -82,8 +89,10 @@ impl Drop for Timer {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         // Interrupts are raised under the lock: if it is not there any more, it has been raised.
-        if state.due.remove(&self.key).is_none() {
-            self.interrupts.clear(self.interrupt);
+        if state.due.remove(&self.key).is_none()
+            && let Some((interrupts, interrupt)) = &self.raises
+        {
+            interrupts.clear(*interrupt);
         }
     }
 }
@@ -98,8 +107,8 @@ impl Shared {
             };
             if at > Instant::now() {
                 self.changed.wait_until(&mut state, at);
-            } else if let Some((_, (interrupts, interrupt))) = state.due.pop_first() {
-                interrupts.raise(interrupt);
+            } else if let Some((_, action)) = state.due.pop_first() {
+                action();
             }
         }
     }
@@ -119,6 +128,30 @@ impl Session {
             self.statement_timer = Some(timekeeper.start(after, interrupts, Interrupt::StatementTimeout)?);
         }
         Ok(())
+    }
+
+    /// Starts `transaction_timeout` if a client's transaction has none running, or stops it if it is switched off. As in
+    /// PostgreSQL 17, another value does not move a timer that runs.
+    pub(crate) fn update_transaction_timer(&self) -> PgResult<()> {
+        let timeout_ms = self.settings.int(Parameter::TransactionTimeout) as u64;
+        let mut timer = self.transaction_timer.borrow_mut();
+        if timeout_ms == 0 {
+            *timer = None;
+        } else if timer.is_none()
+            && self.has_client
+            && self.replication.is_none()
+            && self.txn.get().is_some_and(|txn| txn.is_active())
+        {
+            let end_session = self.registration.interrupter(Interrupt::TransactionTimeout);
+            *timer = Some(self.instance.timekeeper.schedule(Duration::from_millis(timeout_ms), end_session)?);
+        }
+        Ok(())
+    }
+
+    /// Before a commit: either the time is up and the transaction fails, or the timeout can no longer strike.
+    pub(crate) fn stop_transaction_timer(&self) -> PgResult<()> {
+        let was_running = self.transaction_timer.take().is_some();
+        if was_running { self.facts.backend.check_for_interrupts() } else { Ok(()) }
     }
 
     /// The statement is over.

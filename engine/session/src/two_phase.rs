@@ -23,7 +23,8 @@ impl Session {
             self.tx().ensure_transaction()?;
         }
         self.portals.clear();
-        let prepared = self.hand_over(gid);
+        let prepared = self.check_no_origin_progress().and_then(|()| self.hand_over(gid));
+        self.transaction_timer.take();
         self.block.reset();
         let lsn = prepared.inspect_err(|_| self.abort())?;
         self.facts.backend.acknowledge(lsn);

@@ -115,7 +115,7 @@ impl Session {
             UtilityStatement::Set(set) => self.set(set)?,
             UtilityStatement::AlterSystem(set) => self.alter_system(set)?,
             UtilityStatement::Show { name } => self.show(name.as_deref(), client)?,
-            UtilityStatement::Explain(explain) => self.explain(explain, bound, client)?,
+            UtilityStatement::Explain(explain) => self.explain(explain, text, bound, client)?,
             UtilityStatement::CreateTable(create) => ddl::create_table(self.tx(), create)?,
             UtilityStatement::CreateIndex(create) => ddl::create_index(self.tx(), create)?,
             UtilityStatement::CreatePolicy(create) => ddl::create_policy(self.tx(), create)?,
@@ -451,8 +451,8 @@ impl Session {
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
             _ => {}
         }
-        let level = self.tx().setting_level();
-        self.settings.set(name, text, local, level, self.facts.superuser())?;
+        let is_privileged = self.tx().may_set_restricted(name)?;
+        self.settings.set(name, text, local, self.tx().setting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;
         if text.is_some() && Parameter::by_name(name) == Some(Parameter::Seed) {
             self.seed_random();

@@ -41,7 +41,7 @@ impl Transaction<'_> {
             self.ensure_transaction()?;
             let chosen = self.look_up(name)?;
             let scope = StatementScope::latest(self)?;
-            if !scope.catalog().is_member_of(self.facts.session_user_oid(), chosen.oid)? {
+            if !scope.catalog().may_set_role(self.facts.session_user_oid(), chosen.oid)? {
                 let message = format!("permission denied to set role \"{name}\"");
                 return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
             }

@@ -18,6 +18,8 @@ pub trait Connection {
     fn notice(&self, report: PgError);
     /// Settings have changed: puts the timeouts among them into effect.
     fn apply_timeouts(&self);
+    /// A transaction has begun: `transaction_timeout` runs.
+    fn update_transaction_timer(&self) -> PgResult<()>;
     /// A transaction begins on a reader: waits for the writer's commits, if the session wants that.
     fn catch_up(&self) -> PgResult<()>;
     /// The connections of `postgres_fdw`.

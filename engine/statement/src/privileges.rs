@@ -408,3 +408,27 @@ fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<b
     let is_plain = changed.peek().is_some() && plan.others().is_empty();
     changed.try_fold(is_plain, |all, used| Ok(all && scope.relation(used.relid)?.persistence == 't'))
 }
+
+impl Transaction<'_> {
+    /// Whether the current role counts as a superuser when it sets this parameter.
+    pub fn may_set_restricted(self, name: &str) -> PgResult<bool> {
+        match Parameter::by_name(name).map(|parameter| parameter.definition().context) {
+            Some(crate::settings::Context::Superuser) => self.has_parameter_privilege(name, Privileges::SET),
+            _ => Ok(self.facts.superuser()),
+        }
+    }
+
+    /// Whether the current role is a superuser or has been granted a privilege on a parameter.
+    pub fn has_parameter_privilege(self, name: &str, privilege: Privileges) -> PgResult<bool> {
+        if self.facts.superuser() {
+            return Ok(true);
+        }
+        self.ensure_transaction()?;
+        let scope = StatementScope::latest(self)?;
+        let Some(acl) = scope.catalog().parameter_acl(name)?.and_then(|row| row.paracl) else {
+            return Ok(false);
+        };
+        let roles = scope.catalog().roles_of(self.facts.user_oid(), true)?;
+        Ok(acl.privileges(|role| roles.contains(&role)).contains(privilege))
+    }
+}

@@ -145,6 +145,7 @@ impl<'s> Transaction<'s> {
         }
         let txn = self.facts.shared.engine.txns().begin(&self.facts.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
+        self.host.update_transaction_timer()?;
         if self.settings.bool(Parameter::InHotStandby) { self.host.catch_up() } else { Ok(()) }
     }
 

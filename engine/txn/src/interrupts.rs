@@ -26,6 +26,8 @@ pub enum Interrupt {
     RecoveryConflict = 64,
     /// On a reader: the writer no longer keeps what its snapshots need.
     SnapshotTooOld = 128,
+    /// `transaction_timeout` has passed.
+    TransactionTimeout = 256,
 }
 
 /// One connection's pending interrupts. Anyone may raise one; the connection's own thread checks.
@@ -88,6 +90,9 @@ impl Interrupts {
                 code::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",
             );
+        }
+        if is(Interrupt::TransactionTimeout) {
+            return fatal(code::TRANSACTION_TIMEOUT, "terminating connection due to transaction timeout");
         }
         if is(Interrupt::IdleSessionTimeout) {
             return fatal(code::IDLE_SESSION_TIMEOUT, "terminating connection due to idle-session timeout");

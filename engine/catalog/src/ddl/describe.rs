@@ -39,6 +39,7 @@ static NAMED: &[Named] = named! {
     ROLE, "role", "rolname";
     DATABASE, "database", "datname";
     TABLESPACE, "tablespace", "spcname";
+    PARAMETER_ACL, "parameter", "parname";
     NAMESPACE, "schema", "nspname";
     LANGUAGE, "language", "lanname";
     ACCESS_METHOD, "access method", "amname";

@@ -3,7 +3,7 @@
 
 use super::describe::{Named, named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, class};
-use crate::acl::Acl;
+use crate::acl::{Acl, AclObject, PARAMETER_OWNER};
 use crate::rows::{CatalogRow, Field};
 use crate::system::{SystemCatalog, system_catalog};
 use crate::view::CatalogView;
@@ -114,6 +114,13 @@ impl Ddl<'_> {
         let row = self.row_of(object)?;
         let owner = owner.map(|at| row[at].as_oid()).transpose()?.unwrap_or(0);
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
+        // A parameter has a row only while something is granted on it.
+        if object.class == super::class::PARAMETER_ACL
+            && acl == Some(Acl::default_for(AclObject::Parameter, PARAMETER_OWNER))
+        {
+            self.remove_object_row(object)?;
+            return self.record_acl_roles(object, owner, &[]);
+        }
         self.set_object_column(object, column, acl.to_datum(*type_oid))?;
         self.record_acl_roles(object, owner, &roles)
     }

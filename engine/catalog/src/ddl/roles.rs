@@ -2,10 +2,27 @@
 
 use super::{Ddl, ObjectAddress, class};
 use crate::index_oids as index;
-use crate::rows::{PgAuthMembers, PgAuthid, PgDbRoleSetting, PgShdepend};
+use crate::rows::{PgAuthMembers, PgAuthid, PgDbRoleSetting, PgShdepend, PgShseclabel};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
+
+/// An option of a membership that PostgreSQL 16 added. `pg_auth_members` keeps the columns of 15, so the options lie in
+/// `pg_shseclabel`, under the member's OID and the class of memberships.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MembershipOption {
+    /// The member has the role's privileges. Without it, the member's `rolinherit` decides.
+    Inherit,
+    /// The member may SET ROLE. Without it, it may.
+    Set,
+}
+
+impl MembershipOption {
+    /// Its `provider`, for a membership in this role.
+    pub(crate) fn key(self, role: Oid) -> Arc<str> {
+        format!("{} {role}", if self == MembershipOption::Inherit { "inherit" } else { "set" }).into()
+    }
+}
 
 /// A role to be made.
 #[derive(Clone, Debug)]
@@ -114,8 +131,30 @@ impl Ddl<'_> {
             self.update(id, &old, &PgAuthMembers { admin_option: false, ..old.clone() })?;
         } else {
             self.remove(id, &old)?;
+            for option in [MembershipOption::Inherit, MembershipOption::Set] {
+                self.set_membership_option(role, member, option, None)?;
+            }
         }
         Ok(true)
+    }
+
+    /// Records an option of a membership, or forgets it.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn set_membership_option(
+        &self,
+        role: Oid,
+        member: Oid,
+        option: MembershipOption,
+        value: Option<bool>,
+    ) -> PgResult<()> {
+        let (classoid, provider) = (class::MEMBERSHIP, option.key(role));
+        let key = [Datum::Oid(member), Datum::Oid(classoid), Datum::Text(provider.clone())];
+        self.remove_all::<PgShseclabel>(index::SHSECLABEL_OBJECT, &key)?;
+        let Some(value) = value else { return Ok(()) };
+        self.insert(&PgShseclabel { objoid: member, classoid, provider, label: value.to_string().into() })
+            .map(drop)
     }
 
     /// Removes a role, its memberships and its settings.
@@ -138,8 +177,11 @@ impl Ddl<'_> {
             )
             .detail(details.join("\n")));
         }
-        self.remove_all::<PgAuthMembers>(index::AUTH_MEMBERS_ROLE, &[Datum::Oid(oid)])?;
-        self.remove_all::<PgAuthMembers>(index::AUTH_MEMBERS_MEMBER, &[Datum::Oid(oid)])?;
+        for side in [index::AUTH_MEMBERS_ROLE, index::AUTH_MEMBERS_MEMBER] {
+            for (_, membership) in self.find::<PgAuthMembers>(side, &[Datum::Oid(oid)])? {
+                self.revoke_role(membership.roleid, membership.member, false)?;
+            }
+        }
         for (id, setting) in crate::store::scan_rows::<PgDbRoleSetting>(self.store)? {
             if setting.setrole == oid {
                 self.remove(id, &setting)?;

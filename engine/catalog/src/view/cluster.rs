@@ -2,8 +2,9 @@
 
 use super::CatalogView;
 use crate::cache::{KeyRef, Lookup};
+use crate::ddl::{MembershipOption, class};
 use crate::index_oids as index;
-use crate::rows::{PgAuthMembers, PgAuthid, PgDatabase, PgTablespace};
+use crate::rows::{PgAuthMembers, PgAuthid, PgDatabase, PgShseclabel, PgTablespace};
 use crate::store::probe_one;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -48,20 +49,52 @@ impl CatalogView<'_> {
     /// # Errors
     /// Those of reading pages.
     pub fn roles_of(&self, role: Oid, only_inherited: bool) -> PgResult<Vec<Oid>> {
+        self.roles_through(role, only_inherited.then_some(MembershipOption::Inherit))
+    }
+
+    /// Whether `role` may SET ROLE to `to`, and give it objects.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn may_set_role(&self, role: Oid, to: Oid) -> PgResult<bool> {
+        Ok(role == to
+            || self.is_superuser(role)?
+            || self.roles_through(role, Some(MembershipOption::Set))?.contains(&to))
+    }
+
+    /// An option of a membership, if its GRANT has named it.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn membership_option(
+        &self,
+        role: Oid,
+        member: Oid,
+        option: MembershipOption,
+    ) -> PgResult<Option<bool>> {
+        let (key, columns) =
+            (KeyRef::oid(Lookup::MembershipOptions, member), [member, class::MEMBERSHIP].map(Datum::Oid));
+        let rows = self.list::<PgShseclabel>(key, index::SHSECLABEL_OBJECT, &columns)?;
+        Ok(rows.iter().find(|row| row.provider == option.key(role)).map(|row| &*row.label == "true"))
+    }
+
+    /// The role and those that it reaches through memberships with this option.
+    fn roles_through(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
         let mut next = 0;
         let owner = self.database_by_oid(self.database())?.map_or(0, |row| row.datdba);
         while let Some(&member) = roles.get(next) {
             next += 1;
-            if only_inherited && !self.role_by_oid(member)?.is_some_and(|row| row.rolinherit) {
-                continue;
-            }
+            let by_default = option != Some(MembershipOption::Inherit)
+                || self.role_by_oid(member)?.is_some_and(|row| row.rolinherit);
             for membership in self.memberships_of(member)?.iter() {
-                if !roles.contains(&membership.roleid) {
+                let named = option
+                    .map_or(Ok(None), |option| self.membership_option(membership.roleid, member, option))?;
+                if named.unwrap_or(by_default) && !roles.contains(&membership.roleid) {
                     roles.push(membership.roleid);
                 }
             }
-            if member == owner && !roles.contains(&DATABASE_OWNER) {
+            if by_default && member == owner && !roles.contains(&DATABASE_OWNER) {
                 roles.push(DATABASE_OWNER);
             }
         }

@@ -3,6 +3,7 @@
 use super::CatalogView;
 use crate::acl::{Acl, AclObject, Privileges};
 use crate::relation::Relation;
+use crate::rows::{PgClass, PgParameterAcl};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 
@@ -38,7 +39,27 @@ impl CatalogView<'_> {
         Ok(role == of || self.is_superuser(role)? || self.roles_of(role, true)?.contains(&of))
     }
 
-    /// Whether `role` may SET ROLE to `of`, or is a superuser.
+    /// Whether a role may VACUUM, ANALYZE, REINDEX, CLUSTER and REFRESH a relation.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn may_maintain(&self, role: Oid, class: &PgClass) -> PgResult<bool> {
+        Ok(self.has_privileges_of(role, class.relowner)?
+            || self
+                .privileges(role, AclObject::Table, class.relowner, class.relacl.as_ref())?
+                .contains(Privileges::MAINTAIN))
+    }
+
+    /// What has been granted on a configuration parameter.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn parameter_acl(&self, name: &str) -> PgResult<Option<PgParameterAcl>> {
+        let key = [redoubt_functions::Datum::text(name.to_ascii_lowercase())];
+        Ok(self.probe(crate::index_oids::PARAMETER_ACL_NAME, &key)?.pop())
+    }
+
+    /// Whether `role` is a member of `of`, with whatever options, or is a superuser.
     ///
     /// # Errors
     /// Those of reading pages.

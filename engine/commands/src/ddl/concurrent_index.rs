@@ -8,14 +8,13 @@
 //!
 //! What fails in between leaves an index that is not valid, as in PostgreSQL: it is to be dropped.
 
-use super::create_index::make_index;
+use super::create_index::{make_index, make_replacement_index};
 use super::drop::{check_may_drop, drop_objects};
 use super::find_object::find_object;
 use super::index_build::{
     Build, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_gaps_of_index, show_build,
 };
-use super::lookup::lock_existing;
-use super::owner::check_object_owner;
+use super::lookup::{check_may_maintain, lock_existing};
 use super::recreate::{copied_index, name_of};
 use super::reindex::tables_to_reindex;
 use super::rewrite::rebuild_index;
@@ -155,12 +154,13 @@ pub fn reindex_concurrently(
         }
         _ => return Err(PgError::unsupported("REINDEX SYSTEM")),
     };
-    check_object_owner(&scope, ObjectAddress::relation(found.oid), false)?;
+    check_may_maintain(&scope, &found)?;
     if found.oid < FIRST_NORMAL_OID {
         let message = "cannot reindex system catalogs concurrently";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     drop(scope);
+    let indexes = if kind == ReindexKind::Table { replaceable(steps.tx(), &indexes)? } else { indexes };
     for (at, index) in indexes.into_iter().enumerate() {
         if at > 0 {
             steps.commit()?;
@@ -187,7 +187,7 @@ fn reindex_all_concurrently(
     for oid in tables.into_iter().filter(|oid| *oid >= FIRST_NORMAL_OID) {
         let table = StatementScope::current(steps.tx())?.catalog().relation_by_oid(oid)?;
         let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
-        for index in indexes {
+        for index in replaceable(steps.tx(), &indexes)? {
             replace_index(steps, index)?;
             options.finish(steps.tx(), index)?;
             steps.commit()?;
@@ -195,6 +195,26 @@ fn reindex_all_concurrently(
         }
     }
     Ok(())
+}
+
+/// Those of a table's indexes that are made anew without being named; the client hears of the others.
+fn replaceable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
+    let (scope, mut chosen) = (StatementScope::current(tx)?, Vec::new());
+    for oid in indexes {
+        let Some(index) = scope.catalog().index_by_oid(*oid)? else { continue };
+        let table = scope.relation(index.table)?;
+        if index.row.indisvalid && !index.row.indisexclusion || table.persistence == 't' {
+            chosen.push(*oid);
+            continue;
+        }
+        let kind = if index.row.indisvalid { "exclusion constraint" } else { "invalid" };
+        let name = format!("{}.{}", schema_of(tx, &table)?, index.name);
+        tx.warn(
+            code::FEATURE_NOT_SUPPORTED,
+            format!("cannot reindex {kind} index \"{name}\" concurrently, skipping"),
+        );
+    }
+    Ok(chosen)
 }
 
 /// Makes an index anew beside the old one. When both are complete, they change trees, and the old tree goes.
@@ -217,10 +237,11 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
 
     let mut create = copied_index(&scope, &old)?;
     (create.concurrently, create.if_not_exists) = (true, false);
-    create.name = Some(Ident { name: format!("{}_ccnew", old.name).into(), pos: 0 });
+    let name = scope.catalog().choose_relation_name(&old.name, None, "ccnew", table.namespace, false)?;
+    create.name = Some(Ident { name: name.into(), pos: 0 });
     create.relation.name = name_of(&schema_of(steps.tx(), &table)?, &table.name);
     drop(scope);
-    let made = make_index(steps.tx(), &create)?;
+    let made = make_replacement_index(steps.tx(), &create)?;
     let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
     let _shown = show_build(steps.tx(), Build::ReindexConcurrently, table.oid, new);
     // Who defers a check does so in both.
@@ -248,7 +269,15 @@ fn exchange_trees(tx: Transaction<'_>, old: Oid, new: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_relation(old, |row| row.relfilenode = new_node)?;
     ddl.change_relation(new, |row| row.relfilenode = old_node)?;
-    ddl.change_index(old, |row| (row.indisvalid, row.indcheckxmin) = (true, true))
+    // A failed build may have left the old tree unmaintained. Its flags go with it.
+    let was = scope
+        .catalog()
+        .index_by_oid(old)?
+        .map_or((true, true), |index| (index.row.indisready, index.row.indislive));
+    ddl.change_index(new, |row| (row.indisready, row.indislive) = was)?;
+    ddl.change_index(old, |row| {
+        (row.indisvalid, row.indisready, row.indislive, row.indcheckxmin) = (true, true, true, true)
+    })
 }
 
 /// Makes a change visible to all, and waits until nobody goes by what was before.

@@ -38,6 +38,20 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
     let scope = StatementScope::current(tx)?;
     check_indexable(&table)?;
     check_owner(&scope, &table)?;
+    define_index(tx, table, create)
+}
+
+/// The same for REINDEX CONCURRENTLY, which has checked privileges of its own.
+pub(super) fn make_replacement_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
+    define_index(tx, lock_existing(tx, &create.relation.name, LockMode::ShareUpdateExclusive)?, create)
+}
+
+fn define_index(
+    tx: Transaction<'_>,
+    table: std::sync::Arc<Relation>,
+    create: &CreateIndex,
+) -> PgResult<Option<Oid>> {
+    let scope = StatementScope::current(tx)?;
     check_column_count(create.columns.len() + create.include.len())?;
     let method = &method_of(&scope, create)?;
     let columns = IndexColumns::resolve(&scope, &table, method, create)?;

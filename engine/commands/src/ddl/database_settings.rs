@@ -104,7 +104,7 @@ pub(crate) fn changed_settings_list(
             // What only a superuser may set only a superuser may take away.
             let stays = |assignment: &Arc<str>| {
                 let name = assignment.split_once('=').map_or(&**assignment, |(name, _)| name);
-                tx.settings.check_may_set(name, tx.facts.superuser()).is_err()
+                tx.may_set_restricted(name).and_then(|may| tx.settings.check_may_set(name, may)).is_err()
             };
             list.retain(stays);
             return Ok(list);
@@ -120,7 +120,7 @@ pub(crate) fn changed_settings_list(
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         }
     };
-    tx.settings.check_may_set(name, tx.facts.superuser())?;
+    tx.settings.check_may_set(name, tx.may_set_restricted(name)?)?;
     let known = Parameter::by_name(name);
     if matches!(known, Some(Parameter::Role | Parameter::SessionAuthorization)) {
         return Err(PgError::unsupported(format!("keeping the setting {name}")));

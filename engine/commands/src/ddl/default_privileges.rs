@@ -36,8 +36,8 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     if !wanted.columns.is_empty() {
         return Err(invalid("default privileges cannot be set for columns"));
     }
-    let privileges = if wanted.all { kind.all() } else { wanted.privileges };
-    if !kind.all().contains(privileges) {
+    let privileges = if wanted.all { kind.all_for(grant.is_grant) } else { wanted.privileges };
+    if !kind.known().contains(privileges) {
         return Err(invalid("invalid privilege type USAGE for relation"));
     }
     let mut grantees = Vec::with_capacity(grant.grantees.len());

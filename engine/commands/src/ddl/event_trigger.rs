@@ -172,7 +172,7 @@ impl Watch {
         let is_global = matches!(
             statement,
             UtilityStatement::Comment { object, .. } | UtilityStatement::Grant(redoubt_sql::tree::Grant { object, .. })
-                if matches!(object, O::Database | O::Role | O::Tablespace | O::EventTrigger)
+                if matches!(object, O::Database | O::Role | O::Tablespace | O::EventTrigger | O::Parameter)
         );
         let tag = statement.tag();
         // The elements of CREATE SCHEMA are parts of it.

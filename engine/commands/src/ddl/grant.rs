@@ -5,13 +5,14 @@ use super::find_object::find_object;
 use super::privilege_names::{Wanted, kind_words, wanted_privileges};
 use super::role::{denied, role_oid};
 use redoubt_catalog::Relation;
-use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
+use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::rows::{PgClass, PgProc};
+use redoubt_catalog::rows::{PgClass, PgParameterAcl, PgProc};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, Grant, GrantTarget, Ident, ObjectRef, ObjectType, RoleSpec};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
 /// What a statement gives or takes, names resolved.
@@ -56,6 +57,9 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
     };
     let wanted = wanted_privileges(grant)?;
     let addresses = match &grant.target {
+        GrantTarget::Objects(objects) if grant.object == ObjectType::Parameter => {
+            return objects.iter().try_for_each(|object| grant_on_parameter(tx, object, &wanted, &change));
+        }
         GrantTarget::Objects(objects) => {
             let found: PgResult<Vec<ObjectAddress>> =
                 objects.iter().map(|object| grant_object(&scope, grant.object, object)).collect();
@@ -169,14 +173,14 @@ fn grant_on_relation(
 ) -> PgResult<()> {
     let is_sequence = row.relkind == 'S';
     let kind = if is_sequence { AclObject::Sequence } else { AclObject::Table };
-    let mut privileges = if wanted.all { kind.all() } else { wanted.privileges };
+    let mut privileges = if wanted.all { kind.all_for(change.is_grant) } else { wanted.privileges };
     if said == ObjectType::Table && !wanted.all {
         if is_sequence && !kind.all().contains(privileges) {
             let message =
                 format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", row.relname);
             warn_of_privileges(scope.tx, code::INVALID_GRANT_OPERATION, message);
             privileges = privileges.intersection(kind.all());
-        } else if !is_sequence && !kind.all().contains(privileges) {
+        } else if !is_sequence && !kind.known().contains(privileges) {
             let message = "invalid privilege type USAGE for table";
             return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
         }
@@ -280,6 +284,35 @@ fn grant_on_object(
     }
 }
 
+fn grant_on_parameter(
+    tx: Transaction<'_>,
+    object: &ObjectRef,
+    wanted: &Wanted,
+    change: &Change,
+) -> PgResult<()> {
+    let name = Vec::from_iter(object.name.parts.iter().map(Ident::as_str)).join(".").to_ascii_lowercase();
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let row = match scope.catalog().parameter_acl(&name)? {
+        Some(row) => row,
+        None if !change.is_grant => return Ok(()),
+        None if Parameter::by_name(&name).is_none() && !name.contains('.') => {
+            return Err(PgError::new(code::INVALID_NAME, format!("invalid parameter name \"{name}\"")));
+        }
+        None => {
+            let row =
+                PgParameterAcl { oid: ddl.allocate_oid()?, parname: name.as_str().into(), paracl: None };
+            ddl.insert(&row)?;
+            row
+        }
+    };
+    let target = Target { name, kind: AclObject::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
+    let privileges = if wanted.all { target.kind.all() } else { wanted.privileges };
+    let new = changed_list(&scope, &target, None, privileges, wanted.all, change)?;
+    ddl.set_object_acl(ObjectAddress::new(class::PARAMETER_ACL, row.oid), Some(new))?;
+    tx.txn().advance_command()
+}
+
 /// The list after the change, by the grantor that the current role may act as. A column's grantor may
 /// also be one of its table's (`table`).
 fn changed_list(
@@ -307,7 +340,7 @@ fn changed_list(
         for item in considered.0.iter().filter(|item| item.grantee == 0 || roles.contains(&item.grantee)) {
             held = held.union(item.privileges).union(item.grant_options);
         }
-        if held.intersection(target.kind.all()).is_empty() {
+        if held.intersection(target.kind.known()).is_empty() {
             let name = match table {
                 Some(table) => format!("column \"{}\" of relation \"{}\"", target.name, table.name),
                 None => format!("{} {}", kind_words(target.kind), target.name),

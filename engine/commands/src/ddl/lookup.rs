@@ -59,3 +59,12 @@ pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
     let message = format!("permission denied: \"{}\" is a system catalog", relation.name);
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
+
+/// Refuses a role that neither owns a relation nor has MAINTAIN on it. For an index, its table decides.
+pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
+    let table = scope.catalog().index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);
+    if scope.catalog().may_maintain(scope.facts().user_oid(), &scope.relation(table)?.class)? {
+        return Ok(());
+    }
+    check_object_owner(scope, ObjectAddress::relation(relation.oid), false)
+}

@@ -4,7 +4,7 @@
 use super::alter_table::current;
 use super::create_table_as::{Explained, fill_from, new_columns, relation_is_there};
 use super::index_build::fill_gaps_of_index;
-use super::lookup::{check_owner, lock_existing};
+use super::lookup::{check_may_maintain, lock_existing};
 use super::place_for;
 use super::rewrite::rebuild_indexes;
 use super::row_check::qualified;
@@ -95,7 +95,7 @@ pub fn refresh_materialized_view(
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     let scope = StatementScope::current(tx)?;
-    check_owner(&scope, &view)?;
+    check_may_maintain(&scope, &view)?;
     check_not_in_use(tx, &view, "REFRESH MATERIALIZED VIEW")?;
     drop(scope);
     if concurrently {

@@ -1,7 +1,7 @@
 //! Who is a member of which role: GRANT and REVOKE of roles, ALTER GROUP.
 
 use super::role::{denied, may_create_roles, role_named, role_oid};
-use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::ddl::{Ddl, MembershipOption};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, GrantRole, RoleSpec};
@@ -27,15 +27,42 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
         let role = role_named(&scope, role.as_str())?;
         for member in &members {
             let scope = StatementScope::current(tx)?;
-            if grant.is_grant {
-                add_member(&scope, role, *member, grantor, grant.admin_option)?;
-            } else {
-                remove_member(&scope, role, *member, grant.admin_option, grant.behavior)?;
-            }
+            change_membership(&scope, grant, role, *member, grantor)?;
             tx.txn().advance_command()?;
         }
     }
     tx.refresh_role()
+}
+
+/// Makes or ends one membership, or changes the options that the statement names.
+fn change_membership(
+    scope: &StatementScope<'_>,
+    grant: &GrantRole,
+    role: Oid,
+    member: Oid,
+    grantor: Oid,
+) -> PgResult<()> {
+    check_may_administer(scope, role)?;
+    let known = scope.catalog().memberships_of(member)?.iter().find(|row| row.roleid == role).cloned();
+    let mut changed = Vec::new();
+    for (option, value) in
+        [(MembershipOption::Inherit, grant.inherit_option), (MembershipOption::Set, grant.set_option)]
+    {
+        if value.is_some() && value != scope.catalog().membership_option(role, member, option)? {
+            changed.push((option, value));
+        }
+    }
+    let names_option = grant.admin_option.or(grant.inherit_option).or(grant.set_option).is_some();
+    if !grant.is_grant && (known.is_none() || !names_option) {
+        return remove_member(scope, role, member, false, grant.behavior);
+    }
+    match (known.map(|row| row.admin_option), grant.admin_option) {
+        (Some(true), Some(false)) => remove_member(scope, role, member, true, grant.behavior)?,
+        (Some(old), new) if new.is_none_or(|new| new == old) && (!grant.is_grant || !changed.is_empty()) => {}
+        (_, new) => add_member(scope, role, member, grantor, new == Some(true))?,
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    changed.into_iter().try_for_each(|(option, value)| ddl.set_membership_option(role, member, option, value))
 }
 
 /// ALTER GROUP ... ADD USER and DROP USER.

@@ -164,7 +164,7 @@ pub(super) fn give_relation(scope: &StatementScope<'_>, relation: &Relation, own
 }
 
 pub(super) fn check_may_become(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
-    if scope.catalog().is_member_of(scope.facts().user_oid(), role)? {
+    if scope.catalog().may_set_role(scope.facts().user_oid(), role)? {
         return Ok(());
     }
     let name = scope.tx.role_name(scope, role)?;

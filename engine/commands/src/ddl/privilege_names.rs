@@ -22,6 +22,7 @@ const NAMES: &[(&str, Privileges)] = &[
     ("truncate", Privileges::TRUNCATE),
     ("references", Privileges::REFERENCES),
     ("trigger", Privileges::TRIGGER),
+    ("maintain", Privileges::MAINTAIN),
     ("execute", Privileges::EXECUTE),
     ("usage", Privileges::USAGE),
     ("create", Privileges::CREATE),
@@ -80,7 +81,7 @@ fn named(name: &Ident) -> PgResult<Privileges> {
 fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
     Ok(match object {
         // A sequence may be named as a table.
-        ObjectType::Table => (Privileges::ALL_TABLE.union(Privileges::ALL_SEQUENCE), "relation"),
+        ObjectType::Table => (AclObject::Table.known().union(Privileges::ALL_SEQUENCE), "relation"),
         ObjectType::Sequence => (Privileges::ALL_SEQUENCE, "sequence"),
         ObjectType::Database => (Privileges::ALL_DATABASE, "database"),
         ObjectType::Domain => (Privileges::USAGE, "domain"),
@@ -88,6 +89,7 @@ fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
         ObjectType::Procedure => (Privileges::EXECUTE, "procedure"),
         ObjectType::Routine => (Privileges::EXECUTE, "routine"),
         ObjectType::Language => (Privileges::USAGE, "language"),
+        ObjectType::Parameter => (AclObject::Parameter.all(), "parameter"),
         ObjectType::Schema => (Privileges::ALL_SCHEMA, "schema"),
         ObjectType::Tablespace => (Privileges::CREATE, "tablespace"),
         ObjectType::Type => (Privileges::USAGE, "type"),

@@ -1,7 +1,7 @@
 //! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
 
 use super::index_build::{Build, show_build};
-use super::lookup::lock_existing;
+use super::lookup::{check_may_maintain, lock_existing};
 use super::owner::check_object_owner;
 use super::rewrite::rebuild_index;
 use super::truncate::check_not_in_use;
@@ -42,7 +42,7 @@ pub fn reindex(
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             }
             let scope = StatementScope::current(tx)?;
-            check_object_owner(&scope, ObjectAddress::relation(table.oid), false)?;
+            check_may_maintain(&scope, &table)?;
             if table.kind == 'p' {
                 tx.check_outside("REINDEX TABLE")?;
                 return reindex_each(
@@ -73,7 +73,7 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
         let message = format!("\"{}\" is not an index", seen.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     };
-    check_object_owner(&scope, ObjectAddress::relation(seen.oid), false)?;
+    check_may_maintain(&scope, &seen)?;
     refuse_system(&seen)?;
     if seen.kind == 'I' {
         tx.check_outside("REINDEX INDEX")?;

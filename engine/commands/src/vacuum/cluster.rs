@@ -3,7 +3,7 @@
 
 use super::full::move_table;
 use super::inform;
-use crate::ddl::lookup::{check_owner, lock_existing};
+use crate::ddl::lookup::{check_may_maintain, check_not_system, lock_existing};
 use crate::ddl::truncate::check_not_in_use;
 use crate::steps::Steps;
 use redoubt_access::IndexKind;
@@ -34,7 +34,8 @@ pub fn cluster_table(
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     let scope = StatementScope::current(tx)?;
-    check_owner(&scope, &table)?;
+    check_may_maintain(&scope, &table)?;
+    check_not_system(&table)?;
     let index = match index {
         Some(index) => named_index(&scope, &table, index)?,
         None => remembered_index(&scope, &table)?,
@@ -56,7 +57,7 @@ fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgRe
         let partition = scope.relation(part.table)?;
         if partition.kind == 'r'
             && (tx.facts.superuser()
-                || scope.catalog().has_privileges_of(tx.facts.user_oid(), partition.owner)?)
+                || scope.catalog().may_maintain(tx.facts.user_oid(), &partition.class)?)
         {
             tx.lock_relation(&scope, partition.oid, LockMode::AccessExclusive)?;
             drop(scope);
@@ -79,7 +80,7 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
         let table = scope.catalog().relation_by_oid(index.indrelid)?;
         let Some(table) = table.filter(|table| table.kind != 'p') else { continue };
         if steps.tx().facts.superuser()
-            || scope.catalog().has_privileges_of(steps.tx().facts.user_oid(), table.class.relowner)?
+            || scope.catalog().may_maintain(steps.tx().facts.user_oid(), &table.class)?
         {
             tables.push((index.indrelid, index.indexrelid));
         }

@@ -59,6 +59,7 @@ pub(super) struct Summary<'a> {
     pub analyzed: bool,
     pub planning: Vec<(&'static str, Property)>,
     pub settings: &'a [(&'static str, String)],
+    pub query_id: Option<i64>,
 }
 
 /// Makes the views.

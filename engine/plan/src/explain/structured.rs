@@ -25,6 +25,7 @@ fn query<'a>(root: &'a View, summary: &'a Summary<'a>) -> Value<'a> {
         let settings = summary.settings.iter().map(|(name, value)| (*name, Value::Text(value)));
         fields.push(("Settings", Value::Object(settings.collect())));
     }
+    fields.extend(summary.query_id.map(|id| ("Query Identifier", Value::Bare(id.to_string()))));
     if !summary.planning.is_empty() {
         let parts = summary.planning.iter().filter(|(_, property)| !matches!(property, Property::Line(_)));
         fields.push(("Planning", Value::Object(parts.map(field).collect())));

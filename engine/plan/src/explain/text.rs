@@ -11,6 +11,7 @@ pub(super) fn write(root: &View, summary: &Summary<'_>) -> Vec<String> {
             summary.settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();
         lines.push(format!("Settings: {}", settings.join(", ")));
     }
+    lines.extend(summary.query_id.map(|id| format!("Query Identifier: {id}")));
     if let Some((_, Property::Line(line))) = summary.planning.last() {
         lines.extend(["Planning:".into(), format!("  {line}")]);
     }

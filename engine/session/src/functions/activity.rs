@@ -179,6 +179,7 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
             let backend = backends.iter().find(|backend| backend.pid() == pid);
             fields[4] = Datum::text(seen.doing.as_str());
             fields[5] = Datum::text(seen.query.as_str());
+            fields[29] = Session::of(env.tx).query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
             if let Some((kind, event)) = seen.wait {
                 fields[6] = Datum::text(kind);
                 fields[7] = Datum::text(event);

@@ -3,7 +3,7 @@
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::Relation;
-use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
+use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
 use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, RegKind, Rows, types};
@@ -48,6 +48,7 @@ pub(super) const BUILTINS: Family = variants! {
         "has_foreign_data_wrapper_privilege_name_id", "has_foreign_data_wrapper_privilege_name_name";
     server: "has_server_privilege_id", "has_server_privilege_id_id", "has_server_privilege_id_name",
         "has_server_privilege_name", "has_server_privilege_name_id", "has_server_privilege_name_name";
+    parameter: "has_parameter_privilege_name", "has_parameter_privilege_id_name", "has_parameter_privilege_name_name";
     has_role: "pg_has_role_id", "pg_has_role_id_id", "pg_has_role_id_name", "pg_has_role_name",
         "pg_has_role_name_id", "pg_has_role_name_name";
     row_security: "row_security_active", "row_security_active_name";
@@ -83,7 +84,7 @@ fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
         if name == "RULE" && kind == AclObject::Table {
             return Ok(Wanted { privileges: Privileges::NONE, grantable });
         }
-        match privilege_named(name).filter(|privileges| kind.all().contains(*privileges)) {
+        match privilege_named(name).filter(|privileges| kind.known().contains(*privileges)) {
             Some(privileges) => Ok(Wanted { privileges, grantable }),
             None => {
                 let message = format!("unrecognized privilege type: \"{}\"", word.trim());
@@ -94,7 +95,7 @@ fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
     text.split(',').map(one).collect()
 }
 
-const NAMES: [(&str, Privileges); 14] = [
+const NAMES: [(&str, Privileges); 15] = [
     ("INSERT", Privileges::INSERT),
     ("SELECT", Privileges::SELECT),
     ("UPDATE", Privileges::UPDATE),
@@ -109,6 +110,7 @@ const NAMES: [(&str, Privileges); 14] = [
     ("CONNECT", Privileges::CONNECT),
     ("SET", Privileges::SET),
     ("ALTER SYSTEM", Privileges::ALTER_SYSTEM),
+    ("MAINTAIN", Privileges::MAINTAIN),
 ];
 
 fn privilege_named(name: &str) -> Option<Privileges> {
@@ -142,7 +144,7 @@ fn held(
 ) -> PgResult<(Privileges, Privileges)> {
     if role != 0 && env.catalog.has_privileges_of(role, owner)? {
         let own = env.catalog.privileges(role, kind, owner, acl)?;
-        return Ok((own, kind.all()));
+        return Ok((own, kind.known()));
     }
     let default;
     let acl = match acl {
@@ -199,7 +201,15 @@ fn relation_held(env: &Env<'_>, role: Oid, relation: &Relation) -> PgResult<(Pri
     let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
     let (own, options) = held(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
     let own = if role == 0 { own } else { env.catalog.privileges_on_relation(role, relation)? };
-    Ok((own, options))
+    // The owner has MAINTAIN without an entry.
+    Ok((own.union(options.intersection(Privileges::MAINTAIN)), options))
+}
+
+fn parameter(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (who, name, list) = usual(args);
+    let acl = env.catalog.parameter_acl(name.as_str()?)?.and_then(|row| row.paracl);
+    let held = held(env, role(env, who)?, AclObject::Parameter, PARAMETER_OWNER, acl.as_ref())?;
+    Ok(Datum::Bool(any_held(&wanted(list.as_str()?, AclObject::Parameter)?, held)))
 }
 
 fn table(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -409,7 +419,7 @@ fn server(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-/// `pg_has_role`: MEMBER may set the role, USAGE has its privileges, with ADMIN OPTION grants it.
+/// `pg_has_role`: MEMBER belongs to the role, SET may take it, USAGE has its privileges, with ADMIN OPTION grants it.
 fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, of, list) = usual(args);
     let (who, of) = (role(env, who)?, role(env, Some(of))?);
@@ -417,6 +427,7 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         let word = word.trim();
         let granted = match word.to_ascii_uppercase().as_str() {
             "USAGE" => env.catalog.has_privileges_of(who, of)?,
+            "SET" => env.catalog.may_set_role(who, of)?,
             "MEMBER" => env.catalog.is_member_of(who, of)?,
             "USAGE WITH GRANT OPTION"
             | "USAGE WITH ADMIN OPTION"

@@ -1,10 +1,10 @@
-//! What the server is and has, apart from its data: addresses, its log, replication origins, snapshots as values.
+//! What the server is and has, apart from its data: addresses, its log, snapshots as values.
 //!
-//! What PostgreSQL lists of parts that Redoubt does not have (shared memory segments, memory contexts, SLRU caches) is
-//! empty: there are none.
+//! What PostgreSQL lists of parts that Redoubt does not have (shared memory segments, memory contexts, SLRU caches, WAL
+//! files, temporary files with names) is empty: there are none.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use redoubt_catalog::rows::{PgDatabase, PgReplicationOrigin};
+use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Inet, Oid, Rows, SnapshotValue, types};
 use redoubt_sql::keywords::{self, Category};
@@ -25,11 +25,6 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_last_committed_xact": commit_timestamp;
     "pg_xact_commit_timestamp": commit_timestamp;
     "pg_xact_commit_timestamp_origin": commit_timestamp;
-    "pg_replication_origin_oid": origin;
-    "pg_replication_origin_progress": origin_progress;
-    "pg_replication_origin_session_is_setup": no_origin;
-    "pg_replication_origin_session_progress": origin_must_be_set_up;
-    "pg_replication_origin_session_reset": origin_must_be_set_up;
     "pg_collation_actual_version": collation_version;
     "pg_database_collation_actual_version": database_version;
 };
@@ -40,6 +35,12 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_get_shmem_allocations": none;
     "pg_get_backend_memory_contexts": none;
     "pg_stat_get_slru": none;
+    "pg_ls_waldir": none;
+    "pg_ls_archive_statusdir": none;
+    "pg_ls_logicalmapdir": none;
+    "pg_ls_logicalsnapdir": none;
+    "pg_ls_tmpdir_noargs": none;
+    "pg_ls_tmpdir_1arg": none;
     "pg_tablespace_databases": databases_of_tablespace;
 };
 
@@ -124,35 +125,6 @@ fn rotate_log_file(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datu
 fn commit_timestamp(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
         .hint("Make sure the configuration parameter \"track_commit_timestamp\" is set."))
-}
-
-fn origin_named(env: &Env<'_>, name: &str) -> PgResult<Option<Oid>> {
-    let origins = env.catalog.scan::<PgReplicationOrigin>()?;
-    Ok(origins.iter().find(|origin| &*origin.roname == name).map(|origin| origin.roident))
-}
-
-fn origin(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(origin_named(env, args[0].as_str()?)?.map_or(Datum::Null, Datum::Oid))
-}
-
-/// Nothing is replicated from anywhere, so that an origin has made no progress.
-fn origin_progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let name = args[0].as_str()?;
-    match origin_named(env, name)? {
-        Some(_) => Ok(Datum::Null),
-        None => {
-            let message = format!("replication origin \"{name}\" does not exist");
-            Err(PgError::new(code::UNDEFINED_OBJECT, message))
-        }
-    }
-}
-
-fn no_origin(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Bool(false))
-}
-
-fn origin_must_be_set_up(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "no replication origin is configured"))
 }
 
 fn collation_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

@@ -23,6 +23,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_tablespace_size_name": tablespace_size_by_name;
     "pg_tablespace_location": tablespace_location;
     "pg_relation_filenode": relation_filenode;
+    "pg_filenode_relation": filenode_relation;
     "pg_size_pretty": size_pretty;
     "pg_size_pretty_numeric": size_pretty_numeric;
     "pg_size_bytes": size_bytes;
@@ -34,13 +35,14 @@ type Context<'a> = CallContext<'a>;
 /// Bytes of a page, which is also the unit that storage grows by.
 const PAGE_BYTES: i64 = 8192;
 const DEFAULT_TABLESPACE: Oid = 1663;
-const GLOBAL_TABLESPACE: Oid = 1664;
 
 /// Pages of a relation's main fork; a view has none.
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
         let table = relation.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok());
-        return table.map_or(Ok(0), |table| Ok(env.scope.open(table)?.heap.overflow_blocks()?.into()));
+        // A rule may have turned its table into a view.
+        let table = env.catalog.relation_by_oid(table.unwrap_or(0))?.filter(|table| table.has_storage());
+        return table.map_or(Ok(0), |table| Ok(env.scope.open(table.oid)?.heap.overflow_blocks()?.into()));
     }
     if !has_storage(relation.kind) {
         return Ok(0);
@@ -90,7 +92,7 @@ fn table_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 fn index_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     let mut sum = 0;
     for index in env.catalog.indexes_of(relation)? {
-        sum += i64::from(index.open(env.scope.engine())?.nblocks());
+        sum += main_pages(env, &*env.scope.relation(index.oid)?)?;
     }
     Ok(sum)
 }
@@ -180,14 +182,9 @@ fn tablespace_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
     }
 }
 
-/// Shared relations are in `pg_global`, all others in `pg_default`, whose size is told as far as it
-/// is the current database's.
+/// The size is told as far as it is the current database's.
 fn tablespace_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
-    match oid {
-        GLOBAL_TABLESPACE => Ok(Datum::Int8(sum_sizes(env, |class| class.relisshared)?)),
-        DEFAULT_TABLESPACE => Ok(Datum::Int8(sum_sizes(env, |class| !class.relisshared)?)),
-        _ => Err(PgError::unsupported("the size of a tablespace")),
-    }
+    sum_sizes(env, |class| is_in_tablespace(class, oid)).map(Datum::Int8)
 }
 
 /// Tablespaces are names only: all is in one volume.
@@ -201,10 +198,24 @@ fn tablespace_location(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
 }
 
 fn relation_filenode(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(match relation(env, args)?.filter(|relation| has_storage(relation.kind)) {
-        Some(relation) => Datum::Oid(relation.class.relfilenode),
-        None => Datum::Null,
-    })
+    Ok(relation(env, args)?.and_then(|relation| filenode_of(&relation.class)).map_or(Datum::Null, Datum::Oid))
+}
+
+fn filenode_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (tablespace, node) = (args[0].as_oid()?, args[1].as_oid()?);
+    let found = env.catalog.scan::<PgClass>()?.into_iter().find(|class| {
+        filenode_of(class) == Some(node) && class.relpersistence != 't' && is_in_tablespace(class, tablespace)
+    });
+    Ok(found.map_or(Datum::Null, |class| Datum::Oid(class.oid)))
+}
+
+/// The catalogs whose `relfilenode` is 0 are found by their OIDs.
+fn filenode_of(class: &PgClass) -> Option<Oid> {
+    has_storage(class.relkind).then_some(if class.relfilenode == 0 { class.oid } else { class.relfilenode })
+}
+
+fn is_in_tablespace(class: &PgClass, tablespace: Oid) -> bool {
+    class.reltablespace == tablespace || (class.reltablespace, tablespace) == (0, DEFAULT_TABLESPACE)
 }
 
 /// The units of `pg_size_pretty`, and beyond which number of the unit before the next one is used.

@@ -31,6 +31,7 @@ pub enum ObjectType {
     Operator,
     OperatorClass,
     OperatorFamily,
+    Parameter,
     Policy,
     Procedure,
     Publication,
@@ -92,6 +93,7 @@ impl ObjectType {
             O::Statistics => "STATISTICS",
             O::Subscription => "SUBSCRIPTION",
             O::Tablespace => "TABLESPACE",
+            O::Parameter => "PARAMETER",
             O::Transform => "TRANSFORM",
             O::Trigger => "TRIGGER",
             O::TextSearchConfiguration => "TEXT SEARCH CONFIGURATION",
@@ -187,7 +189,10 @@ pub struct GrantRole {
     pub is_grant: bool,
     pub roles: Vec<Ident>,
     pub grantees: Vec<RoleSpec>,
-    pub admin_option: bool,
+    /// REVOKE ... OPTION FOR makes one of these three false.
+    pub admin_option: Option<bool>,
+    pub inherit_option: Option<bool>,
+    pub set_option: Option<bool>,
     pub granted_by: Option<RoleSpec>,
     pub behavior: DropBehavior,
 }

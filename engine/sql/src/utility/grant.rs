@@ -10,7 +10,7 @@ impl Cursor<'_> {
         let is_grant = self.expect_one(&["grant", "revoke"])? == "grant";
         let option = self.option_for(is_grant)?;
         let privileges = self.privileges()?;
-        if self.at("on") {
+        if self.at("on") && !matches!(option, Some("inherit" | "set")) {
             let (object, target) = self.grant_object()?;
             return self
                 .grant_rest(is_grant, privileges, object, target, option.is_some())
@@ -19,12 +19,12 @@ impl Cursor<'_> {
         self.grant_role(is_grant, privileges, option)
     }
 
-    /// REVOKE's GRANT OPTION FOR or ADMIN OPTION FOR.
+    /// REVOKE's GRANT OPTION FOR or the like for an option of a membership.
     fn option_for(&mut self, is_grant: bool) -> PgResult<Option<&'static str>> {
-        if is_grant || !self.at_any(&["grant", "admin"]) || !self.at_nth(1, "option") {
+        if is_grant || !self.at_any(&["grant", "admin", "inherit", "set"]) || !self.at_nth(1, "option") {
             return Ok(None);
         }
-        let word = self.expect_one(&["grant", "admin"])?;
+        let word = self.expect_one(&["grant", "admin", "inherit", "set"])?;
         self.expect_seq(&["option", "for"])?;
         Ok(Some(word))
     }
@@ -79,6 +79,7 @@ impl Cursor<'_> {
             (&["domain"], O::Domain),
             (&["language"], O::Language),
             (&["large", "object"], O::LargeObject),
+            (&["parameter"], O::Parameter),
             (&["schema"], O::Schema),
             (&["tablespace"], O::Tablespace),
             (&["type"], O::Type),
@@ -157,17 +158,29 @@ impl Cursor<'_> {
         let roles = privileges.into_iter().filter_map(|p| p.name).collect();
         self.expect(if is_grant { "to" } else { "from" })?;
         let grantees = self.role_list()?;
-        let admin_option = match is_grant {
-            true if self.eat("with") => {
-                self.expect_seq(&["admin", "option"])?;
-                true
-            }
-            true => false,
-            false => option.is_some(),
+        let options = match is_grant && self.eat("with") {
+            true => self.comma_list(|c| {
+                Ok((
+                    c.expect_one(&["admin", "inherit", "set"])?,
+                    c.expect_one(&["option", "true", "false"])? != "false",
+                ))
+            })?,
+            false => Vec::from_iter(option.map(|name| (name, false))),
         };
+        let [admin_option, inherit_option, set_option] = ["admin", "inherit", "set"]
+            .map(|wanted| options.iter().rfind(|(name, _)| *name == wanted).map(|(_, value)| *value));
         let granted_by = self.granted_by()?;
         let behavior = if is_grant { DropBehavior::Restrict } else { self.drop_behavior() };
-        let grant = GrantRole { is_grant, roles, grantees, admin_option, granted_by, behavior };
+        let grant = GrantRole {
+            is_grant,
+            roles,
+            grantees,
+            admin_option,
+            inherit_option,
+            set_option,
+            granted_by,
+            behavior,
+        };
         Ok(UtilityStatement::GrantRole(grant))
     }
 

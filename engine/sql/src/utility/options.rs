@@ -55,7 +55,7 @@ impl Cursor<'_> {
             Token::Plus | Token::Minus if matches!(self.peek_nth(1), Token::Number(..)) => {
                 self.numeric_value()
             }
-            Token::Word(_) => {
+            Token::Word(_) if !(self.at("operator") && *self.peek_nth(1) == Token::LParen) => {
                 if self.eat("none") {
                     return Ok(DefValue::None);
                 }

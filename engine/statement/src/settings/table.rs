@@ -86,7 +86,7 @@ parameters! {
     ClusterName "cluster_name" Kind::Text, "", Postmaster, [Inert], "Reporting and Logging / Process Title", NO_LOG;
     CommitDelay "commit_delay" Kind::Int(0, 100_000, Unit::None), "0", Superuser, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     CommitSiblings "commit_siblings" Kind::Int(0, 1000, Unit::None), "5", User, [Inert], "Write-Ahead Log / Settings", NO_WAL;
-    ComputeQueryId "compute_query_id" Kind::Enum(&["auto", "regress", "on", "off"]), "auto", Superuser, [Inert], "Statistics / Monitoring", NO_STATISTICS;
+    ComputeQueryId "compute_query_id" Kind::Enum(&["auto", "regress", "on", "off"]), "auto", Superuser, [], "Statistics / Monitoring", "Shows query identifiers in pg_stat_activity and EXPLAIN VERBOSE.";
     ConfigFile "config_file" Kind::Text, "", Internal, [SuperuserOnly], "File Locations", "The server's main configuration file.";
     ConstraintExclusion "constraint_exclusion" Kind::Enum(&["partition", "on", "off"]), "partition", User, [Explain], "Query Tuning / Other Planner Options", "Whose constraints are compared with a query's conditions: those of tables in inheritance trees, every table's, or none.";
     CpuIndexTupleCost "cpu_index_tuple_cost" Kind::Real(0.0, f64::MAX, Unit::None), "0.005", User, [Explain], "Query Tuning / Planner Cost Constants", "Cost of an index entry.";
@@ -419,6 +419,7 @@ parameters! {
     TransactionDeferrable "transaction_deferrable" Kind::Bool, "off", User, [NoResetAll NotInSample], "Client Connection Defaults / Statement Behavior", "Whether the current transaction is deferrable.";
     TransactionIsolation "transaction_isolation" Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]), "read committed", User, [NoResetAll NotInSample], "Client Connection Defaults / Statement Behavior", "Isolation level of the current transaction.";
     TransactionReadOnly "transaction_read_only" Kind::Bool, "off", User, [NoResetAll NotInSample], "Client Connection Defaults / Statement Behavior", "Whether the current transaction may only read.";
+    TransactionTimeout "transaction_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest time of a transaction, after which its session ends; 0 is no limit.";
     TransformNullEquals "transform_null_equals" Kind::Only(&Kind::Bool, &["off"]), "off", User, [], "Version and Platform Compatibility / Other Platforms and Clients", "Reads expr = NULL as expr IS NULL.";
     UnixSocketDirectories "unix_socket_directories" Kind::Text, "/tmp", Postmaster, [SuperuserOnly List], "Connections and Authentication / Connection Settings", "Directories of the Unix-domain sockets.";
     UnixSocketGroup "unix_socket_group" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [], "Connections and Authentication / Connection Settings", "Group of the socket files.";

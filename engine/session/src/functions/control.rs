@@ -1,0 +1,83 @@
+//! What monitoring reads from PostgreSQL's control file and WAL. Fields that have no counterpart here are NULL.
+
+use super::{Family, record, session_functions};
+use crate::session::Session;
+use redoubt_error::PgResult;
+use redoubt_functions::types::{BOOL, INT4, INT8, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
+use redoubt_functions::{CallContext, Datum};
+use redoubt_statement::env::StatementEnv;
+use redoubt_txn::Xid;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "xid_age": transaction_age;
+    "pg_control_system": system;
+    "pg_control_checkpoint": checkpoint;
+    "pg_walfile_name": |_, _, args| Ok(place_in_segment(&args[0])?.0);
+    "pg_walfile_name_offset": |_, _, args| {
+        let (name, offset) = place_in_segment(&args[0])?;
+        Ok(record([("file_name", TEXT, name), ("file_offset", INT4, offset)]))
+    };
+};
+
+/// A volume has one.
+const TIMELINE: i32 = 1;
+/// `wal_segment_size` is 2 to this power.
+const SEGMENT_BITS: u32 = 24;
+
+/// `relfrozenxid` and `datfrozenxid` always hold the first number. Nothing ever needs freezing, so its age is 0.
+fn transaction_age(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let now = env.tx.txn().top_xid().unwrap_or_else(|| env.facts.shared.engine.txns().next_xid());
+    Ok(Datum::Int4(match Xid::new(args[0].as_oid()?.into()) {
+        Xid::FIRST_NORMAL => 0,
+        xid if xid.is_normal() => now.low_bits().wrapping_sub(xid.low_bits()).cast_signed(),
+        _ => i32::MAX,
+    }))
+}
+
+fn system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let identifier = env.facts.shared.engine.space().system_identifier();
+    Ok(record([
+        ("pg_control_version", INT4, Datum::Null),
+        ("catalog_version_no", INT4, Datum::Null),
+        ("system_identifier", INT8, Datum::Int8(identifier.cast_signed())),
+        ("pg_control_last_modified", TIMESTAMPTZ, Datum::Null),
+    ]))
+}
+
+/// A start replays nothing, so the durable position is what a checkpoint is to PostgreSQL.
+fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let lsn = Datum::Lsn(Session::of(env.tx).instance.durable_end().get());
+    let next = env.facts.shared.engine.txns().next_xid();
+    Ok(record([
+        ("checkpoint_lsn", PG_LSN, lsn.clone()),
+        ("redo_lsn", PG_LSN, lsn.clone()),
+        ("redo_wal_file", TEXT, place_in_segment(&lsn)?.0),
+        ("timeline_id", INT4, Datum::Int4(TIMELINE)),
+        ("prev_timeline_id", INT4, Datum::Int4(TIMELINE)),
+        ("full_page_writes", BOOL, Datum::Bool(false)),
+        ("next_xid", TEXT, Datum::text(format!("{}:{}", next.get() >> 32, next.low_bits()))),
+        ("next_oid", OID, Datum::Null),
+        ("next_multixact_id", XID, Datum::Null),
+        ("next_multi_offset", XID, Datum::Null),
+        ("oldest_xid", XID, Datum::Oid(Xid::FIRST_NORMAL.low_bits())),
+        ("oldest_xid_dbid", OID, Datum::Null),
+        (
+            "oldest_active_xid",
+            XID,
+            Datum::Oid(env.scope.snapshot.in_progress().first().unwrap_or(&next).low_bits()),
+        ),
+        ("oldest_multi_xid", XID, Datum::Null),
+        ("oldest_multi_dbid", OID, Datum::Null),
+        ("oldest_commit_ts_xid", XID, Datum::Null),
+        ("newest_commit_ts_xid", XID, Datum::Null),
+        ("checkpoint_time", TIMESTAMPTZ, Datum::TimestampTz(env.facts.transaction_timestamp_us.get())),
+    ]))
+}
+
+/// The name that PostgreSQL gives the segment which ends at or after a position, and the offset in it.
+fn place_in_segment(position: &Datum) -> PgResult<(Datum, Datum)> {
+    let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
+    let last = lsn.wrapping_sub(1);
+    let name = format!("{TIMELINE:08X}{:08X}{:08X}", last >> 32, last as u32 >> SEGMENT_BITS);
+    Ok((Datum::text(name), Datum::Int4((lsn % (1 << SEGMENT_BITS)) as i32)))
+}

@@ -1,0 +1,184 @@
+//! Replication origins: where a tool that applies another database's changes keeps its position.
+//!
+//! Positions are stored as those of subscriptions are, and move with the commit of the rows. Origins have numbers below
+//! [`FIRST_NORMAL_OID`], where the subscriptions' begin.
+
+use crate::functions::{Family, session_functions};
+use crate::session::Session;
+use parking_lot::Mutex;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::index_oids::REPLICATION_ORIGIN_NAME;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{CatalogRow, PgReplicationOrigin};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::{LockMode, LockTag, LockWait};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+pub(crate) const BUILTINS: Family = session_functions! {
+    "pg_replication_origin_create": |env, _, args| Session::of(env.tx).create_origin(&args[0]);
+    "pg_replication_origin_drop": |env, _, args| Session::of(env.tx).drop_origin(&args[0]);
+    "pg_replication_origin_oid": |env, _, args| Ok(Session::of(env.tx).find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
+    "pg_replication_origin_advance": |env, _, args| Session::of(env.tx).advance_origin(&args[0], lsn(&args[1])?);
+    "pg_replication_origin_progress": |env, _, args| Session::of(env.tx).origin_progress(Some(&args[0]));
+    "pg_replication_origin_session_setup": |env, _, args| Session::of(env.tx).set_up_origin(&args[0]);
+    "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::of(env.tx).origin.borrow().is_some()));
+    "pg_replication_origin_session_progress": |env, _, _| Session::of(env.tx).origin_progress(None);
+    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().map(|_| Datum::Void).ok_or_else(not_set_up);
+    "pg_replication_origin_xact_setup": |env, _, args| Session::of(env.tx).set_origin_lsn(lsn(&args[0])?).ok_or_else(not_set_up);
+    "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_origin_lsn(0).unwrap_or(Datum::Void));
+};
+
+/// The origins that sessions have set up, with their process ids.
+pub(crate) type Holders = Mutex<FxHashMap<Oid, i32>>;
+
+/// The origin that a session has to itself.
+pub(crate) struct SessionOrigin {
+    holders: Arc<Holders>,
+    id: Oid,
+    /// The position that commits move it to.
+    remote_lsn: u64,
+}
+
+impl Drop for SessionOrigin {
+    fn drop(&mut self) {
+        self.holders.lock().remove(&self.id);
+    }
+}
+
+impl Session {
+    /// Before a commit: a transaction that has written moves the session's origin forward.
+    pub(crate) fn record_origin_progress(&self) -> PgResult<()> {
+        let Some((id, remote_lsn)) = self.pending_origin_progress()? else { return Ok(()) };
+        self.lock_origin(id)?;
+        self.tx().txn().advance_origin(id, remote_lsn)
+    }
+
+    /// An origin remembers one undecided transaction only.
+    pub(crate) fn check_no_origin_progress(&self) -> PgResult<()> {
+        self.pending_origin_progress()?.map_or(Ok(()), |_| {
+            Err(PgError::unsupported("PREPARE of a transaction that moves a replication origin"))
+        })
+    }
+
+    fn pending_origin_progress(&self) -> PgResult<Option<(Oid, u64)>> {
+        let Some(SessionOrigin { id, remote_lsn, .. }) = *self.origin.borrow() else { return Ok(None) };
+        let moves = self.facts.backend.top_xid().is_some() && remote_lsn > self.txns().origin_progress(id)?;
+        Ok(moves.then_some((id, remote_lsn)))
+    }
+
+    fn find_origin(&self, name: &Datum) -> PgResult<Option<Oid>> {
+        let rows: Vec<PgReplicationOrigin> = StatementScope::latest(self.tx())?
+            .catalog()
+            .probe(REPLICATION_ORIGIN_NAME, std::slice::from_ref(name))?;
+        Ok(rows.first().map(|row| row.roident))
+    }
+
+    fn origin_named(&self, name: &Datum) -> PgResult<Oid> {
+        let message = format!("replication origin \"{}\" does not exist", name.as_str()?);
+        self.find_origin(name)?.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, message))
+    }
+
+    /// Until the transaction ends. Number 0 stands for the choice of new numbers.
+    fn lock_origin(&self, object: Oid) -> PgResult<()> {
+        if self.in_recovery() {
+            return Err(PgError::new(
+                code::READ_ONLY_SQL_TRANSACTION,
+                "cannot manipulate replication origins during recovery",
+            ));
+        }
+        let tag = LockTag::Object { database: 0, class: PgReplicationOrigin::CATALOG.oid, object, sub: 0 };
+        self.tx().txn().lock(tag, LockMode::Exclusive, LockWait::Block).map(drop)
+    }
+
+    /// Locks an origin that no session has set up.
+    fn lock_unused_origin(&self, name: &Datum) -> PgResult<Oid> {
+        let mut id = 0;
+        // It may be replaced during the wait.
+        while let found = self.origin_named(name)?
+            && found != id
+        {
+            id = found;
+            self.lock_origin(id)?;
+        }
+        let Some(pid) = self.instance.origins.lock().get(&id).copied() else { return Ok(id) };
+        Err(PgError::new(
+            code::OBJECT_IN_USE,
+            format!("replication origin with ID {id} is already active for PID {pid}"),
+        ))
+    }
+
+    fn create_origin(&self, name: &Datum) -> PgResult<Datum> {
+        let name = name.as_str()?;
+        if name.starts_with("pg_") {
+            return Err(PgError::new(
+                code::RESERVED_NAME,
+                format!("replication origin name \"{name}\" is reserved"),
+            )
+            .detail("Origin names starting with \"pg_\" are reserved."));
+        }
+        self.lock_origin(0)?;
+        let scope = StatementScope::latest(self.tx())?;
+        let taken = scope.catalog().scan::<PgReplicationOrigin>()?;
+        let free = (1..FIRST_NORMAL_OID).find(|id| taken.iter().all(|row| row.roident != *id));
+        let roident = free.ok_or_else(|| {
+            PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "could not find free replication origin ID")
+        })?;
+        Ddl::new(scope.store(), &scope.path).insert(&PgReplicationOrigin { roident, roname: name.into() })?;
+        // A dropped origin may have had the number.
+        self.tx().txn().advance_origin(roident, 0).map(|()| Datum::Oid(roident))
+    }
+
+    fn drop_origin(&self, name: &Datum) -> PgResult<Datum> {
+        self.lock_unused_origin(name)?;
+        let scope = StatementScope::latest(self.tx())?;
+        Ddl::new(scope.store(), &scope.path)
+            .remove_all::<PgReplicationOrigin>(REPLICATION_ORIGIN_NAME, std::slice::from_ref(name))?;
+        Ok(Datum::Void)
+    }
+
+    fn advance_origin(&self, name: &Datum, remote_lsn: u64) -> PgResult<Datum> {
+        self.tx().txn().advance_origin(self.lock_unused_origin(name)?, remote_lsn).map(|()| Datum::Void)
+    }
+
+    /// Without a name, of the session's origin.
+    fn origin_progress(&self, name: Option<&Datum>) -> PgResult<Datum> {
+        if self.in_recovery() {
+            return Err(PgError::unsupported("a replication origin's progress on a reader"));
+        }
+        let own = || self.origin.borrow().as_ref().map(|origin| origin.id).ok_or_else(not_set_up);
+        let remote_lsn =
+            self.txns().origin_progress(name.map_or_else(own, |name| self.origin_named(name))?)?;
+        // The caller may tell its source to forget what lies before.
+        self.facts.backend.acknowledge(self.txns().last_commit());
+        Ok(if remote_lsn == 0 { Datum::Null } else { Datum::Lsn(remote_lsn) })
+    }
+
+    fn set_up_origin(&self, name: &Datum) -> PgResult<Datum> {
+        if self.origin.borrow().is_some() {
+            return Err(PgError::new(
+                code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "cannot setup replication origin when one is already setup",
+            ));
+        }
+        let (id, holders) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
+        holders.lock().insert(id, self.process_id());
+        self.origin.replace(Some(SessionOrigin { holders, id, remote_lsn: 0 }));
+        Ok(Datum::Void)
+    }
+
+    fn set_origin_lsn(&self, remote_lsn: u64) -> Option<Datum> {
+        self.origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
+        Some(Datum::Void)
+    }
+}
+
+fn lsn(value: &Datum) -> PgResult<u64> {
+    if let Datum::Lsn(lsn) = value { Ok(*lsn) } else { Err(value.mismatch("pg_lsn")) }
+}
+
+fn not_set_up() -> PgError {
+    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "no replication origin is configured")
+}
