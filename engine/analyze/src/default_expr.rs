@@ -214,7 +214,10 @@ pub fn analyze_generated(
     }
     let is_retyped =
         table.desc.position(&column.name).is_some_and(|at| table.desc.attrs[at].type_oid != column.type_oid);
-    if (is_retyped || !was_checked(raw)) && !is_immutable(&expr) {
+    if (is_retyped || !was_checked(raw))
+        && !is_immutable(&expr)
+        && !analyzer.env.is_immutable_when_inlined(&expr)?
+    {
         let message = "generation expression is not immutable";
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
@@ -256,8 +259,9 @@ pub fn analyze_index_expression(
     table: &TableShape,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
+    let env = context.env;
     let expr = analyze_expression(raw, Place::IndexExpression, Some(table), context)?;
-    if was_checked(raw) || is_immutable(&expr) {
+    if was_checked(raw) || is_immutable(&expr) || env.is_immutable_when_inlined(&expr)? {
         return Ok(expr);
     }
     let message = "functions in index expression must be marked IMMUTABLE";
@@ -273,8 +277,9 @@ pub fn analyze_index_predicate(
     table: &TableShape,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
+    let env = context.env;
     let expr = analyze_condition(raw, Place::IndexPredicate, "WHERE", table, context)?;
-    if was_checked(raw) || is_immutable(&expr) {
+    if was_checked(raw) || is_immutable(&expr) || env.is_immutable_when_inlined(&expr)? {
         return Ok(expr);
     }
     let message = "functions in index predicate must be marked IMMUTABLE";

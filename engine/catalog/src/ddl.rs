@@ -46,8 +46,7 @@ pub use objects::ObjectTies;
 pub use operators::{NewOperator, OperatorKey};
 pub use ranges::NewRange;
 pub use relations::NewRelation;
-pub use roles::MembershipOption;
-pub use roles::NewRole;
+pub use roles::{MembershipOption, NewRole};
 pub use sequences::NewSequence;
 pub use types::{NewDomain, NewEnumLabel};
 

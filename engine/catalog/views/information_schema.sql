@@ -189,7 +189,7 @@ WHERE c.relkind IN ('r', 'v', 'f', 'p') AND NOT pg_is_other_temp_schema(n.oid)
            OR has_column_privilege(c.oid, a.attnum, 'SELECT, INSERT, UPDATE, REFERENCES'));
 
 CREATE VIEW constraint_column_usage AS
-SELECT DISTINCT current_database()::sql_identifier, n.nspname::sql_identifier, c.relname::sql_identifier,
+SELECT current_database()::sql_identifier, n.nspname::sql_identifier, c.relname::sql_identifier,
        a.attname::sql_identifier, current_database()::sql_identifier, kn.nspname::sql_identifier,
        k.conname::sql_identifier
 FROM pg_constraint k JOIN pg_namespace kn ON kn.oid = k.connamespace

@@ -83,6 +83,16 @@ pub fn register() {
     extension::register(|symbol| {
         if symbol.contains(':') {
             CODE.get(symbol).copied()
+        } else if symbol == "unaccent_dict" {
+            // Applications declare this one again, as IMMUTABLE, in order to index it.
+            Some(Code::Scalar(|context, args| {
+                let symbol = if args.len() == 1 {
+                    "unaccent:unaccent(text)"
+                } else {
+                    "unaccent:unaccent(regdictionary,text)"
+                };
+                calls::call(context, symbol, args)
+            }))
         } else {
             tablefunc::code(symbol).or_else(|| regress::code(symbol))
         }

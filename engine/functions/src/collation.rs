@@ -9,7 +9,7 @@ mod padding;
 
 pub(crate) use locale::collator;
 pub use ops::{greatest, least, stand_in_call};
-pub use padding::nests_bpchar_domain;
+pub use padding::{nests_bpchar_domain, without_nested_padding};
 
 use crate::text::bpchar_key;
 use crate::text::unicode::Letters;

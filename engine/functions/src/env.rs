@@ -306,6 +306,15 @@ pub trait Env {
     /// Sends a notice or warning to the client.
     fn notice(&self, report: PgError);
 
+    /// Whether an analyzed expression is immutable once its calls of SQL functions are replaced by their bodies. This
+    /// crate cannot name the expression's type.
+    ///
+    /// # Errors
+    /// Those of analyzing the bodies.
+    fn is_immutable_when_inlined(&self, _expr: &dyn Any) -> PgResult<bool> {
+        Ok(false)
+    }
+
     /// The implementation itself, for functions of the crate that implements it.
     fn as_any(&self) -> &dyn Any;
 

@@ -180,6 +180,10 @@ impl Env for StatementEnv<'_> {
         self.tx.notice(report);
     }
 
+    fn is_immutable_when_inlined(&self, expr: &dyn Any) -> PgResult<bool> {
+        expr.downcast_ref().map_or(Ok(false), |expr| crate::inline::is_immutable_when_inlined(self, expr))
+    }
+
     fn as_any(&self) -> &dyn Any {
         self.facts
     }

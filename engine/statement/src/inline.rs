@@ -17,6 +17,34 @@ pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResul
     Inliner { env, open: Vec::new(), is_endless: false }.query(query)
 }
 
+/// Indexes, partition keys and generated columns may call a function whose body is immutable, whatever it is declared.
+pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> PgResult<bool> {
+    let (mut inliner, mut expr, mut done) =
+        (Inliner { env, open: Vec::new(), is_endless: false }, expr.clone(), Ok(()));
+    visit::rewrite(&mut expr, 0, &mut |node, _| {
+        // Only the volatility of the result matters, so neither strictness nor the cost of the arguments does.
+        if let Expr::Call(call) = node
+            && call.proc_oid >= FIRST_NORMAL_OID
+            && call.volatility != 'i'
+        {
+            match inliner.body(call) {
+                Ok(Some(body)) if is_immutable_body(&body) => call.volatility = 'i',
+                Ok(_) => {}
+                Err(error) => done = Err(error),
+            }
+        }
+        true
+    });
+    done.map(|()| redoubt_analyze::is_immutable(&expr))
+}
+
+fn is_immutable_body(body: &Query) -> bool {
+    body.target_list.iter().all(|target| {
+        redoubt_analyze::is_immutable(&target.expr)
+            && !visit::any(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+    })
+}
+
 struct Inliner<'a, 'e> {
     env: &'a StatementEnv<'e>,
     /// The functions whose bodies are being read.

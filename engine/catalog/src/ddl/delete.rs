@@ -351,7 +351,7 @@ impl Ddl<'_> {
     }
 
     /// Removes the row that an object has in its catalog.
-    fn remove_object_row(&self, object: ObjectAddress) -> PgResult<()> {
+    pub(super) fn remove_object_row(&self, object: ObjectAddress) -> PgResult<()> {
         let catalog = object.catalog()?;
         let (id, row) = object_row(self.store, object)?.ok_or_else(|| {
             PgError::internal(format!("could not find tuple {} in {}", object.object, catalog.name))

@@ -15,7 +15,7 @@ use redoubt_analyze::{
 use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, NewColumn, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgAttrdef;
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_functions::{Attribute, Oid, TupleDesc};
@@ -37,6 +37,17 @@ struct Change {
     new: NewColumn,
     /// What makes the new value; nothing for a generated column.
     cast: Option<Analyzed>,
+}
+
+impl Change {
+    /// Whether the column's index keys and operator classes stay what they are.
+    fn keeps_keys(&self, table: &Relation) -> bool {
+        let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new);
+        let is_text = |type_oid| matches!(type_oid, types::TEXT | types::VARCHAR);
+        (old.type_oid == new.type_oid || is_text(old.type_oid) && is_text(new.type_oid))
+            && old.collation == new.collation
+            && self.cast.as_ref().is_some_and(|cast| is_same_bytes(cast, self.attnum))
+    }
 }
 
 impl TypeChanges {
@@ -75,9 +86,7 @@ impl TypeChanges {
         let mut parts = Recreated::default();
         for (table, changes) in &self.tables {
             let scope = StatementScope::current(tx)?;
-            changes
-                .iter()
-                .try_for_each(|change| parts_on_column(&scope, table, change.attnum, &mut parts))?;
+            changes.iter().try_for_each(|change| parts_on_column(&scope, table, change, &mut parts))?;
         }
         parts.drop_all(tx)?;
         self.tables.into_iter().try_for_each(|(table, changes)| convert(tx, &table, changes))?;
@@ -97,8 +106,12 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         let value = cast
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
+        // An `integer` and an `oid` are stored with different tags.
+        let is_integer =
+            |type_oid| scope.catalog().base_type(type_oid, -1).map(|(base, _)| base == types::INT4);
+        let changes_tag = is_integer(desc.attrs[attnum as usize - 1].type_oid)? != is_integer(new.type_oid)?;
         // A domain's constraints are checked as the values are computed.
-        if !is_same_bytes(&value, attnum) || super::is_domain(&scope, new.type_oid)? {
+        if !is_same_bytes(&value, attnum) || changes_tag || has_constraints(&scope, new.type_oid)? {
             values.push((attnum, value));
         }
         desc = with_type(&desc, attnum, &new);
@@ -212,9 +225,15 @@ fn default_as(
 fn parts_on_column(
     scope: &StatementScope<'_>,
     relation: &Relation,
-    attnum: i16,
+    change: &Change,
     parts: &mut Recreated,
 ) -> PgResult<()> {
+    let attnum = change.attnum;
+    let is_kept = |index: &Index| {
+        change.keeps_keys(relation)
+            && index.predicate.is_none()
+            && index.columns.iter().all(|column| column.attnum != 0)
+    };
     let ddl = Ddl::new(scope.store(), &scope.path);
     let column = &relation.attributes[attnum as usize - 1].attname;
     for row in ddl.dependents_of(ObjectAddress::column(relation.oid, attnum))? {
@@ -227,11 +246,21 @@ fn parts_on_column(
         };
         match row.classid {
             class::RELATION => {
-                if let Some(index) = scope.catalog().index_by_oid(row.objid)? {
+                if let Some(index) = scope.catalog().index_by_oid(row.objid)?
+                    && !is_kept(&index)
+                {
                     parts.add_index(scope, &index)?;
                 }
             }
-            class::CONSTRAINT => parts.add_constraint(scope, row.objid)?,
+            class::CONSTRAINT => {
+                let key = scope
+                    .catalog()
+                    .constraint_by_oid(row.objid)?
+                    .filter(|key| matches!(key.contype, 'p' | 'u'));
+                if key.is_none() || !change.keeps_keys(relation) {
+                    parts.add_constraint(scope, row.objid)?;
+                }
+            }
             class::ATTRDEF => {
                 let (_, default) = ddl.find_oid::<PgAttrdef>(index_oids::ATTRDEF_OID, row.objid)?;
                 if default.adrelid == relation.oid && default.adnum != attnum {
@@ -268,6 +297,17 @@ fn adopt_type(
         ddl.drop_objects(&[old], Behavior::Restrict)?;
     }
     ddl.change_column_type(relation.oid, attnum, new)?;
+    let old_type = relation.desc.attrs[attnum as usize - 1].type_oid;
+    for index in scope.catalog().indexes_of(relation)? {
+        for (place, _) in (1..).zip(&index.columns).filter(|(_, column)| column.attnum == attnum) {
+            // An operator class may store another type.
+            ddl.change_column(index.oid, place, |row| {
+                if row.atttypid == old_type {
+                    (row.atttypid, row.atttypmod) = (new.type_oid, new.typmod);
+                }
+            })?;
+        }
+    }
     if let Some(expr) = default {
         let references = references_of(&expr);
         let mut objects = references.objects;
@@ -300,21 +340,25 @@ fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
 
 /// Whether the column's values stay as they are stored.
 fn is_same_bytes(transform: &Analyzed, attnum: i16) -> bool {
-    const VARCHAR_LENGTH: Oid = 669;
+    /// The functions that apply the modifiers of `varchar` and `varbit`.
+    const LENGTHS: [Oid; 2] = [669, 1687];
+    /// Those of `timestamp`, `timestamptz`, `time` and `timetz`.
+    const PRECISIONS: [Oid; 4] = [1961, 1967, 1968, 1969];
+    const MAX_PRECISION: i32 = 6;
     const NUMERIC_LENGTH: Oid = 1703;
     match transform {
         Analyzed::Var(var) => var.attno == attnum,
-        // An `integer` and an `oid` are stored with different tags.
-        Analyzed::Relabel { arg, ty, .. } => {
-            (arg.ty().type_oid == types::INT4) == (ty.type_oid == types::INT4) && is_same_bytes(arg, attnum)
-        }
+        Analyzed::Relabel { arg, .. } => is_same_bytes(arg, attnum),
         // A `numeric` that gets more digits before the point: the scale is the low half of the modifier.
         Analyzed::Call(call) if call.proc_oid == NUMERIC_LENGTH => {
             let (old, new) = (call.args[0].ty().typmod, call.ty.typmod);
             (0..=new).contains(&old) && old as u16 == new as u16 && is_same_bytes(&call.args[0], attnum)
         }
-        // A `varchar` that only gets more room.
-        Analyzed::Call(call) if call.proc_oid == VARCHAR_LENGTH => {
+        Analyzed::Call(call) if PRECISIONS.contains(&call.proc_oid) && call.ty.typmod == MAX_PRECISION => {
+            is_same_bytes(&call.args[0], attnum)
+        }
+        // A value that only gets more room.
+        Analyzed::Call(call) if LENGTHS.contains(&call.proc_oid) || PRECISIONS.contains(&call.proc_oid) => {
             (0..=call.ty.typmod).contains(&call.args[0].ty().typmod) && is_same_bytes(&call.args[0], attnum)
         }
         _ => false,
@@ -329,4 +373,13 @@ fn with_type(desc: &TupleDesc, attnum: i16, new: &NewColumn) -> TupleDesc {
     column.collation = new.collation;
     column.missing = None;
     TupleDesc::new(columns)
+}
+
+/// Whether a type is a domain whose values have to be computed: it checks them, or is over a type of the user's.
+fn has_constraints(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
+    let row = &scope.catalog().type_must(type_oid)?.row;
+    Ok(row.typtype == 'd'
+        && (row.typnotnull
+            || row.typbasetype >= redoubt_catalog::memory::FIRST_NORMAL_OID
+            || !scope.catalog().domain_constraints(type_oid)?.is_empty()))
 }

@@ -91,7 +91,7 @@ fn add_check(
     }
     let validate = check && !spec.attributes.not_valid;
     Ddl::new(scope.store(), &scope.path).create_constraint(&NewConstraint {
-        columns: references.columns.into_iter().filter(|attnum| *attnum > 0).collect(),
+        columns: columns_as_named(&expr),
         no_inherit: spec.no_inherit || spec.attributes.no_inherit,
         // A table that has no rows yet satisfies everything.
         validated: validate || !check,
@@ -151,4 +151,19 @@ fn merge_check(
         row.connoinherit |= no_inherit;
     })?;
     Ok(true)
+}
+
+/// The columns of a condition, in the order in which it names them.
+fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
+    let mut columns = Vec::new();
+    redoubt_analyze::visit::visit(expr, 0, &mut |node, _| {
+        if let redoubt_analyze::query::Expr::Var(var) = node
+            && var.attno > 0
+            && !columns.contains(&var.attno)
+        {
+            columns.push(var.attno);
+        }
+        true
+    });
+    columns
 }

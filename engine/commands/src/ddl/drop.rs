@@ -32,7 +32,14 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
                 let missing = match drop.object {
                     // PostgreSQL words it in two ways.
                     ObjectType::Trigger | ObjectType::Policy => {
-                        error.message().replace("\" for table \"", "\" for relation \"")
+                        match (error.message().rsplit_once("\" for table \""), &target.of) {
+                            (Some((object, _)), Some(table)) => {
+                                let table =
+                                    Vec::from_iter(table.parts.iter().map(|part| part.as_str())).join(".");
+                                format!("{object}\" for relation \"{table}\" does not exist")
+                            }
+                            _ => error.message().to_string(),
+                        }
                     }
                     ObjectType::Collation => error.message().replace(" for encoding \"UTF8\"", ""),
                     _ if error.code() == code::UNDEFINED_FUNCTION => missing_as_written(drop.object, target),

@@ -182,6 +182,7 @@ pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult
     let row = scope.catalog().constraint_by_oid(constraint)?;
     let row = row.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
     let (table, referenced) = (scope.relation(row.conrelid)?, scope.relation(row.confrelid)?);
+    tx.lock_relation(&scope, referenced.oid, LockMode::RowShare)?;
     let text = key_query(&scope, &row, false)?;
     let found = query_latest(tx, &text, 1)?;
     let Some(values) = found.first() else { return Ok(()) };

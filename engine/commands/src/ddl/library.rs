@@ -25,7 +25,7 @@ pub fn no_label_provider(provider: Option<&str>) -> PgError {
 }
 
 pub(super) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
-    check_built_in(library, &["regress", "plpgsql", "autoinc", "moddatetime", "tablefunc"])?;
+    check_built_in(library, &["regress", "plpgsql", "autoinc", "moddatetime", "tablefunc", "unaccent"])?;
     if !redoubt_routines::routine::is_library_trigger(symbol)
         && scope.tx.host.function(symbol).is_none()
         && scope.tx.host.set_function(symbol).is_none()

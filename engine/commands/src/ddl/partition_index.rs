@@ -56,6 +56,13 @@ pub(super) fn fill_new_index(
     for partition in locked_children(tx, table.oid)? {
         inherit_index(tx, partition.oid, &found, true)?;
     }
+    // A partition may have brought an index that a failed build has left.
+    let scope = StatementScope::current(tx)?;
+    for (part, _) in scope.catalog().tree_of(index)? {
+        if scope.catalog().index_by_oid(part)?.is_some_and(|part| !part.row.indisvalid) {
+            return Ddl::new(scope.store(), &scope.path).change_index(index, |row| row.indisvalid = false);
+        }
+    }
     Ok(())
 }
 

@@ -166,9 +166,11 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
         }
         if *attno > 0 {
             check_not_generated(table, *attno as usize - 1)?;
+        } else {
+            (0..table.desc.len()).try_for_each(|at| check_not_generated(table, at))?;
         }
     }
-    if !is_immutable(&expr) {
+    if !is_immutable(&expr) && !redoubt_functions::Env::is_immutable_when_inlined(&scope.env(), &expr)? {
         return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
     }
     if references.columns.is_empty() {

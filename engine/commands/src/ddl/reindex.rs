@@ -221,3 +221,27 @@ impl ReindexOptions {
         Ok(())
     }
 }
+
+/// Up to format 3, keys kept the trailing blanks of `bpchar` domains inside arrays and rows. Builds such indexes again.
+///
+/// # Errors
+/// `23505` if that has let duplicates in.
+pub fn rebuild_padded_keys(tx: Transaction<'_>) -> PgResult<()> {
+    let classes = StatementScope::current(tx)?.catalog().scan::<PgClass>()?;
+    for class in classes
+        .iter()
+        .filter(|class| class.oid >= FIRST_NORMAL_OID && class.relkind == 'i' && class.relpersistence != 't')
+    {
+        let scope = StatementScope::current(tx)?;
+        let Some(index) = scope.catalog().index_by_oid(class.oid)? else { continue };
+        let mut is_padded = false;
+        for column in &index.columns[..index.key_columns] {
+            is_padded |= redoubt_functions::collation::nests_bpchar_domain(&scope.env(), column.type_oid)?;
+        }
+        if is_padded && index.row.indisready {
+            tx.lock_relation(&scope, index.table, LockMode::AccessExclusive)?;
+            rebuild_index(tx, index.table, index.oid)?;
+        }
+    }
+    Ok(())
+}

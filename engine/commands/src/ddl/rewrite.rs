@@ -56,7 +56,7 @@ pub(super) fn rewrite_table(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_rows_stored_nowhere_else(&scope, &*scope.relation(table)?)?;
-    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| expr.clone()).collect();
+    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| with_tableoid(expr.clone(), table)).collect();
     let mut evaluator = self::evaluator(&scope, &exprs, descs[0])?;
     scope.with_executor(|context| {
         rewrite_rows(tx, table, descs, |row| {
@@ -67,6 +67,18 @@ pub(super) fn rewrite_table(
             Ok(())
         })
     })
+}
+
+/// `tableoid` is the same in all rows that are rewritten.
+fn with_tableoid(mut expr: Expr, table: Oid) -> Expr {
+    const TABLEOID: i16 = -6;
+    redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
+        if matches!(node, Expr::Var(var) if var.attno == TABLEOID) {
+            *node = Expr::Const { value: Datum::Oid(table), ty: node.ty() };
+        }
+        true
+    });
+    expr
 }
 
 /// Passes every row through `change`. It is read as the first description says, and written as the second does.

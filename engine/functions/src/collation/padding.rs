@@ -2,8 +2,9 @@
 //! takes the catalog to tell that trailing blanks do not count. Values of a domain over `char(n)` all have one length.
 
 use super::{FIRST_USER_OID, ValueOrder};
-use crate::{Env, Oid, types};
+use crate::{Datum, Env, Oid, types};
 use redoubt_error::PgResult;
+use std::borrow::Cow;
 
 impl ValueOrder {
     /// The order of an element or a field: that of `bpchar` for a domain over it.
@@ -14,7 +15,7 @@ impl ValueOrder {
     }
 }
 
-/// Whether a type has an element or a field of a domain over `bpchar` without a length. Index keys and partition bounds,
+/// Whether a type has an element or a field of a domain over `bpchar` without a length. Search keys and partition bounds,
 /// which are compared without the catalog, tell apart values of it that are equal.
 ///
 /// # Errors
@@ -33,6 +34,20 @@ pub fn nests_bpchar_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
         Some(info) => is_or_nests(info.elem),
         None => Ok(false),
     }
+}
+
+/// What a B-tree's key is made of: the value without the trailing blanks of such elements and fields.
+///
+/// # Errors
+/// Those of reading the catalog.
+#[inline]
+pub fn without_nested_padding<'v>(env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
+    let type_oid = match value {
+        Datum::Array(array) if array.elem_type >= FIRST_USER_OID => array.elem_type,
+        Datum::Record(row) => row.type_oid,
+        _ => return Ok(Cow::Borrowed(value)),
+    };
+    ValueOrder::plain(type_oid).replaced(Some(env), value, &|_| Ok(None))
 }
 
 fn is_bpchar_domain(env: &dyn Env, mut type_oid: Oid) -> PgResult<bool> {

@@ -63,6 +63,18 @@ impl Instance {
         session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
         session.tx().ensure_transaction()?;
         let is_complete = redoubt_commands::ddl::bind_texts(session.tx(), FIRST_NORMAL_OID)?;
+        session.commit()?;
+        session.tx().ensure_transaction()?;
+        if let Err(error) = redoubt_commands::ddl::rebuild_padded_keys(session.tx()) {
+            let detail = error.fields().detail.as_deref();
+            tracing::warn!(
+                database,
+                error = error.message(),
+                detail,
+                "an index keeps its old keys until the next start"
+            );
+            return Ok(false);
+        }
         session.commit().map(|_| is_complete)
     }
 }

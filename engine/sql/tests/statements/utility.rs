@@ -228,7 +228,7 @@ fn roles_and_privileges() {
     check(
         "REVOKE ADMIN OPTION FOR a FROM b CASCADE",
         expect![
-            "REVOKE ROLE: GrantRole(GrantRole { roles: [a], grantees: [Name(b)], admin_option: true, behavior: Cascade })"
+            "REVOKE ROLE: GrantRole(GrantRole { roles: [a], grantees: [Name(b)], admin_option: Some(false), behavior: Cascade })"
         ],
     );
     check(
