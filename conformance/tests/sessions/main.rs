@@ -2,6 +2,8 @@
 
 mod configuration;
 mod neighbours;
+mod newer_dumps;
+mod origins;
 mod protocol;
 mod replication;
 mod serializable;

@@ -17,7 +17,6 @@ pub(crate) use queue::EventQueue;
 use crate::context::ExecContext;
 use crate::exec::Exec;
 use crate::triggers::{RowPlaces, Touched};
-use redoubt_access::Tid;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{ForeignKey, PgTrigger, TableRules};

@@ -176,6 +176,11 @@ impl Expression {
         }
     }
 
+    /// Whether it is a bare name.
+    pub fn is_one_name(&self) -> bool {
+        matches!(&self.words[..], [only] if self.origin.text.trim().trim_matches('"').eq_ignore_ascii_case(only))
+    }
+
     pub fn is_call(&self) -> bool {
         matches!(self.utility(), Some(UtilityStatement::Call(_)))
     }

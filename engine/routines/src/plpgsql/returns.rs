@@ -20,11 +20,19 @@ impl Machine<'_> {
             };
             return keep_value(&mut self.results, row);
         };
-        let value = self.value(value)?;
+        let (is_variable, value) = (value.is_one_name(), self.value(value)?);
         let function = self.function.clone();
         let result = match &function.shape {
             Shape::Void => Datum::Void,
-            Shape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1))?,
+            Shape::Scalar(oid) => match &value.datum {
+                // A record variable is a row of the result, which has one column.
+                Datum::Record(row)
+                    if is_variable && matches!(&row.desc.attrs[..], [only] if only.type_oid == *oid) =>
+                {
+                    row.fields[0].clone()
+                }
+                _ => self.cast(value.datum, value.ty, (*oid, -1))?,
+            },
             Shape::Row { type_oid, desc } => match value.datum {
                 Datum::Record(record) => {
                     exact_row(self, &record, *type_oid, desc, "wrong record type supplied in RETURN NEXT")?

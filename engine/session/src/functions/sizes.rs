@@ -209,9 +209,13 @@ fn filenode_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     Ok(found.map_or(Datum::Null, |class| Datum::Oid(class.oid)))
 }
 
-/// The catalogs whose `relfilenode` is 0 are found by their OIDs.
+/// Relations whose `relfilenode` is 0 are found by their OIDs.
 fn filenode_of(class: &PgClass) -> Option<Oid> {
-    has_storage(class.relkind).then_some(if class.relfilenode == 0 { class.oid } else { class.relfilenode })
+    (has_storage(class.relkind) || class.relkind == 't').then_some(if class.relfilenode == 0 {
+        class.oid
+    } else {
+        class.relfilenode
+    })
 }
 
 fn is_in_tablespace(class: &PgClass, tablespace: Oid) -> bool {

@@ -1,0 +1,107 @@
+//! What a plain dump of PostgreSQL 17 needs. PostgreSQL 15 has none of it, so no script can be recorded.
+
+use super::{ask, begin, start, wait_until};
+use redoubt_conformance::raw_client::RawClient;
+
+#[track_caller]
+fn check(client: &mut RawClient, steps: &[(&str, &str)]) {
+    for (sql, expected) in steps {
+        assert_eq!(ask(client, sql), *expected, "{sql}");
+    }
+}
+
+#[test]
+fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
+    let server = start("transaction-timeout", &[]);
+    let holder = &mut RawClient::session(server.port);
+    ask(holder, "SET transaction_timeout = '1h'; CREATE TABLE t (n int); SELECT pg_advisory_lock(1)");
+    for rest in [
+        "",
+        "SELECT pg_advisory_lock(1)",
+        "DO 'BEGIN LOOP BEGIN PERFORM 1; EXCEPTION WHEN OTHERS THEN END; END LOOP; END'",
+    ] {
+        let client = &mut RawClient::session(server.port);
+        // The timer of the first transaction must not outlast it.
+        ask(client, "BEGIN; SET transaction_timeout = '1h'; COMMIT");
+        let pid = ask(client, "SELECT pg_backend_pid()");
+        begin(
+            client,
+            &format!("BEGIN; SET transaction_timeout = 20; COMMIT; BEGIN; INSERT INTO t VALUES (1); {rest}"),
+        );
+        wait_until("the session ends", || {
+            ask(holder, &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}")) == "0"
+        });
+        let error = std::iter::from_fn(|| client.receive()).find(|message| message.kind == b'E');
+        assert_eq!(error.and_then(|error| error.field(b'C')).as_deref(), Some("25P04"), "{rest}");
+    }
+    assert_eq!(ask(holder, "SELECT count(*) FROM t"), "0");
+}
+
+#[test]
+fn maintain_allows_upkeep_and_nothing_else() {
+    let server = start("maintain", &[]);
+    let client = &mut RawClient::session(server.port);
+    check(
+        client,
+        &[
+            ("CREATE ROLE keeper; CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)", ""),
+            ("GRANT INSERT,MAINTAIN ON TABLE t TO keeper", ""),
+            (
+                "ALTER DEFAULT PRIVILEGES GRANT MAINTAIN ON TABLES TO keeper; CREATE MATERIALIZED VIEW m AS TABLE t",
+                "",
+            ),
+            (
+                "SELECT relacl FROM pg_class WHERE relname = 't'",
+                "{postgres=arwdDxt/postgres,keeper=am/postgres}",
+            ),
+            ("SET ROLE keeper; SELECT has_table_privilege('t', 'MAINTAIN')", "t"),
+            ("ANALYZE t; SELECT reltuples FROM pg_class WHERE relname = 't'", "1"),
+            ("TABLE t", "42501"),
+            ("CREATE INDEX ON t (n)", "42501"),
+        ],
+    );
+    let dump = std::process::Command::new("pg_dump")
+        .args(["-h", "127.0.0.1", "-U", "postgres", "-s", "-p", &server.port.to_string()])
+        .output()
+        .expect("pg_dump runs");
+    assert!(
+        dump.status.success()
+            && String::from_utf8_lossy(&dump.stdout).contains("GRANT INSERT ON TABLE public.t TO keeper"),
+        "{dump:?}"
+    );
+    let upkeep = [
+        "REINDEX TABLE t",
+        "REINDEX INDEX CONCURRENTLY t_pkey",
+        "CLUSTER t USING t_pkey",
+        "REFRESH MATERIALIZED VIEW m",
+        "DO 'BEGIN LOCK t; END'",
+    ];
+    check(client, &upkeep.map(|sql| (sql, "")));
+    check(client, &[("RESET ROLE; REVOKE ALL ON t, m FROM keeper; SET ROLE keeper", "")]);
+    check(client, &upkeep.map(|sql| (sql, "42501")));
+}
+
+#[test]
+fn memberships_have_options() {
+    let server = start("membership-options", &[]);
+    let (admin, member) = (&mut RawClient::session(server.port), &mut RawClient::session(server.port));
+    ask(admin, "CREATE ROLE team; CREATE ROLE ann NOINHERIT; CREATE TABLE t (); GRANT SELECT ON t TO team");
+    ask(member, "SET SESSION AUTHORIZATION ann");
+    for (change, read, set) in [
+        ("GRANT team TO ann WITH ADMIN OPTION, INHERIT TRUE GRANTED BY postgres", "", ""),
+        ("GRANT team TO ann WITH SET FALSE", "", "42501"),
+        ("REVOKE ADMIN OPTION FOR team FROM ann", "", "42501"),
+        ("ALTER ROLE ann INHERIT; REVOKE INHERIT OPTION FOR team FROM ann", "42501", "42501"),
+        ("REVOKE team FROM ann; GRANT team TO ann", "", ""),
+        ("GRANT team TO ann WITH INHERIT FALSE", "42501", ""),
+    ] {
+        check(admin, &[(change, "")]);
+        assert_eq!(
+            [ask(member, "TABLE t"), ask(member, "SET ROLE team; RESET ROLE")],
+            [read, set],
+            "{change}"
+        );
+    }
+    check(member, &[("GRANT team TO ann WITH INHERIT TRUE", "42501")]);
+    check(admin, &[("DROP TABLE t; DROP ROLE team; SELECT count(*) FROM pg_shseclabel", "0")]);
+}
