@@ -71,6 +71,7 @@ from statements s, ways w
 where (s.type is not null or not w.needs_rows)
   and not (s.sql ~ '^(execute|fetch|move|declare)' and coalesce(w.body, '') like '%1$s%')
   and not (s.sql like 'call%' and s.type is not null and w.name in ('into', 'sql'))
+  and not (s.sql ~ '^(insert|update|delete)' and w.name = 'scroll') -- PostgreSQL 15 gives no row here.
 group by s.id, s.sql order by s.id;
 
 -- A cursor over a utility statement outlives its function, and runs at the first fetch.

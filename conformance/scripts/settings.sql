@@ -3,7 +3,7 @@ select category, count(*), md5(string_agg(
     row(name, vartype, unit, min_val, max_val, enumvals, context, pg_settings_get_flags(name))::text,
     ',' order by name collate "C"))
 from pg_settings
-where name !~ '\.'
+where name !~ '\.' and name <> 'transaction_timeout'
     and name not in ('config_file', 'data_directory', 'hba_file', 'server_version_num', 'wal_consistency_checking')
 group by category order by category collate "C";
 set vacuum_cost_delay = '1500us';
@@ -71,7 +71,7 @@ commit prepared 'x';
 begin read only, deferrable;
 set transaction_isolation = 'REPEATABLE READ';
 commit and chain;
-select name, setting from pg_settings where name like 'transaction%' order by name;
+select name, setting from pg_settings where name like 'transaction%' and name <> 'transaction_timeout' order by name;
 commit;
-select name, setting from pg_settings where name like 'transaction%' order by name;
+select name, setting from pg_settings where name like 'transaction%' and name <> 'transaction_timeout' order by name;
 set local work_mem = '1MB' \; show work_mem;

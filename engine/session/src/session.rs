@@ -136,9 +136,8 @@ impl Session {
         let user: Arc<str> = parameter("user").unwrap_or_default().into();
         let database_name: Arc<str> =
             parameter("database").filter(|name| !name.is_empty()).unwrap_or(&user).into();
-        let now = timestamp::now_us();
+        let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
         let found = crate::login::find(instance, &backend, &registration, &user, &database_name)?;
-        let seen_reloads = instance.reloads();
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_kept(&mut settings);
         apply_startup(&mut settings, &start.parameters, found.superuser)?;
