@@ -42,6 +42,9 @@ struct StrongSlot {
     count: AtomicU32,
     /// The highest commit that released a strong lock: whoever locks after it depends on it.
     released_lsn: AtomicU64,
+    /// The same for ACCESS EXCLUSIVE, which alone conflicts with a query. Queries must not wait for an ANALYZE or a CREATE INDEX
+    /// to become durable: without a write quorum it never does.
+    access_exclusive_lsn: AtomicU64,
 }
 
 /// One row of `pg_locks`.
@@ -415,6 +418,9 @@ impl LockManager {
         if !mode.is_weak() && lsn > Lsn::ZERO {
             // Before the lock goes, so that whoever gets it finds it.
             slot.released_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
+            if mode == LockMode::AccessExclusive {
+                slot.access_exclusive_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
+            }
         }
         if released == Released::Shared {
             let mut shard = self.shard(tag);
@@ -432,8 +438,10 @@ impl LockManager {
     /// Locks are released when a commit is appended, not when it is durable: whoever gets one depends on
     /// the commits that released it. A strong lock may follow many weak ones, so it depends on all there are.
     fn inherit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
-        let released = self.strong_slot(tag).released_lsn.load(Ordering::Acquire);
-        backend.depend_on(Lsn::new(released));
+        let slot = self.strong_slot(tag);
+        let released =
+            if mode == LockMode::AccessShare { &slot.access_exclusive_lsn } else { &slot.released_lsn };
+        backend.depend_on(Lsn::new(released.load(Ordering::Acquire)));
         if mode.is_strong() {
             backend.depend_on(self.last_commit());
         }
