@@ -10,11 +10,13 @@ pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
             bytes.try_into().ok().map(i64::from_le_bytes)
         }
         // A clone's first commit on an inherited page.
-        Op::FullImage { bytes } => {
-            let page =
-                Page::from_slice(bytes).ok().filter(|page| page.kind() == kinds::TRANSACTION_STATUS)?;
-            page.special().first_chunk().copied().map(i64::from_le_bytes)
-        }
+        Op::FullImage { bytes } => last_commit_time_us(&Page::from_slice(bytes).ok()?),
         _ => None,
     }
+}
+
+/// The time of the last commit on a page, if it is a status page.
+pub fn last_commit_time_us(page: &Page) -> Option<i64> {
+    let is_status = page.is_initialised() && page.kind() == kinds::TRANSACTION_STATUS;
+    is_status.then(|| page.special().first_chunk().copied().map(i64::from_le_bytes))?
 }

@@ -265,6 +265,7 @@ impl Member {
         messages.retain(|message| match message {
             Message::Fill(fill) if self.is_asked => fill.source == FillSource::Peer,
             Message::Images(images) if self.is_asked => images.source == FillSource::Peer,
+            Message::WriteMembership(write) if self.is_asked => write.is_notice_of_retirement(),
             _ if self.is_asked => matches!(message, Message::PageReply(_) | Message::Status(_)),
             Message::ReadPage(read) if lane == Lane::Reads => self.begin_read(read.request, 1),
             Message::ReadRange(range) => self.begin_read(range.first.request, range.wanted.count_ones()),
