@@ -17,6 +17,7 @@ pub(crate) mod writing;
 
 pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
 pub(crate) use orders::{contents_of, file_of};
+pub(crate) use router::overview::Overview;
 pub(crate) use router::{BoundRouter, RouterHandle};
 
 use crate::datadir::requests;

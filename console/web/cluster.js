@@ -13,7 +13,7 @@ const instancesOf = ({ instances, writer }) => instances?.length ? instances : w
 const isUp = (status, segment) => segment.ready && !status.nodes.some(node => node.node === segment.node && node.running === false);
 
 function storageTile(status) {
-  if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer is not on this machine');
+  if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer does not answer');
   const spare = status.writer.tolerates.writes;
   const note = spare < 0 ? 'Writes wait for nodes' : `Writes survive ${counted(spare, 'more failure')}`;
   return tile('#cluster', 'Storage', toneOf(spare), spare >= 2 ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
@@ -22,7 +22,7 @@ function storageTile(status) {
 
 function archiveTile(about, archiver) {
   if (!about.archives) return tile('#backups', 'Archive', '', 'Off', 'No backups are made');
-  if (!archiver) return tile('#backups', 'Archive', 'warn', 'Unknown', 'The archiver is not on this machine');
+  if (!archiver) return tile('#backups', 'Archive', 'warn', 'Unknown', 'The archiver does not answer');
   return tile('#backups', 'Archive', archiver.error ? 'bad' : 'good', archiver.error ? 'Failing' : 'Running',
     archiver.error ?? `${archiver.lag_ms} ms behind`);
 }
@@ -63,7 +63,7 @@ export function clusterPage({ about, status }) {
   };
   const part = (group, which) => group.segments.find(one => one.segment === group.change[which]);
   return [
-    section('Protection groups', table(groups, "The console on the writer's machine shows them.", {
+    section('Protection groups', table(groups, 'The writer does not answer.', {
       'Group': group => group.pg,
       ...Object.fromEntries(zones.map(zone => [`Zone ${zone ?? 'unknown'}`, inZone(zone)])),
       'Writes survive': survives('writes'),

@@ -1,7 +1,7 @@
 //! What all members of a cluster say of themselves.
 
+use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
-use crate::cluster::{self};
 use crate::datadir::control;
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::topology::Topology;
@@ -50,7 +50,7 @@ impl Status {
 
     fn as_reported(dir: &Path) -> Result<Self> {
         let home = |member: MemberName| dir.join(member.to_string());
-        let (mode, nodes) = match Topology::of(dir)? {
+        let (mode, Overview { instances, writer }, nodes) = match Topology::of(dir)? {
             Topology::Standby(_) => {
                 return Ok(Self {
                     mode: Kind::Standby,
@@ -64,6 +64,7 @@ impl Status {
             }
             Topology::Machine(machine) => (
                 Kind::Machine,
+                Overview::of_machine(dir, &machine),
                 Vec::from_iter(control::ask(&home(MemberName::Node(NodeId::new(machine.id))))),
             ),
             Topology::Processes => {
@@ -71,16 +72,9 @@ impl Status {
                     control::ask(&home(MemberName::Node(entry.node())))
                         .unwrap_or(NodeStatus::silent(entry.id, entry.zone))
                 };
-                (Kind::Processes, Cluster::read(dir)?.nodes.iter().map(ask).collect())
+                (Kind::Processes, Overview::of(dir), Cluster::read(dir)?.nodes.iter().map(ask).collect())
             }
         };
-        let writer = control::ask(&home(MemberName::Writer));
-        Ok(Self {
-            mode,
-            writer,
-            instances: Some(cluster::members(dir).unwrap_or_default()),
-            nodes,
-            ..Self::default()
-        })
+        Ok(Self { mode, writer, instances: Some(instances.unwrap_or_default()), nodes, ..Self::default() })
     }
 }

@@ -13,7 +13,6 @@ use crate::{cluster, program};
 use nodes::NodeUpgrade;
 use redoubt_quic::MemberName;
 use redoubt_session::cluster::{Member, Role};
-use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -156,12 +155,8 @@ fn wait_for_segments(dir: &Path) -> Result<()> {
 
 /// As the writer sees them. A paused cluster has none to wait for.
 fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
-    if cluster::members(dir).is_some_and(|members| members.is_empty()) {
-        return Some(Vec::new());
-    }
-    let stream = cluster::dial(dir, None, "writer/control").ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    serde_json::from_reader(BufReader::new(stream)).ok().map(|status: WriterStatus| status.groups)
+    let cluster::Overview { instances, writer } = cluster::Overview::of(dir);
+    instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))
 }
 
 fn wait<T>(whom: &str, look: impl Fn() -> Option<T>) -> Result<T> {

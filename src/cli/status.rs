@@ -17,7 +17,7 @@ pub(super) fn run(directory: &Path, json: bool) -> Result<()> {
 fn table(status: &Status) -> String {
     let mut out = match &status.writer {
         Some(writer) => writer_table(writer),
-        None if status.mode == Kind::Machine => "writer      not here\n".into(),
+        None if status.mode == Kind::Machine => "writer      does not answer\n".into(),
         None => "writer      not running\n".into(),
     };
     out.extend(status.writer.iter().filter_map(|writer| Some(survival_row(status.mode, writer.tolerates?))));

@@ -3,6 +3,7 @@
 
 mod delivery;
 mod events;
+pub(super) mod overview;
 mod peers;
 mod roles;
 mod store;

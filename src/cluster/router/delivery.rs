@@ -20,6 +20,8 @@ pub(super) enum Call {
     Gossip,
     /// Joins the connection to a socket in the router's directory.
     Dial(String),
+    /// Answered with the router's overview. Any member may ask.
+    Overview,
     Feed {
         writer: u64,
         reader: u64,
@@ -69,7 +71,7 @@ impl Router {
     /// Returns whether an instance of this machine has got the order.
     pub(super) fn execute(&mut self, call: &Call, files: &[OwnedFd]) -> bool {
         match *call {
-            Call::Gossip | Call::Dial(_) => false,
+            Call::Gossip | Call::Dial(_) | Call::Overview => false,
             Call::Feed { writer, reader } => self.tell(writer, &Order::Feed { reader }, files),
             Call::Tasks(run) => self.tell(run, &Order::Tasks, files),
             Call::Warm(run) => self.tell(run, &Order::Warm, files),

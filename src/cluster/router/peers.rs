@@ -3,6 +3,7 @@
 
 use super::delivery::{Call, Parcel};
 use super::events::{Event, EventSender};
+use super::overview::Overview;
 use super::view::Gossip;
 use crate::cluster::{orders, stream};
 use crate::datadir::members::Cluster;
@@ -176,18 +177,25 @@ impl Peers {
         }
     }
 
-    /// Storage nodes have certificates of the same authority, and no business here.
-    async fn accept(&self, socket: TcpStream) -> io::Result<Connection> {
+    /// Also returns whether the caller is an instance: storage nodes have certificates of the same authority.
+    async fn accept(&self, socket: TcpStream) -> io::Result<(Connection, bool)> {
         socket.set_nodelay(true)?;
         let connection = self.acceptor.accept(socket).await?;
         let is_instance =
             tls::names(connection.get_ref().1.peer_certificates().unwrap_or_default(), MemberName::Writer);
-        if is_instance { Ok(connection.into()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+        Ok((connection.into(), is_instance))
     }
 
     async fn answer(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
-        let mut connection = timeout(PATIENCE, self.accept(socket)).await??;
+        let (mut connection, is_instance) = timeout(PATIENCE, self.accept(socket)).await??;
         let ((other, call), session) = receive(&mut connection).await?;
+        if matches!(call, Call::Overview) {
+            let overview = tokio::task::spawn_blocking(move || Overview::of(&self.directory)).await?;
+            return send(&mut connection, &overview, &[]).await;
+        }
+        if !is_instance {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         self.introduce(other);
         let ours = match call {
             Call::Gossip => loop {

@@ -106,10 +106,14 @@ pub(super) fn keep_registered(
     thread::Builder::new().name("redoubt-routers".into()).spawn(run).map(drop)
 }
 
-fn register(metadata: &dyn MetadataStore, id: u16, peers: &Arc<Peers>) -> Result<()> {
+/// Where each router listens, after the revision of that list.
+pub(super) fn routers(metadata: &dyn MetadataStore) -> Result<(Option<u64>, BTreeMap<u16, SocketAddr>)> {
     let (revision, value) = metadata.read(ROUTERS_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
-    let mut routers: BTreeMap<u16, SocketAddr> =
-        serde_json::from_slice(&value.unwrap_or_default()).unwrap_or_default();
+    Ok((revision, serde_json::from_slice(&value.unwrap_or_default()).unwrap_or_default()))
+}
+
+fn register(metadata: &dyn MetadataStore, id: u16, peers: &Arc<Peers>) -> Result<()> {
+    let (revision, mut routers) = routers(metadata)?;
     routers.values().for_each(|address| peers.introduce(*address));
     if routers.insert(id, peers.address) != Some(peers.address) {
         metadata.compare_and_set(ROUTERS_KEY, revision, &serde_json::to_vec(&routers)?)?;
