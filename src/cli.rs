@@ -74,7 +74,15 @@ pub(crate) struct Place {
 pub(crate) fn run() -> ExitCode {
     let arguments = Arguments::parse();
     let is_terminal = std::io::stderr().is_terminal();
-    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(is_terminal).with_target(false).init();
+    // Its table says which nodes it has connected to.
+    let is_quiet = matches!(arguments.command, Command::Ctl(ctl::Command::Node(_)));
+    let level = if is_quiet { tracing::Level::WARN } else { tracing::Level::INFO };
+    tracing_subscriber::fmt()
+        .with_max_level(level)
+        .with_writer(std::io::stderr)
+        .with_ansi(is_terminal)
+        .with_target(false)
+        .init();
     progress::set_display(output::progress_bar);
     let done = match arguments.command {
         Command::Start(arguments) => start::run(arguments),

@@ -1,11 +1,13 @@
 //! Which storage nodes answer this machine now. It needs no writer.
 
-use crate::datadir::members::Cluster;
+use crate::datadir::members::{Cluster, Endpoints};
 use crate::error::Result;
 use redoubt_client::Receiver;
 use redoubt_protocol::NodeId;
-use redoubt_quic::{MemberName, QuicTransport};
+use redoubt_quic::{Addresses, MemberName, NodeAddress, QuicTransport};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -17,11 +19,29 @@ pub(crate) fn unreachable_nodes(dir: &Path) -> Result<Vec<NodeId>> {
     let identity = cluster
         .identity(own_node.map_or(MemberName::Writer, |node| MemberName::Node(NodeId::new(node.id))))?;
     let mut silent = cluster.node_ids();
-    let transport = QuicTransport::start(&identity, &silent, cluster.endpoints()?, &Receiver::new())?;
+    let transport = QuicTransport::start(
+        &identity,
+        &silent,
+        Arc::new(FromAnywhere(cluster.endpoints()?)),
+        &Receiver::new(),
+    )?;
     let begun = Instant::now();
     while !silent.is_empty() && begun.elapsed() < PATIENCE {
         std::thread::park_timeout(Duration::from_millis(10));
         silent.retain(|node| !transport.is_connected(*node));
     }
     Ok(silent)
+}
+
+/// A command may run where the member's own address is not: outside its container, say.
+struct FromAnywhere(Arc<Endpoints>);
+
+impl Addresses for FromAnywhere {
+    fn source(&self) -> IpAddr {
+        if self.0.source().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+    }
+
+    fn address(&self, node: NodeId) -> Option<NodeAddress> {
+        self.0.address(node)
+    }
 }

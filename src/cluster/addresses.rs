@@ -28,7 +28,7 @@ impl Target {
     fn among(&self, serving: &[&Member]) -> Vec<u16> {
         let is_wanted = |member: &Member| match self {
             Self::Writer => member.role == Role::Writer,
-            Self::Readers => member.role == Role::Reader && member.lag_us <= MAX_LAG_US,
+            Self::Readers => member.role == Role::Reader && member.checked_lag_us() <= MAX_LAG_US,
             Self::Chosen(instances) => instances.contains(&member.id),
         };
         let found: Vec<u16> =

@@ -11,7 +11,7 @@ use crate::datadir::config::{self, AUTO_FILE};
 use crate::datadir::joining::Machine;
 use crate::datadir::options::Start;
 use crate::datadir::{directory, encryption, settings};
-use crate::error::{Context, Error, Result};
+use crate::error::{Context, Result};
 use files::{HBA_FILE, MAIN_FILE, SharedFile};
 use record::{Author, DEFAULT, INHERITED, Record, Replica, Step};
 use redoubt_client::{MetadataError, MetadataStore, Placement};
@@ -109,7 +109,7 @@ pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
         Some(key) if key == own => Ok(()),
         Some(OFF) => Err("the cluster is not encrypted, but a master key is set".into()),
         Some(key) => Err(format!("the cluster is encrypted with master key {key}; REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND must give that first").into()),
-        None => Err(Error::Unavailable("the cluster's configuration is not known yet; start one of its members first".into())),
+        None => Err(MetadataError::Failed("it lacks the configuration until an existing member starts".into()).into()),
     }
 }
 
@@ -315,7 +315,9 @@ impl SharedConfig {
                 self.note_arguments(&mut replica);
             }
         }
-        if scope == Scope::Reload || (scope == Scope::Edits && replica.record != received) {
+        // What an older directory brings is news to the others, as an edit is.
+        let publishes = scope == Scope::Edits || before.is_none();
+        if scope == Scope::Reload || (publishes && replica.record != received) {
             note_reload(&mut replica.record, self.author());
         }
         if before.as_ref() != Some(&replica) {

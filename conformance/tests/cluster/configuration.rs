@@ -233,10 +233,10 @@ fn directories_from_before_keep_their_files_and_are_told() {
     all.write("i2/pg_hba.conf", CLOSED);
     all.write("i1/postgresql.auto.conf", "work_mem = 7MB");
     [1, 2, 3].into_iter().for_each(|id| all.start(id, ""));
+    wait("the first is told", || all.read("i1.log").contains("pg_hba.conf differs"));
     all.reload(1);
     assert_eq!([1, 2, 3].map(|id| all.is_closed(id)), [false, true, true]);
     (1..).zip(["7MB", "4MB", "7MB"]).for_each(|(id, value)| all.wait_for(id, "SHOW work_mem", value));
-    assert!(all.read("i1.log").contains("pg_hba.conf differs"));
     assert_eq!(
         all.run("ctl config status -D i2").as_deref(),
         Ok("postgresql.auto.conf: work_mem differs: not set here, \"7MB\" in the cluster")
