@@ -24,6 +24,7 @@ mod links;
 mod membership;
 mod message;
 mod opening;
+mod ownership;
 mod planted;
 mod quorum;
 mod reader;
@@ -54,6 +55,10 @@ pub use membership::{
 };
 pub use message::*;
 pub use opening::{OpeningCore, OpeningState};
+pub use ownership::{
+    ArchiveClaim, ArchiveWriter, ClusterHome, Departure, FolderListing, Lineage, OwnerRecord, OwnershipCore,
+    OwnershipStep,
+};
 pub use planted::Planted;
 pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, overlaps};
 pub use reader::{Accepted, ReaderCore, StreamError};

@@ -60,6 +60,20 @@ pub enum Planted {
     TimeoutTakenForNamed,
     /// A writer names and installs memberships after another has taken a newer epoch.
     DeposedNames,
+    /// A copied directory takes its original's folder of the archive.
+    ArchiveTakenByCopy,
+    /// A writer lists the archive before it has sealed it, and not again.
+    ArchiveListedBeforeSeal,
+    /// An owner counts objects as archived although the folder is sealed.
+    ArchiveSealIgnored,
+    /// A new owner sets no fence against late objects.
+    ArchiveUnfenced,
+    /// A stranger's log is continued because it ends at an LSN that the volume has.
+    ArchiveLsnTrusted,
+    /// A writer takes a new folder without saying so in the old one.
+    ArchiveLeftSilently,
+    /// An owner does not notice that the store has lost its last objects.
+    ArchiveRollbackIgnored,
     /// A reader lets its pages be seen between the records of a mini-transaction.
     HalfMtrShown,
     /// A reader takes records that are not durable.

@@ -1,6 +1,7 @@
 //! The storage tier under one seed: the real nodes on disks that forget, tear and rot, writers that are killed and
 //! overtaken, a network that loses, repeats and reorders, and checkers that ask nobody. See the README.
 
+mod archives;
 mod checks;
 mod compute;
 mod disk;
@@ -21,6 +22,7 @@ mod trace;
 mod truth;
 mod world;
 
+pub use archives::run_archives;
 pub use disk::FlushBug;
 pub use faults::{Coverage, Fault, FaultPlan, MUST_HAPPEN};
 pub use leases::run_leases;

@@ -9,3 +9,10 @@ fn nothing_is_found() {
         assert_eq!(run_leases(seed, Wrong::default()), Ok(()), "seed {seed}");
     }
 }
+
+#[test]
+fn an_archive_has_one_owner() {
+    for seed in 0..400 {
+        assert_eq!(redoubt_sim::run_archives(seed, Wrong::default()), Ok(()), "seed {seed}");
+    }
+}

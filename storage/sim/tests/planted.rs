@@ -76,6 +76,24 @@ fn wrong_repairs_are_caught() {
 }
 
 #[test]
+fn wrong_owners_of_an_archive_are_caught() {
+    for (planted, expect) in [
+        (Planted::ArchiveTakenByCopy, "a copy owns its original's folder"),
+        (Planted::ArchiveListedBeforeSeal, "a confirmed object is void"),
+        (Planted::ArchiveSealIgnored, "a confirmed object is void"),
+        (Planted::ArchiveUnfenced, "a folder mixes two histories"),
+        (Planted::ArchiveLsnTrusted, "a folder mixes two histories"),
+        (Planted::ArchiveLeftSilently, "a folder is left without a note"),
+        (Planted::ArchiveRollbackIgnored, "a cluster's log is not in its folder"),
+    ] {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        let seed = (0..400).find(|seed| redoubt_sim::run_archives(*seed, wrong) == Err(expect.into()));
+        println!("{planted:?}: seed {seed:?}");
+        assert!(seed.is_some(), "{planted:?} is not caught");
+    }
+}
+
+#[test]
 fn wrong_flushes_are_caught() {
     for flush in [FlushBug::NeverFlushed, FlushBug::ErrorSwallowed] {
         let wrong = Wrong { planted: Planted::None, flush };

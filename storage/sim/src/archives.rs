@@ -1,0 +1,398 @@
+//! The archive's ownership under one seed. Writers fail over and linger, clusters are copied while they run, and both the
+//! object store and the metadata store lose answers, hang and go back in time.
+//!
+//! A *twin* is a copy with the same home, as a snapshot of a machine is. A seed has twins or an object store that goes back,
+//! not both: the store would forget the fences between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{
+    ArchiveClaim, ArchiveWriter, ClusterHome, FolderListing, Lineage, OwnerRecord, OwnershipCore,
+    OwnershipStep,
+};
+
+use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreFaults};
+use crate::readers::ensure;
+use crate::rng::Rng;
+use crate::run::Wrong;
+
+const FAULTS_MS: u64 = 2000;
+const END_MS: u64 = 4000;
+/// What a recovery voids; more than a writer appends in a run.
+const VOIDED_LSNS: u64 = 10_000;
+const MAX_CLUSTERS: usize = 5;
+
+/// An LSN and its content.
+type Record = (u64, u64);
+
+#[derive(Clone)]
+struct Cluster {
+    home: ClusterHome,
+    epoch: u64,
+    log: Vec<Record>,
+    next_lsn: u64,
+    /// The folder that it last owned.
+    folder: Option<u64>,
+}
+
+/// An object of the log. The store has it if it has its key.
+struct Object {
+    key: String,
+    folder: u64,
+    epoch: VolumeEpoch,
+    /// The position of its first record in the log.
+    start: usize,
+    records: Vec<Record>,
+    is_confirmed: bool,
+}
+
+impl Object {
+    fn upto(&self) -> Lsn {
+        Lsn::new(self.records.last().map_or(0, |(lsn, _)| *lsn))
+    }
+
+    fn is_part_of(&self, log: &[Record]) -> bool {
+        log.get(self.start..).is_some_and(|rest| rest.starts_with(&self.records))
+    }
+}
+
+#[derive(Clone)]
+enum Value {
+    Claim(ArchiveClaim),
+    Record(OwnerRecord),
+    Object,
+}
+
+enum Pending {
+    Step(OwnershipStep),
+    Put(usize),
+    Confirmation(Option<usize>),
+}
+
+struct Writer {
+    cluster: usize,
+    identity: ArchiveWriter,
+    /// Once it is deposed: how long the log was, and when its process ends.
+    deposed: Option<(usize, u64)>,
+    core: Option<OwnershipCore>,
+    pending: Option<Pending>,
+    claim_revision: Option<u64>,
+    record: (Option<u64>, OwnerRecord),
+    /// How many records it takes for archived, and the object with the last of them.
+    archived: (usize, Option<usize>),
+}
+
+struct World {
+    rng: Rng,
+    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "planted only"))]
+    wrong: Wrong,
+    now_ms: u64,
+    has_twins: bool,
+    metadata: SimulatedStore<usize, Value>,
+    store: SimulatedStore<usize, Value>,
+    clusters: Vec<Cluster>,
+    writers: Vec<Writer>,
+    objects: Vec<Object>,
+    /// The home of each folder's first owner.
+    homes: BTreeMap<u64, ClusterHome>,
+    /// Folders in which a departure was ever seen.
+    departed: BTreeSet<u64>,
+}
+
+/// Runs a seed.
+///
+/// # Errors
+/// When a folder mixes histories, loses what was confirmed, or goes to a copy, or a cluster is not archived in the end.
+pub fn run_archives(seed: u64, wrong: Wrong) -> Result<(), String> {
+    let faults =
+        |goes_back: bool| StoreFaults { rollback: 10 * u64::from(goes_back), ..StoreFaults::UNRELIABLE };
+    let first =
+        Cluster { home: ClusterHome::default(), epoch: 0, log: Vec::new(), next_lsn: 1, folder: None };
+    let mut world = World {
+        rng: Rng::new(seed, 0),
+        wrong,
+        now_ms: 0,
+        has_twins: seed.is_multiple_of(2),
+        metadata: SimulatedStore::new(seed, faults(seed.is_multiple_of(3))),
+        store: SimulatedStore::new(!seed, faults(seed % 4 == 1)),
+        clusters: vec![first],
+        writers: Vec::new(),
+        objects: Vec::new(),
+        homes: BTreeMap::new(),
+        departed: BTreeSet::new(),
+    };
+    world.start_writer(0);
+    for now_ms in 0..END_MS {
+        world.now_ms = now_ms;
+        if now_ms < FAULTS_MS {
+            world.strike();
+        } else {
+            (world.metadata.faults, world.store.faults) = Default::default();
+        }
+        while let Some((id, answer)) = world.metadata.poll(now_ms).or_else(|| world.store.poll(now_ms)) {
+            world.on_answer(id, answer);
+        }
+        (0..world.writers.len()).try_for_each(|id| world.act(id))?;
+        if now_ms % 100 == 99 {
+            world.check_folders()?;
+        }
+    }
+    let is_archived = |cluster: &Cluster| {
+        let folder = cluster.folder.unwrap_or(0);
+        let listed = world.list(folder, &world.record_of(folder));
+        world.unbroken(&listed).0 == cluster.log.len()
+            && listed.iter().all(|at| world.objects[*at].is_part_of(&cluster.log))
+    };
+    ensure(world.clusters.iter().all(is_archived), "a cluster's log is not in its folder")
+}
+
+fn claim_key(cluster: usize) -> String {
+    format!("claim-{cluster}")
+}
+
+fn record_key(folder: u64) -> String {
+    format!("{folder}/owner")
+}
+
+impl World {
+    fn strike(&mut self) {
+        let at = self.rng.below(self.clusters.len());
+        if self.rng.permille(80) {
+            let cluster = &mut self.clusters[at];
+            cluster.log.push((cluster.next_lsn, self.rng.next()));
+            cluster.next_lsn += 1;
+        }
+        if self.rng.permille(8) {
+            self.start_writer(at);
+        }
+        if self.clusters.len() < MAX_CLUSTERS && self.rng.permille(3) {
+            let (mut copy, id) = (self.clusters[at].clone(), self.clusters.len());
+            if !self.has_twins || self.rng.permille(200) {
+                copy.home.id = id as u64;
+            }
+            if let Some(claim) = self.metadata.peek(&claim_key(at)).cloned() {
+                self.metadata.put(&claim_key(id), claim);
+            }
+            self.clusters.push(copy);
+            self.start_writer(id);
+            // A cold copy: the original starts again too, and both use the same LSNs.
+            if self.rng.permille(500) {
+                self.start_writer(at);
+            }
+        }
+    }
+
+    fn start_writer(&mut self, at: usize) {
+        let cluster = &mut self.clusters[at];
+        for writer in self.writers.iter_mut().filter(|writer| writer.cluster == at) {
+            writer.deposed.get_or_insert((cluster.log.len(), self.now_ms + self.rng.between(0, 300)));
+        }
+        // Attempts to open the volume that failed have used epochs too.
+        cluster.epoch += self.rng.between(1, 2);
+        cluster.next_lsn += VOIDED_LSNS;
+        let (token, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
+        self.writers.push(Writer {
+            cluster: at,
+            identity: ArchiveWriter { token, epoch, home: cluster.home },
+            deposed: None,
+            core: None,
+            pending: None,
+            claim_revision: None,
+            record: Default::default(),
+            archived: (0, None),
+        });
+    }
+
+    fn log_of(&self, id: usize) -> &[Record] {
+        let (writer, log) = (&self.writers[id], &self.clusters[self.writers[id].cluster].log);
+        &log[..writer.deposed.map_or(log.len(), |(length, _)| length)]
+    }
+
+    fn act(&mut self, id: usize) -> Result<(), String> {
+        let (writer, now_ms) = (&mut self.writers[id], self.now_ms);
+        let has_ended = writer.deposed.is_some_and(|(_, end_ms)| end_ms <= now_ms);
+        if writer.pending.is_some() || has_ended || self.rng.permille(700) {
+            return Ok(());
+        }
+        let core = writer.core.get_or_insert_with(|| OwnershipCore::new(writer.identity, self.rng.next()));
+        #[cfg(feature = "planted-bugs")]
+        core.plant(self.wrong.planted);
+        let (step, key) = (core.next_step(), claim_key(writer.cluster));
+        match step.clone() {
+            OwnershipStep::ReadClaim => self.metadata.read(now_ms, id, &key),
+            OwnershipStep::WriteClaim(claim) => {
+                self.metadata.compare_and_set(now_ms, id, &key, writer.claim_revision, Value::Claim(claim));
+            }
+            OwnershipStep::Search | OwnershipStep::List { .. } => self.store.read(now_ms, id, ""),
+            OwnershipStep::ReadRecord(folder) => self.store.read(now_ms, id, &record_key(folder)),
+            OwnershipStep::WriteRecord(folder, record) => {
+                self.store.compare_and_set(
+                    now_ms,
+                    id,
+                    &record_key(folder),
+                    writer.record.0,
+                    Value::Record(record),
+                );
+            }
+            OwnershipStep::Owned(folder) => return self.archive(id, folder),
+            OwnershipStep::Deposed(_) => return ensure(writer.deposed.is_some(), "the writer gives up"),
+        }
+        writer.pending = Some(Pending::Step(step));
+        Ok(())
+    }
+
+    fn archive(&mut self, id: usize, folder: u64) -> Result<(), String> {
+        let Writer { cluster, identity, deposed, archived: (start, _), .. } = self.writers[id];
+        let home = *self.homes.entry(folder).or_insert(identity.home);
+        ensure(home == identity.home, "a copy owns its original's folder")?;
+        if deposed.is_none()
+            && let Some(former) =
+                self.clusters[cluster].folder.replace(folder).filter(|former| *former != folder)
+            && self.metadata.rollbacks() + self.store.rollbacks() == 0
+        {
+            ensure(self.departed.contains(&former), "a folder is left without a note")?;
+            ensure(self.has_twins || self.homes[&former] != home, "a folder is left without a reason")?;
+        }
+        let records = self.log_of(id).get(start..).unwrap_or_default().to_vec();
+        self.writers[id].pending = Some(if records.is_empty() {
+            self.store.read(self.now_ms, id, &record_key(folder));
+            Pending::Confirmation(None)
+        } else {
+            let key = format!("{folder}/{}", self.objects.len());
+            self.store.compare_and_set(self.now_ms, id, &key, None, Value::Object);
+            self.objects.push(Object {
+                key,
+                folder,
+                epoch: identity.epoch,
+                start,
+                records,
+                is_confirmed: false,
+            });
+            Pending::Put(self.objects.len() - 1)
+        });
+        Ok(())
+    }
+
+    fn on_answer(&mut self, id: usize, answer: StoreAnswer<Value>) {
+        let writer = &mut self.writers[id];
+        let (Some(mut core), Some(pending)) = (writer.core.take(), writer.pending.take()) else { return };
+        let (revision, value) = match answer {
+            StoreAnswer::Conflict | StoreAnswer::TimedOut => return,
+            StoreAnswer::Written(revision) => (Some(revision), None),
+            StoreAnswer::Read(read) => read.unzip(),
+        };
+        let (claim, record) = match value {
+            Some(Value::Claim(claim)) => (Some(claim), OwnerRecord::default()),
+            Some(Value::Record(record)) => (None, record),
+            Some(Value::Object) | None => Default::default(),
+        };
+        match pending {
+            Pending::Step(OwnershipStep::ReadClaim) => {
+                writer.claim_revision = revision;
+                core.on_claim(claim);
+            }
+            Pending::Step(OwnershipStep::WriteClaim(claim)) => {
+                writer.claim_revision = revision;
+                core.on_claim(Some(claim));
+            }
+            Pending::Step(OwnershipStep::ReadRecord(folder)) => {
+                self.departed.extend(record.departure.map(|_| folder));
+                writer.record = (revision, record.clone());
+                core.on_record(folder, record);
+            }
+            Pending::Step(OwnershipStep::WriteRecord(folder, record)) => {
+                self.departed.extend(record.departure.map(|_| folder));
+                writer.record = (revision, record.clone());
+                core.on_record_written(folder, record);
+            }
+            Pending::Step(OwnershipStep::List { folder, wants_proof }) => {
+                core.on_listing(self.listing(id, folder, wants_proof));
+            }
+            Pending::Step(_) => {
+                core.on_folders(self.homes.keys().map(|folder| (*folder, self.record_of(*folder))))
+            }
+            Pending::Put(at) => {
+                self.store.read(self.now_ms, id, &record_key(self.objects[at].folder));
+                writer.pending = Some(Pending::Confirmation(Some(at)));
+            }
+            Pending::Confirmation(put) => {
+                let has_previous =
+                    writer.archived.1.is_none_or(|at| self.store.peek(&self.objects[at].key).is_some());
+                if !core.confirms(&record, has_previous) {
+                    return;
+                }
+                if let Some(object) = put.map(|at| &mut self.objects[at]) {
+                    object.is_confirmed = true;
+                    writer.archived = (object.start + object.records.len(), put);
+                }
+            }
+        }
+        self.writers[id].core = Some(core);
+    }
+
+    fn listing(&mut self, id: usize, folder: u64, wants_proof: bool) -> FolderListing {
+        let listed = self.list(folder, &self.writers[id].record.1);
+        self.writers[id].archived = self.unbroken(&listed);
+        // The nodes may have the records no more.
+        let can_compare = wants_proof && self.rng.permille(500);
+        let (objects, log) = (listed.iter().map(|at| &self.objects[*at]), self.log_of(id));
+        let last = objects.clone().max_by_key(|object| object.upto());
+        let lineage = match last {
+            None => Lineage::Proven,
+            Some(last) if can_compare && last.is_part_of(log) => Lineage::Proven,
+            Some(last) if !can_compare && log.iter().any(|(lsn, _)| *lsn == last.upto().get()) => {
+                Lineage::Plausible
+            }
+            Some(_) => Lineage::Diverged,
+        };
+        FolderListing {
+            newest_epoch: objects.map(|object| object.epoch).max(),
+            end: last.map_or(Lsn::ZERO, Object::upto),
+            lineage,
+            has_void: self.list(folder, &OwnerRecord::default()).len() > listed.len(),
+        }
+    }
+
+    fn record_of(&self, folder: u64) -> OwnerRecord {
+        match self.store.peek(&record_key(folder)) {
+            Some(Value::Record(record)) => record.clone(),
+            _ => OwnerRecord::default(),
+        }
+    }
+
+    /// The objects that a restore would read, in the order of the log.
+    fn list(&self, folder: u64, record: &OwnerRecord) -> Vec<usize> {
+        let is_listed = |object: &Object| {
+            object.folder == folder
+                && self.store.peek(&object.key).is_some()
+                && !record.voids(object.epoch, object.upto())
+        };
+        let mut listed: Vec<_> = (0..self.objects.len()).filter(|at| is_listed(&self.objects[*at])).collect();
+        listed.sort_by_key(|at| self.objects[*at].start);
+        listed
+    }
+
+    /// How many records there are before the first hole, and the object with the last of them.
+    fn unbroken(&self, listed: &[usize]) -> (usize, Option<usize>) {
+        listed.iter().fold((0, None), |(length, last), at| {
+            let Object { start, records, .. } = &self.objects[*at];
+            let end = start + records.len();
+            if (*start..end).contains(&length) { (end, Some(*at)) } else { (length, last) }
+        })
+    }
+
+    fn check_folders(&self) -> Result<(), String> {
+        self.homes.keys().try_for_each(|folder| {
+            let listed = self.list(*folder, &self.record_of(*folder));
+            let has_all =
+                |cluster: &Cluster| listed.iter().all(|at| self.objects[*at].is_part_of(&cluster.log));
+            ensure(self.clusters.iter().any(has_all), "a folder mixes two histories")?;
+            let is_lost = |(at, object): (usize, &Object)| {
+                object.folder == *folder && object.is_confirmed && !listed.contains(&at)
+            };
+            let is_whole = self.store.rollbacks() > 0 || !self.objects.iter().enumerate().any(is_lost);
+            ensure(is_whole, "a confirmed object is void")
+        })
+    }
+}
