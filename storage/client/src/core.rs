@@ -8,15 +8,16 @@ use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, Append, AskStatus, Budget, DISK_FULL_NOTICE, Message, NodeId, Refusal, RequestId, SegmentId,
-    SegmentView, Status, WriterCore, WriterEvent,
+    SegmentView, Status, VolumeId, WriterCore, WriterEvent,
 };
 
 use crate::confirmation::Confirmation;
 use crate::disk_full::DiskFull;
 use crate::error::VolumeError;
 use crate::following::Fetches;
+use crate::growth::Growth;
 use crate::membership::{Changes, Unreachable};
-use crate::metadata::MetadataStore;
+use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::reads::Reads;
 use crate::tail::Tail;
 use crate::transport::{Load, Transport};
@@ -53,13 +54,14 @@ pub(crate) struct Core {
     awaited: AtomicU64,
     /// The transport was rung and has not fetched yet.
     is_rung: AtomicBool,
-    /// Held while the volume grows, so that one group is made at a time.
-    pub(crate) growing: Mutex<()>,
+    /// Held while the volume grows, so that one group is made at a time. Keeps a growth that the store interrupted.
+    pub(crate) growing: Mutex<Option<Growth>>,
     /// Answers to requests to make segments.
     pub(crate) created: Mutex<HashMap<RequestId, Option<Status>>>,
     pub(crate) creation_answered: Condvar,
     /// Changes of membership.
     pub(crate) changes: Changes,
+    pub(crate) volume: VolumeId,
     pub(crate) segment_pages: u64,
     /// Pages there is a group for.
     pub(crate) page_count: AtomicU64,
@@ -190,7 +192,7 @@ impl Writing {
 impl Core {
     pub(crate) fn new(
         writer: WriterCore,
-        segment_pages: u64,
+        &VolumeRecord { volume, segment_pages, .. }: &VolumeRecord,
         transport: Arc<dyn Transport>,
         metadata: Arc<dyn MetadataStore>,
         changes: Changes,
@@ -228,10 +230,11 @@ impl Core {
             fetches: Fetches::default(),
             awaited: AtomicU64::new(0),
             is_rung: AtomicBool::new(false),
-            growing: Mutex::new(()),
+            growing: Mutex::new(None),
             created: Mutex::default(),
             creation_answered: Condvar::new(),
             changes,
+            volume,
             segment_pages,
             page_count: AtomicU64::new(groups as u64 * segment_pages),
         }

@@ -86,6 +86,9 @@ pub enum MetadataError {
     /// What is stored is damaged, or of another version.
     #[error("the cluster's metadata are damaged: {0}")]
     Damaged(String),
+    /// The store does not accept this client's credentials.
+    #[error("the metadata store denies access: {0}")]
+    Denied(String),
     /// The store cannot be reached, or failed.
     #[error("the metadata store failed: {0}")]
     Failed(String),

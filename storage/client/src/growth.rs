@@ -1,24 +1,22 @@
-//! Making protection groups: their segments first, durably, then their name in the metadata.
+//! The driver of the protocol's growth machine, and the layout's records in the metadata store.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
+use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, History, Member, Membership, Message, PROTOCOL_VERSION, RequestId, SegmentId,
-    SharedBytes, WriteMembership,
+    Address, CreateSegment, GrowthCore, GrowthError, GrowthStep, History, Membership, Message,
+    PROTOCOL_VERSION, RequestId, SegmentId, SharedBytes, VolumeCounters, VolumeLayout, WriteMembership,
 };
 
 use crate::core::{CREATE_REQUEST, Core};
 use crate::error::{MetadataError, VolumeError};
+use crate::layout::restore_if_behind;
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord, group_key};
 use crate::placement::Placement;
-
-/// How long nodes are waited for that have not answered, once a write quorum has.
-const STRAGGLERS: Duration = Duration::from_secs(2);
-/// How long a write quorum is waited for.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+use crate::transport::Transport;
 
 /// Numbers the requests to make segments.
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
@@ -27,80 +25,115 @@ pub(crate) fn next_create_request() -> RequestId {
     RequestId::new(CREATE_REQUEST | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
 }
 
-/// A protection group to be made.
-pub(crate) struct Plan {
-    pub(crate) pg: PgId,
-    volume_epoch: VolumeEpoch,
-    pub(crate) membership: Arc<Membership>,
+/// The requests to create a group's segments.
+pub(crate) type Requests = BTreeMap<SegmentId, RequestId>;
+
+/// A protection group that is being added.
+pub(crate) struct Growth {
+    machine: GrowthCore,
+    history: Arc<History>,
+    requests: Requests,
+    begun: Instant,
 }
 
-/// Takes identities for the segments of the next group. They are used up even if the group is never made.
-/// `has_tails` is for the first group; the others are as that one.
-pub(crate) fn plan_group(
-    metadata: &dyn MetadataStore,
-    epoch: Option<VolumeEpoch>,
-    has_tails: bool,
-) -> Result<(Plan, VolumeRecord), VolumeError> {
-    let nodes = Placement::read(metadata)?.for_new_group();
-    let record = change_volume(metadata, |record| {
-        record.next_segment += nodes.len() as u64;
-        let by = record.volume_epoch;
-        if epoch.is_some_and(|epoch| by > epoch) { Err(VolumeError::Fenced { by }) } else { Ok(()) }
-    })?;
-    let first = record.next_segment - nodes.len() as u64;
-    let members = nodes.iter().zip(first..).map(|((node, zone), segment)| Member {
-        segment: SegmentId::new(segment),
-        node: *node,
-        zone: *zone,
-        join_point: Lsn::ZERO,
-    });
-    let has_tails =
-        if record.groups == 0 { has_tails } else { read_group(metadata, 0)?.membership.has_tails() };
-    let make = if has_tails { Membership::full_and_tail } else { Membership::uniform };
-    let membership = make(MembershipEpoch::new(1), members.collect())
-        .map_err(|error| MetadataError::Damaged(error.to_string()))?;
-    let plan = Plan {
-        pg: PgId::new(record.groups),
-        volume_epoch: record.volume_epoch,
-        membership: Arc::new(membership),
-    };
-    Ok((plan, record))
+impl Growth {
+    pub(crate) fn begin(
+        metadata: &dyn MetadataStore,
+        layout: &VolumeLayout,
+        history: Arc<History>,
+        has_tails: bool,
+    ) -> Result<Self, VolumeError> {
+        restore_if_behind(metadata, layout)?;
+        let machine = GrowthCore::new(layout.counters, Placement::read(metadata)?.for_new_group(), has_tails);
+        Ok(Self { machine, history, requests: Requests::new(), begun: Instant::now() })
+    }
+
+    /// Runs the machine to its end. After the outer error it has not ended, and is to be run again. `wait` returns segments
+    /// that have been created, by a deadline.
+    pub(crate) fn run(
+        &mut self,
+        metadata: &dyn MetadataStore,
+        transport: &dyn Transport,
+        layout: &VolumeLayout,
+        wait: impl Fn(&Requests, Instant) -> Result<Vec<SegmentId>, VolumeError>,
+    ) -> Result<Result<Arc<Membership>, GrowthError>, VolumeError> {
+        let pg = PgId::new(layout.counters.groups);
+        let (mut volume, mut group_revision) = (None, None);
+        loop {
+            match self.machine.next_step(self.begun.elapsed().as_millis() as u64) {
+                GrowthStep::ReadVolume => {
+                    volume = find_volume(metadata)?;
+                    self.machine.on_volume(
+                        volume.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters()),
+                    );
+                }
+                GrowthStep::ReadGroup => {
+                    let stored = find_group(metadata, pg.get())?;
+                    group_revision = stored.as_ref().map(|stored| stored.revision);
+                    self.machine.on_group(stored.as_ref().map(|stored| &*stored.membership));
+                }
+                GrowthStep::WriteVolume(VolumeCounters { next_segment, groups, .. }) => {
+                    let (record, revision) = volume.take().expect("the record is read before it is written");
+                    let value = VolumeRecord { next_segment, groups, ..record }.encode();
+                    self.on_written(metadata.compare_and_set(VOLUME_KEY, Some(revision), &value).map(drop))?;
+                }
+                GrowthStep::WriteGroup(membership) => {
+                    self.on_written(put_group(metadata, pg, group_revision, &membership))?
+                }
+                GrowthStep::Create(membership) => self.send_creates(transport, layout, &membership),
+                GrowthStep::Wait(until_ms) => {
+                    for segment in wait(&self.requests, self.begun + Duration::from_millis(until_ms))? {
+                        self.machine.on_created(segment);
+                    }
+                }
+                GrowthStep::RestoreLayout => {
+                    restore_if_behind(
+                        metadata,
+                        &VolumeLayout { counters: self.machine.known(), ..layout.clone() },
+                    )?;
+                }
+                GrowthStep::Done(outcome) => return Ok(outcome),
+            }
+        }
+    }
+
+    fn on_written(&mut self, result: Result<(), MetadataError>) -> Result<(), MetadataError> {
+        self.machine.on_written(result.is_ok());
+        if result == Err(MetadataError::Conflict) { Ok(()) } else { result }
+    }
+
+    fn send_creates(
+        &mut self,
+        transport: &dyn Transport,
+        layout: &VolumeLayout,
+        membership: &Arc<Membership>,
+    ) {
+        for member in membership.members() {
+            let create = CreateSegment {
+                to: Address { pg: PgId::new(layout.counters.groups), segment: member.segment },
+                request: *self.requests.entry(member.segment).or_insert_with(next_create_request),
+                volume: layout.volume,
+                segment_pages: layout.segment_pages,
+                volume_epoch: layout.counters.volume_epoch,
+                history: Arc::clone(&self.history),
+                membership: Arc::clone(membership),
+            };
+            transport.send(member.node, Message::CreateSegment(Box::new(create)));
+        }
+    }
 }
 
-/// The messages that make a group's segments.
-pub(crate) fn create_messages(
-    plan: &Plan,
-    record: &VolumeRecord,
-    history: &Arc<History>,
-) -> Vec<CreateSegment> {
-    let members = plan.membership.members().iter();
-    members
-        .map(|member| CreateSegment {
-            to: Address { pg: plan.pg, segment: member.segment },
-            request: next_create_request(),
-            volume: record.volume,
-            segment_pages: record.segment_pages,
-            volume_epoch: record.volume_epoch,
-            history: Arc::clone(history),
-            membership: Arc::clone(&plan.membership),
-        })
-        .collect()
-}
-
-/// Names a group whose segments exist.
-pub(crate) fn name_group(metadata: &dyn MetadataStore, plan: &Plan) -> Result<(), VolumeError> {
-    let key = group_key(plan.pg.get());
-    // A group that was planned earlier and not counted has left its name; its segments hold nothing.
-    let before = metadata.read(&key)?.map(|revised| revised.revision);
-    // A deposed writer must not overwrite a group that the next one has made.
-    let is_ours = |record: &VolumeRecord| match record.volume_epoch {
-        by if by > plan.volume_epoch => Err(VolumeError::Fenced { by }),
-        _ if record.groups != plan.pg.get() => Err(MetadataError::Conflict.into()),
-        _ => Ok(()),
-    };
-    is_ours(&read_volume(metadata)?.0)?;
-    metadata.compare_and_set(&key, before, &encode_membership(plan.pg, &plan.membership))?;
-    change_volume(metadata, |record| is_ours(record).map(|()| record.groups += 1)).map(drop)
+impl From<GrowthError> for VolumeError {
+    fn from(error: GrowthError) -> Self {
+        match error {
+            GrowthError::Fenced(by) => Self::Fenced { by },
+            GrowthError::Overtaken => {
+                Self::Unavailable("another process has added a protection group".into())
+            }
+            GrowthError::TooFewNodes => Self::Unavailable("too few nodes made their segments".into()),
+            GrowthError::Nodes(error) => MetadataError::Damaged(error.to_string()).into(),
+        }
+    }
 }
 
 /// Changes the volume's record, again if somebody else was faster. Returns it as it is afterwards.
@@ -120,9 +153,16 @@ pub(crate) fn change_volume(
 
 /// The volume's record and its revision.
 pub(crate) fn read_volume(metadata: &dyn MetadataStore) -> Result<(VolumeRecord, u64), VolumeError> {
-    let stored = metadata.read(VOLUME_KEY)?;
-    let stored = stored.ok_or_else(|| MetadataError::Damaged("the volume's record is gone".into()))?;
-    Ok((VolumeRecord::decode(&stored.value)?, stored.revision))
+    Ok(find_volume(metadata)?.ok_or_else(|| MetadataError::Damaged("the volume's record is gone".into()))?)
+}
+
+pub(crate) fn find_volume(
+    metadata: &dyn MetadataStore,
+) -> Result<Option<(VolumeRecord, u64)>, MetadataError> {
+    metadata
+        .read(VOLUME_KEY)?
+        .map(|stored| Ok((VolumeRecord::decode(&stored.value)?, stored.revision)))
+        .transpose()
 }
 
 /// A membership is stored as the message that would install it: versioned, checked, documented.
@@ -156,16 +196,22 @@ pub(crate) struct StoredGroup {
 
 /// The membership of one group.
 pub(crate) fn read_group(metadata: &dyn MetadataStore, pg: u32) -> Result<StoredGroup, MetadataError> {
+    find_group(metadata, pg)?.ok_or_else(|| MetadataError::Damaged(format!("{} is missing", group_key(pg))))
+}
+
+pub(crate) fn find_group(
+    metadata: &dyn MetadataStore,
+    pg: u32,
+) -> Result<Option<StoredGroup>, MetadataError> {
     let key = group_key(pg);
-    let missing = || MetadataError::Damaged(format!("{key} is missing"));
-    let mut stored = metadata.read(&key)?.ok_or_else(missing)?;
+    let Some(mut stored) = metadata.read(&key)? else { return Ok(None) };
     // This message has been the same since version 2.
     if let Some(version @ 2) = stored.value.first_mut() {
         *version = PROTOCOL_VERSION;
     }
     match Message::decode(&SharedBytes::from(stored.value))? {
         Message::WriteMembership(message) if message.to.pg == PgId::new(pg) => {
-            Ok(StoredGroup { membership: message.membership, revision: stored.revision })
+            Ok(Some(StoredGroup { membership: message.membership, revision: stored.revision }))
         }
         _ => Err(MetadataError::Damaged(format!("{key} is no membership"))),
     }
@@ -178,43 +224,52 @@ pub(crate) fn write_group(
     revision: u64,
     next: &Arc<Membership>,
 ) -> Result<(), MetadataError> {
-    metadata.compare_and_set(&group_key(pg.get()), Some(revision), &encode_membership(pg, next)).map(|_| ())
+    put_group(metadata, pg, Some(revision), next)
+}
+
+pub(crate) fn put_group(
+    metadata: &dyn MetadataStore,
+    pg: PgId,
+    expected: Option<u64>,
+    next: &Arc<Membership>,
+) -> Result<(), MetadataError> {
+    metadata.compare_and_set(&group_key(pg.get()), expected, &encode_membership(pg, next)).map(|_| ())
 }
 
 impl Core {
     /// Makes groups until there is one for this page.
     pub(crate) fn grow(&self, up_to: PageId) -> Result<(), VolumeError> {
-        let _growing = self.growing.lock();
+        let mut unfinished = self.growing.lock();
         while self.page_count.load(Ordering::Acquire) <= up_to.get() {
             if let Some(error) = self.waiters.ended() {
                 return Err(error);
             }
-            self.add_group()?;
+            self.add_group(&mut unfinished)?;
         }
         Ok(())
     }
 
-    fn add_group(&self) -> Result<(), VolumeError> {
-        let (epoch, history) = {
-            let writing = self.writing.lock();
-            (writing.writer.volume_epoch(), Arc::clone(writing.writer.history()))
+    fn add_group(&self, unfinished: &mut Option<Growth>) -> Result<(), VolumeError> {
+        let (metadata, layout) = (&*self.metadata, self.layout());
+        let growth = match unfinished {
+            Some(growth) => growth,
+            None => {
+                let history = Arc::clone(self.writing.lock().writer.history());
+                let has_tails = layout.groups.iter().any(|group| group.has_tails());
+                unfinished.insert(Growth::begin(metadata, &layout, history, has_tails)?)
+            }
         };
-        let (plan, record) = plan_group(&*self.metadata, Some(epoch), false)?;
-        let messages = create_messages(&plan, &record, &history);
-        let requests: Vec<(SegmentId, RequestId)> =
-            messages.iter().map(|create| (create.to.segment, create.request)).collect();
-        for (create, member) in messages.into_iter().zip(plan.membership.members()) {
-            self.transport.send(member.node, Message::CreateSegment(Box::new(create)));
+        let outcome = growth.run(metadata, &*self.transport, &layout, |requests, deadline| {
+            self.wait_for_segments(requests, deadline)
+        })?;
+        self.created.lock().retain(|known, _| growth.requests.values().all(|request| request != known));
+        *unfinished = None;
+        if outcome == Err(GrowthError::Overtaken) {
+            // Only an opening can take that group in.
+            self.end(GrowthError::Overtaken.into());
         }
-        let made = self.wait_until_created(&plan, &requests);
-        let mut created = self.created.lock();
-        created.retain(|known, _| requests.iter().all(|(_, request)| request != known));
-        drop(created);
-        made?;
-        name_group(&*self.metadata, &plan)?;
         let mut writing = self.writing.lock();
-        let pg = writing.writer.add_group(Arc::clone(&plan.membership));
-        assert!(pg == plan.pg, "groups are made in the order of their numbers");
+        let pg = writing.writer.add_group(outcome?);
         writing.connect_group(pg);
         drop(writing);
         self.page_count.fetch_add(self.segment_pages, Ordering::AcqRel);
@@ -222,31 +277,22 @@ impl Core {
         Ok(())
     }
 
-    /// Waits until all segments exist, or a write quorum does and the rest has had its time.
-    fn wait_until_created(
+    fn wait_for_segments(
         &self,
-        plan: &Plan,
-        requests: &[(SegmentId, RequestId)],
-    ) -> Result<(), VolumeError> {
-        let begun = Instant::now();
-        let mut created = self.created.lock();
-        loop {
-            let answered = requests.iter().filter(|(_, request)| created.contains_key(request)).count();
-            let exists = |segment: SegmentId| {
-                requests
-                    .iter()
-                    .any(|(of, request)| *of == segment && created.get(request).is_some_and(Option::is_some))
-            };
-            let has_quorum = plan.membership.write().is_met(exists);
-            let is_last_answer = answered == requests.len();
-            let patience = if has_quorum { STRAGGLERS } else { GIVE_UP_AFTER };
-            let is_over = is_last_answer || begun.elapsed() >= patience;
-            if is_over {
-                let refused = VolumeError::Unavailable("too few nodes made their segments".into());
-                return if has_quorum { Ok(()) } else { Err(refused) };
-            }
-            self.creation_answered.wait_until(&mut created, begun + patience);
+        requests: &Requests,
+        deadline: Instant,
+    ) -> Result<Vec<SegmentId>, VolumeError> {
+        if let Some(error) = self.waiters.ended() {
+            return Err(error);
         }
+        let mut created = self.created.lock();
+        if !requests.values().any(|request| created.contains_key(request)) {
+            self.creation_answered.wait_until(&mut created, deadline);
+        }
+        Ok(requests
+            .iter()
+            .filter_map(|(segment, request)| created.remove(request)?.map(|_| *segment))
+            .collect())
     }
 }
 
@@ -275,19 +321,14 @@ mod tests {
     #[test]
     fn a_change_that_is_overtaken_is_made_again() {
         let metadata = volume();
+        let take_one = |record: &mut VolumeRecord| {
+            record.next_segment += 1;
+            Ok(())
+        };
         let changed = change_volume(&metadata, |record| {
             record.next_segment += 10;
-            if record.next_segment == 11 { plan_group(&metadata, None, false).map(drop) } else { Ok(()) }
+            if record.next_segment == 11 { change_volume(&metadata, take_one).map(drop) } else { Ok(()) }
         });
         assert_eq!(changed.map(|record| record.next_segment), Ok(12));
-    }
-
-    #[test]
-    fn a_late_plan_leaves_the_group_that_was_made_meanwhile() {
-        let metadata = volume();
-        let [(late, _), (made, _)] = [(); 2].map(|()| plan_group(&metadata, None, false).expect("planned"));
-        name_group(&metadata, &made).expect("named");
-        assert!(name_group(&metadata, &late).is_err());
-        assert_eq!(read_groups(&metadata, 1), Ok(vec![made.membership]));
     }
 }

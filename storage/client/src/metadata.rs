@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use redoubt_page::VolumeEpoch;
-use redoubt_protocol::{NodeId, VolumeId, Zone};
+use redoubt_protocol::{NodeId, VolumeCounters, VolumeId, Zone};
 
 use crate::error::MetadataError;
 
@@ -30,7 +30,7 @@ pub trait MetadataStore: Send + Sync {
     /// new revision.
     ///
     /// # Errors
-    /// `Conflict` when it is not, in which case nothing was changed; otherwise it may have been.
+    /// `Conflict` when it is not, in which case nothing was changed; otherwise it may have been, or may still be.
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError>;
 }
 
@@ -86,6 +86,14 @@ pub(crate) struct VolumeRecord {
 }
 
 impl VolumeRecord {
+    pub(crate) fn counters(&self) -> VolumeCounters {
+        VolumeCounters {
+            volume_epoch: self.volume_epoch,
+            next_segment: self.next_segment,
+            groups: self.groups,
+        }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION];
         out.extend_from_slice(&self.volume.get());

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, Undecided, VoidedRange, VolumeGeometry,
-    VolumeId, WriterCore, Zone,
+    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, Undecided, VoidedRange, VolumeCounters,
+    VolumeGeometry, VolumeId, VolumeLayout, WriterCore, Zone,
 };
 
 use crate::core::Core;
 use crate::error::{MetadataError, OpenError, VolumeError};
-use crate::growth::{create_messages, name_group, plan_group, read_groups, read_volume};
+use crate::growth::{Growth, Requests, read_groups, read_volume};
 use crate::membership::{self, Changes};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::read_only::ReadOnlyVolume;
@@ -158,7 +158,7 @@ impl Receiver {
     }
 
     /// Waits for a message until the deadline.
-    fn next(&self, deadline: Instant) -> Option<Message> {
+    pub(crate) fn next(&self, deadline: Instant) -> Option<Message> {
         let mut early = self.shared.early.lock();
         loop {
             if let Some(message) = early.pop_front() {
@@ -173,7 +173,7 @@ impl Receiver {
         }
     }
 
-    fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         self.shared.failed.lock().clone()
     }
 }
@@ -236,7 +236,7 @@ impl Volume {
             .ok_or_else(|| MetadataError::Damaged("the volume's segments have no pages".into()))?;
         let start = opening.writer_start(geometry, options.max_unacked_bytes, options.max_straggler_bytes);
         let writer = WriterCore::open(start.expect("the opening is done"));
-        let core = Arc::new(Core::new(writer, record.segment_pages, transport, metadata, changes));
+        let core = Arc::new(Core::new(writer, &record, transport, metadata, changes));
         if receiver.shared.core.set(Arc::clone(&core)).is_err() {
             panic!("a receiver serves one volume");
         }
@@ -260,7 +260,7 @@ fn create_first_group(
     transport: &dyn Transport,
     receiver: &Receiver,
 ) -> Result<(), OpenError> {
-    let (plan, record) = plan_group(metadata, None, has_tails).map_err(into_open_error)?;
+    let (record, _) = read_volume(metadata).map_err(into_open_error)?;
     let skipped = (base_lsn > Lsn::ZERO).then_some(VoidedRange {
         after: Lsn::ZERO,
         upto: base_lsn,
@@ -268,23 +268,24 @@ fn create_first_group(
     });
     let history = History::from_ranges(VolumeEpoch::ZERO, Vec::from_iter(skipped));
     let history = Arc::new(history.expect("one range is in order"));
-    let messages = create_messages(&plan, &record, &history);
-    let mut missing: Vec<_> = messages.iter().map(|create| create.request).collect();
-    for (create, member) in messages.into_iter().zip(plan.membership.members()) {
-        transport.send(member.node, Message::CreateSegment(Box::new(create)));
-    }
-    let deadline = Instant::now() + GIVE_UP_AFTER;
-    while !missing.is_empty() {
-        match receiver.next(deadline) {
-            Some(Message::Status(status)) => missing.retain(|request| *request != status.request),
-            Some(Message::Refused(refused)) => {
-                return Err(OpenError::Unavailable(refused.reason.to_string()));
-            }
-            Some(_) => {}
-            None => return Err(unavailable(receiver, "not all nodes made their segments")),
-        }
-    }
-    name_group(metadata, &plan).map_err(into_open_error)
+    let counters = VolumeCounters { groups: 0, ..record.counters() };
+    let layout = VolumeLayout {
+        volume: record.volume,
+        segment_pages: record.segment_pages,
+        counters,
+        groups: Vec::new(),
+    };
+    let wait = |_: &Requests, deadline| match (receiver.next(deadline), receiver.failure()) {
+        (Some(Message::Status(status)), _) => Ok(vec![status.from.segment]),
+        (Some(Message::Refused(refused)), _) => Err(VolumeError::Unavailable(refused.reason.to_string())),
+        (_, Some(reason)) => Err(VolumeError::Unavailable(reason)),
+        _ => Ok(Vec::new()),
+    };
+    let grow = || {
+        Ok(Growth::begin(metadata, &layout, history, has_tails)?
+            .run(metadata, transport, &layout, wait)??)
+    };
+    grow().map(drop).map_err(into_open_error)
 }
 
 /// Takes the next volume epoch, durably, before it is used.
@@ -373,6 +374,7 @@ fn into_open_error(error: VolumeError) -> OpenError {
     match error {
         VolumeError::Metadata(error) => error.into(),
         VolumeError::Fenced { by } => OpenError::Overtaken { by },
+        VolumeError::Unavailable(reason) => OpenError::Unavailable(reason),
         error => OpenError::Unavailable(error.to_string()),
     }
 }

@@ -41,6 +41,11 @@ struct Layout {
 }
 
 impl Layout {
+    /// Whether it comes from a stale store.
+    fn is_behind(&self, known: &Self) -> bool {
+        self.volume_epoch < known.volume_epoch || self.groups.len() < known.groups.len()
+    }
+
     fn read(metadata: &dyn MetadataStore) -> Result<Self, VolumeError> {
         let (record, _) = read_volume(metadata)?;
         let groups = read_groups(metadata, record.groups)?;
@@ -91,7 +96,9 @@ impl ReadOnlyVolume {
                 {
                     std::thread::park_timeout(RETRY_AFTER.max(begun.elapsed() / 8));
                     // Without the metadata store the layout cannot have changed.
-                    if let Ok(layout) = Layout::read(&*self.metadata) {
+                    if let Ok(layout) = Layout::read(&*self.metadata)
+                        && !layout.is_behind(&self.layout.read())
+                    {
                         *self.layout.write() = layout;
                     }
                 }

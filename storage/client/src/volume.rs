@@ -313,6 +313,7 @@ impl Volume {
     /// # Errors
     /// When the metadata store fails.
     pub fn follow_placement(&self) -> Result<(), VolumeError> {
+        self.core.restore_layout()?;
         self.core.follow_placement()
     }
 

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use redoubt_client::{MetadataStore, OpenError, Receiver, Volume, VolumeShape};
+use redoubt_client::{MetadataStore, MirroredMetadata, OpenError, Receiver, Volume, VolumeShape};
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{DirectoryLock, DiskStorage, LockError, Storage, block_on};
+use redoubt_io::{DirectoryLock, DiskStorage, LockError, Storage, Within, block_on};
 use redoubt_node::{Counters, Outbound, ShardError, ShardHandle, ShardIdentity};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
 
@@ -103,7 +103,7 @@ impl EmbeddedCluster {
         };
         let receiver = Receiver::new();
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
-        let metadata: Arc<dyn MetadataStore> = Arc::new(ControlFileMetadata::new(storage));
+        let metadata = metadata_on(storage);
         let transport = connect(&handle.shards, &receiver);
         let volume = Volume::create(&shape, options.writer, metadata, transport, &receiver)?;
         Ok((volume, handle))
@@ -120,8 +120,9 @@ impl EmbeddedCluster {
         let receiver = Receiver::new();
         block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::Absent)?;
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
-        let metadata: Arc<dyn MetadataStore> = Arc::new(ControlFileMetadata::new(storage));
+        let metadata = metadata_on(storage);
         let transport = connect(&handle.shards, &receiver);
+        Volume::verify_layout(&Vec::from_iter(Self::nodes()), &*metadata, &*transport, &receiver)?;
         let volume = Volume::open(options.writer, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
@@ -164,6 +165,11 @@ impl ClusterHandle {
     pub fn shutdown(self) -> Result<(), ShardError> {
         self.shards.stop()
     }
+}
+
+fn metadata_on<S: Storage + Clone + Send + 'static>(storage: S) -> Arc<dyn MetadataStore> {
+    let copy = ControlFileMetadata::new(Within::new(storage.clone(), "meta-copy/".into()));
+    Arc::new(MirroredMetadata::new(Box::new(ControlFileMetadata::new(storage)), Box::new(copy)))
 }
 
 fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskStorage> {

@@ -11,6 +11,7 @@ mod create;
 mod disk_full;
 mod giving;
 mod gossip;
+mod held;
 mod imaging;
 mod materialise;
 mod mending;

@@ -17,6 +17,8 @@ mod control;
 mod election;
 pub mod fuzz;
 mod geometry;
+mod growth;
+mod held;
 mod history;
 mod ids;
 mod lease;
@@ -33,6 +35,7 @@ mod refusal;
 mod replacement;
 mod roster;
 mod segment;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -46,6 +49,8 @@ pub use election::{
     Announcement, Appointment, Candidate, Election, ElectionRecord, ElectionRequest, RoleChange,
 };
 pub use geometry::{Member, Membership, QuorumPair, VolumeGeometry};
+pub use growth::{GrowthCore, GrowthError, GrowthStep, VolumeCounters};
+pub use held::{AskHeld, Held, HeldSegment};
 pub use history::{History, HistoryError, MAX_VOIDED_RANGES, VoidedRange};
 pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, VolumeId, Zone};
 pub use lease::{ReadLease, Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
@@ -67,6 +72,7 @@ pub use refusal::{DISK_FULL_NOTICE, Refusal};
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
 pub use segment::{ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
+pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
     AppendedMtr, Budget, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace, SegmentView,

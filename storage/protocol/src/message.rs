@@ -10,6 +10,7 @@ use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
 use crate::geometry::Membership;
+use crate::held::{AskHeld, Held};
 use crate::history::History;
 use crate::ids::{RequestId, SegmentId, VolumeId};
 use crate::refusal::Refusal;
@@ -472,6 +473,10 @@ pub enum Message {
     RangeReply(RangeReply),
     /// See [`PackedAppend`].
     PackedAppend(Box<PackedAppend>),
+    /// See [`AskHeld`].
+    AskHeld(AskHeld),
+    /// See [`Held`].
+    Held(Box<Held>),
 }
 
 impl Message {
@@ -489,6 +494,7 @@ impl Message {
                 | Message::MembershipWritten(_)
                 | Message::Records(_)
                 | Message::Status(_)
+                | Message::Held(_)
         )
     }
 
@@ -518,6 +524,8 @@ impl Message {
             Message::ReadRange(m) => m.first.to,
             Message::RangeReply(m) => m.from,
             Message::PackedAppend(m) => m.head.to,
+            Message::AskHeld(m) => m.to,
+            Message::Held(m) => m.ask.to,
         }
     }
 }

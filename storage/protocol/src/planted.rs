@@ -36,6 +36,22 @@ pub enum Planted {
     JoinPointPassed,
     /// A segment takes the first of the images that a peer gives it for all of them.
     ImagesCountInPart,
+    /// Growth takes its own write, whose answer was lost, for another process's.
+    LostAnswerTakenForFailure,
+    /// Growth does not look at the stored epoch.
+    DeposedWriterGrows,
+    /// Growth takes segment numbers from a store that has gone back in time.
+    GrowthTrustsStaleStore,
+    /// Growth counts a group however few of its segments exist.
+    GroupCountedWithoutQuorum,
+    /// A survey ignores the groups that the store does not count.
+    SurveyStopsAtStoredCount,
+    /// A survey ignores the epochs that segments have promised.
+    SurveyKeepsStoredEpoch,
+    /// A survey ends while the silent nodes could hold a write quorum.
+    SurveyEndsEarly,
+    /// A survey takes in a group that a later writer has left out.
+    AbandonedGroupAdopted,
     /// The voided range ends at the highest LSN seen rather than the highest that could exist.
     VoidOnlySeen,
     /// A segment serves a page although its SCL is below what the read point needs.

@@ -205,6 +205,8 @@ impl SegmentCore {
             | Message::ReadRange(_)
             | Message::RangeReply(_)
             | Message::PackedAppend(_)
+            | Message::AskHeld(_)
+            | Message::Held(_)
             | Message::SealReport(_)
             | Message::HistoryWritten(_)
             | Message::MembershipWritten(_)

@@ -17,13 +17,14 @@ use redoubt_page::{Lsn, PAGE_BYTES, PageId};
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::held::{AskHeld, Held};
 use crate::ids::RequestId;
 use crate::message::*;
 use crate::refusal::Refusal;
 
 mod data;
 
-/// The version of the protocol that this build speaks. Any change to the encoded form raises it.
+/// The version of the protocol that this build speaks. Any change to the encoded form of a message raises it.
 pub const PROTOCOL_VERSION: u8 = 3;
 
 /// Bytes before a message's body.
@@ -124,6 +125,8 @@ impl Message {
             Message::ReadRange(_) => 21,
             Message::RangeReply(_) => 22,
             Message::PackedAppend(_) => 23,
+            Message::AskHeld(_) => 24,
+            Message::Held(_) => 25,
         }
     }
 
@@ -208,6 +211,8 @@ impl Message {
             }
             Message::AskStatus(m) => w.u64(m.request.get()),
             Message::Status(m) => status(w, m),
+            Message::AskHeld(m) => m.encode(w),
+            Message::Held(m) => m.encode(w),
             Message::AskImages(m) => {
                 w.u64(m.from.get());
                 epochs(w, m.epochs);
@@ -395,6 +400,8 @@ fn decode_body(
             parts: read_rest(r, body)?,
         }),
         23 => data::read_packed(address, r, body)?,
+        24 => Message::AskHeld(AskHeld::decode(address, r)?),
+        25 => Held::decode(address, r)?,
         other => return Err(DecodeError::Kind(other)),
     })
 }

@@ -152,6 +152,15 @@ impl<T, V: Clone> SimulatedStore<T, V> {
         self.rollbacks += 1;
     }
 
+    /// The store restarts: requests under way are not applied, and their callers get no result.
+    pub fn drop_requests(&mut self, now_ms: u64) {
+        for event in std::mem::take(&mut self.events).into_values() {
+            if let Event::Apply(_, Some(tag)) | Event::Answer(tag, _) = event {
+                self.schedule(now_ms, Event::Answer(tag, StoreAnswer::TimedOut));
+            }
+        }
+    }
+
     /// How often the store has gone back in time.
     pub fn rollbacks(&self) -> u64 {
         self.rollbacks

@@ -124,6 +124,8 @@ impl fmt::Display for Brief<'_> {
             }
             Message::AskGaps(m) => write!(f, "AskGaps e{} from s{} above {}", m.epochs.volume, m.from, m.scl),
             Message::AskStatus(_) => f.write_str("AskStatus"),
+            Message::AskHeld(_) => f.write_str("AskHeld"),
+            Message::Held(_) => f.write_str("Held"),
             Message::Status(m) => write!(f, "Status e{} h{} scl {}", m.volume_epoch, m.history_epoch, m.scl),
             Message::AskImages(m) => write!(f, "AskImages at {} from page {}", m.at, m.first_page),
             Message::Images(m) => {

@@ -47,3 +47,10 @@ fn tail_segments_lose_nothing() {
         assert!(total.count(event) > 0, "{event}");
     }
 }
+
+#[test]
+fn growth_and_surveys_survive_a_failing_store() {
+    for seed in 0..100 {
+        assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
+    }
+}

@@ -94,6 +94,25 @@ fn wrong_owners_of_an_archive_are_caught() {
 }
 
 #[test]
+fn wrong_growth_and_surveys_are_caught() {
+    for planted in [
+        Planted::LostAnswerTakenForFailure,
+        Planted::DeposedWriterGrows,
+        Planted::GrowthTrustsStaleStore,
+        Planted::GroupCountedWithoutQuorum,
+        Planted::SurveyStopsAtStoredCount,
+        Planted::SurveyKeepsStoredEpoch,
+        Planted::SurveyEndsEarly,
+        Planted::AbandonedGroupAdopted,
+    ] {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        let found = (0..100).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
+        println!("{planted:?}: {found:?}");
+        assert!(found.is_some(), "{planted:?} is not caught");
+    }
+}
+
+#[test]
 fn wrong_flushes_are_caught() {
     for flush in [FlushBug::NeverFlushed, FlushBug::ErrorSwallowed] {
         let wrong = Wrong { planted: Planted::None, flush };

@@ -95,6 +95,10 @@ impl<S: Storage> Shard<S> {
         self.count_records(&message);
         let Some(slot) = self.slot_of_segment(to.segment) else {
             return match message {
+                Message::AskHeld(ask) => self.answer_held(from, ask),
+                Message::CreateSegment(create) if self.is_creation_blocked(&create) => {
+                    self.refuse_unknown(from, to)
+                }
                 Message::CreateSegment(create) => self.create_segment(from, *create),
                 Message::PageReply(reply) => self.take_page(&reply),
                 Message::Status(status) => {

@@ -351,3 +351,20 @@ fn a_newest_chunk_that_has_its_index_is_no_damage() {
         assert_eq!((status.clean, status.volume_epoch, status.scl), (true, VolumeEpoch::new(3), nodes.last));
     }
 }
+
+#[test]
+fn a_new_group_does_not_replace_one_with_records() {
+    let mut nodes = Nodes::new(6);
+    nodes.put(1, 100, &all(), false);
+    let member = Member { segment: SegmentId::new(99), ..nodes.membership.members()[0] };
+    nodes.tell(Message::CreateSegment(Box::new(CreateSegment {
+        to: Address { pg: PG, segment: member.segment },
+        request: RequestId::new(0),
+        volume: VolumeId::new([3; 16]),
+        segment_pages: 8,
+        volume_epoch: nodes.epoch.next(),
+        history: Arc::new(History::new(VolumeEpoch::ZERO)),
+        membership: Arc::new(Membership::uniform(MembershipEpoch::new(1), vec![member]).expect("one member")),
+    })));
+    assert!(matches!(nodes.heard[..], [Message::Refused(_)]), "{:?}", nodes.heard);
+}

@@ -14,8 +14,9 @@ use crate::bytes::SharedBytes;
 use crate::codec::DecodeError;
 use crate::control::ControlState;
 use crate::fuzz::{fuzz_control_state, fuzz_message};
+use crate::held::{AskHeld, Held, HeldSegment};
 use crate::history::{History, VoidedRange};
-use crate::ids::{RequestId, SegmentId, VolumeId};
+use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
 use crate::message::*;
 use crate::refusal::Refusal;
 use crate::wire::{FRAME_HEADER_BYTES, body_length};
@@ -192,7 +193,24 @@ fn messages() -> Vec<Message> {
     let refused = |reason| Message::Refused(Refused { from, request, reason });
     all.extend(refusals().into_iter().map(refused));
     all.extend(all.iter().flat_map(longer_forms).collect::<Vec<_>>());
+    all.extend(survey_messages());
     all
+}
+
+fn survey_messages() -> [Message; 3] {
+    let ask = AskHeld { to: address(), request: request(), node: NodeId::new(5) };
+    let segment = HeldSegment {
+        id: SegmentId::new(4),
+        volume: VolumeId::new([7; 16]),
+        segment_pages: 1024,
+        volume_epoch: epoch(9),
+        history_epoch: epoch(8),
+        joined: true,
+        has_records: false,
+        membership: six(1),
+    };
+    let held = |segment| Message::Held(Box::new(Held { ask, segment }));
+    [Message::AskHeld(ask), held(None), held(Some(segment))]
 }
 
 fn longer_forms(message: &Message) -> Vec<Message> {
@@ -234,7 +252,7 @@ fn messages_survive_their_bytes() {
     }
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!(kinds, (1..=23).collect::<Vec<u8>>(), "every kind is in the table");
+    assert_eq!(kinds, (1..=25).collect::<Vec<u8>>(), "every kind is in the table");
 }
 
 /// The encoded form is a promise to other builds: these bytes may change only with the version.
@@ -294,7 +312,7 @@ fn frames_are_checked() {
     let table = [
         (changed(0, 1), DecodeError::Version(1)),
         (changed(1, 0), DecodeError::Kind(0)),
-        (changed(1, 24), DecodeError::Kind(24)),
+        (changed(1, 26), DecodeError::Kind(26)),
         (changed(3, 1), DecodeError::OutOfRange { field: "reserved bytes", value: 256 }),
         (changed(4, 19), DecodeError::Trailing(1)),
         (changed(4, 21), DecodeError::Truncated),
@@ -381,7 +399,7 @@ fn control_states_survive_their_bytes() {
 }
 
 /// What `no_kind_has_changed_its_bytes` expects, in the order of `messages`.
-const GOLDEN: [(u8, usize, u32); 44] = [
+const GOLDEN: [(u8, usize, u32); 47] = [
     (1, 170, 0x82135cbc),
     (1, 60, 0xde3321fe),
     (2, 36, 0x81ca0958),
@@ -426,4 +444,7 @@ const GOLDEN: [(u8, usize, u32); 44] = [
     (21, 76, 0x798d9f20),
     (21, 347, 0x4007062d),
     (22, 31, 0x8860960f),
+    (24, 30, 0x6e782143),
+    (25, 31, 0x8f6de027),
+    (25, 319, 0x8cf4c844),
 ];

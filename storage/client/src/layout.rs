@@ -1,0 +1,196 @@
+//! Checking the stored layout against the nodes, and writing back what the metadata store has lost.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redoubt_page::PgId;
+use redoubt_protocol::{
+    LSN_ALLOCATION_LIMIT, Membership, Message, NodeId, StoredLayout, SurveyCore, VolumeCounters,
+    VolumeLayout, Zone,
+};
+
+use crate::core::Core;
+use crate::error::{MetadataError, OpenError, VolumeError};
+use crate::growth::{find_group, find_volume, next_create_request, put_group};
+use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
+use crate::opening::Receiver;
+use crate::transport::Transport;
+use crate::volume::Volume;
+
+/// Unanswered questions are repeated at this interval.
+const TICK: Duration = Duration::from_millis(250);
+/// How long a tentative result waits for the remaining nodes.
+const STRAGGLERS: Duration = Duration::from_secs(1);
+/// A survey that took longer is repeated: the store may have changed and been restored meanwhile.
+const CONFIRM_AFTER: Duration = Duration::from_secs(2);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+
+impl Volume {
+    /// Asks the cluster's `nodes` what they hold, and corrects a store that is stale or empty. To be called before
+    /// deciding between [`Volume::create`] and [`Volume::open`], which both believe the store.
+    ///
+    /// # Errors
+    /// When too few nodes answer to tell, the store describes another volume, or it fails.
+    pub fn verify_layout(
+        nodes: &[(NodeId, Zone)],
+        metadata: &dyn MetadataStore,
+        transport: &dyn Transport,
+        receiver: &Receiver,
+    ) -> Result<(), OpenError> {
+        let mut previous = None;
+        loop {
+            let (begun, found) = (Instant::now(), find_volume(metadata)?);
+            let stored = stored_layout(metadata, found.as_ref())?;
+            let survey = SurveyCore::new(next_create_request(), nodes, stored.clone());
+            let layout = run_survey(survey, transport, receiver)?;
+            let has_changed = find_volume(metadata)? != found;
+            let is_confirmed = previous.replace(layout.clone()).as_ref() == Some(&layout);
+            if has_changed || begun.elapsed() > CONFIRM_AFTER && !is_confirmed {
+                continue;
+            }
+            match layout.map_or(Ok(()), |layout| restore(metadata, found, &stored, &layout)) {
+                Err(MetadataError::Conflict) => {}
+                restored => return Ok(restored?),
+            }
+        }
+    }
+}
+
+impl Core {
+    /// The layout that is in force.
+    pub(crate) fn layout(&self) -> VolumeLayout {
+        let writer = &self.writing.lock().writer;
+        let count = writer.group_count() as u32;
+        let groups: Vec<_> = (0..count).filter_map(|pg| writer.membership(PgId::new(pg)).cloned()).collect();
+        let next_segment =
+            groups.iter().map(|group| group.last_segment()).max().unwrap_or(0).saturating_add(1);
+        let counters = VolumeCounters { volume_epoch: writer.volume_epoch(), next_segment, groups: count };
+        VolumeLayout { volume: self.volume, segment_pages: self.segment_pages, counters, groups }
+    }
+
+    /// Writes this writer's layout back if the store has fallen behind it.
+    pub(crate) fn restore_layout(&self) -> Result<(), VolumeError> {
+        restore_if_behind(&*self.metadata, &self.layout())
+    }
+}
+
+pub(crate) fn restore_if_behind(
+    metadata: &dyn MetadataStore,
+    layout: &VolumeLayout,
+) -> Result<(), VolumeError> {
+    loop {
+        let found = find_volume(metadata)?;
+        let counters = found.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters());
+        if counters.volume_epoch > layout.counters.volume_epoch {
+            return Err(VolumeError::Fenced { by: counters.volume_epoch });
+        }
+        if !counters.is_behind(layout.counters) {
+            return Ok(());
+        }
+        let stored = stored_layout(metadata, found.as_ref())?;
+        match restore(metadata, found, &stored, layout) {
+            Err(MetadataError::Conflict) => {}
+            restored => return Ok(restored?),
+        }
+    }
+}
+
+fn stored_layout(
+    metadata: &dyn MetadataStore,
+    found: Option<&(VolumeRecord, u64)>,
+) -> Result<StoredLayout, MetadataError> {
+    let counters = found.map_or(VolumeCounters::NONE, |(record, _)| record.counters());
+    let groups = (0..counters.groups).map(|pg| Ok(find_group(metadata, pg)?.map(|stored| stored.membership)));
+    let active = found.map(|(record, _)| record.nodes.clone()).unwrap_or_default();
+    Ok(StoredLayout { counters, active, groups: groups.collect::<Result<_, MetadataError>>()? })
+}
+
+fn run_survey(
+    mut survey: SurveyCore,
+    transport: &dyn Transport,
+    receiver: &Receiver,
+) -> Result<Option<VolumeLayout>, OpenError> {
+    let (mut heard_at, mut tick_at) = (Instant::now(), Instant::now() + TICK);
+    loop {
+        survey.questions().into_iter().for_each(|ask| transport.send(ask.node, Message::AskHeld(ask)));
+        let mut deadline = tick_at;
+        while let Some(message) = receiver.next(deadline) {
+            deadline = Instant::now();
+            if let Message::Held(held) = message {
+                survey.on_held(*held);
+                heard_at = deadline;
+            }
+        }
+        if let Some(found) =
+            survey.outcome().filter(|found| !found.is_tentative || heard_at.elapsed() >= STRAGGLERS)
+        {
+            return Ok(found.layout);
+        }
+        if let Some(reason) = receiver.failure() {
+            return Err(OpenError::Unavailable(reason));
+        }
+        if heard_at.elapsed() >= GIVE_UP_AFTER {
+            let silent: Vec<_> = survey.silent().map(|node| node.to_string()).collect();
+            return Err(OpenError::Unavailable(format!(
+                "storage nodes {} do not answer; if they are lost for good, restore a backup or see redoubt salvage",
+                silent.join(", ")
+            )));
+        }
+        if Instant::now() >= tick_at {
+            survey.on_tick();
+            tick_at = Instant::now() + TICK;
+        }
+    }
+}
+
+/// Only ever moves the store forward. The record comes last, so a restore that is cut short is done again.
+fn restore(
+    metadata: &dyn MetadataStore,
+    found: Option<(VolumeRecord, u64)>,
+    stored: &StoredLayout,
+    layout: &VolumeLayout,
+) -> Result<(), MetadataError> {
+    if found.as_ref().is_some_and(|(record, _)| record.groups > 0 && record.volume != layout.volume) {
+        return Err(MetadataError::Damaged(
+            "they describe another volume than the storage nodes hold".into(),
+        ));
+    }
+    for (pg, membership) in (0..).zip(&layout.groups) {
+        if stored.groups.get(pg as usize).and_then(Option::as_ref) != Some(membership) {
+            let before = find_group(metadata, pg)?;
+            if before.as_ref().is_none_or(|before| membership.supersedes(&before.membership)) {
+                put_group(metadata, PgId::new(pg), before.map(|before| before.revision), membership)?;
+            }
+        }
+    }
+    if !stored.counters.is_behind(layout.counters) {
+        return Ok(());
+    }
+    let VolumeCounters { volume_epoch, next_segment, groups } = stored.counters.raised_to(layout.counters);
+    let record = VolumeRecord {
+        volume: layout.volume,
+        segment_pages: layout.segment_pages,
+        allocation_limit: found.as_ref().map_or(LSN_ALLOCATION_LIMIT, |(record, _)| record.allocation_limit),
+        volume_epoch,
+        next_segment,
+        groups,
+        nodes: active_nodes(stored, layout),
+    };
+    metadata.compare_and_set(VOLUME_KEY, found.map(|(_, revision)| revision), &record.encode())?;
+    tracing::warn!(
+        stored_groups = stored.counters.groups, groups, stored_epoch = %stored.counters.volume_epoch, epoch = %volume_epoch,
+        "the stored layout of the volume was stale or lost, and has been rebuilt"
+    );
+    Ok(())
+}
+
+/// A node that has gained its first segment since was added, and one that has lost its last was drained.
+fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
+    fn holders<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
+        groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()
+    }
+    let (before, now) = (holders(stored.groups.iter().flatten()), holders(layout.groups.iter()));
+    let kept = stored.active.iter().filter(|node| now.contains(node) || !before.contains(node));
+    kept.chain(now.difference(&before).filter(|node| !stored.active.contains(node))).copied().collect()
+}

@@ -1,0 +1,137 @@
+//! A second copy of the records that the segments cannot tell: a member never believes a store that is older than its copy.
+//!
+//! A store's revisions are given out again after a restore, so each value carries its own version, in a trailer.
+//! A value without one, from an earlier release, has version zero.
+
+use std::cmp::Reverse;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::UNIX_EPOCH;
+
+use crate::error::MetadataError;
+use crate::metadata::{MetadataStore, Revised};
+
+/// The keys that are copied. The layout is rebuilt from the segments; roles and addresses are announced again.
+pub const MIRRORED_KEYS: &[&str] =
+    &["registry", "credentials", "configuration", "origin", "archive", "archive-location"];
+
+const MARK: &str = "\n#version ";
+const TRAILER_BYTES: usize = MARK.len() + 16 + 1 + 16;
+
+/// The number of changes, then the time of the last. Of two values with the same number, the later was made from a stale one.
+type Version = (u64, Reverse<u64>);
+
+/// A store and this member's copy of it.
+pub struct MirroredMetadata {
+    store: Box<dyn MetadataStore>,
+    copy: Box<dyn MetadataStore>,
+    is_copy_failing: AtomicBool,
+}
+
+impl MirroredMetadata {
+    /// Nothing is read yet.
+    pub fn new(store: Box<dyn MetadataStore>, copy: Box<dyn MetadataStore>) -> Self {
+        Self { store, copy, is_copy_failing: AtomicBool::new(false) }
+    }
+
+    /// The newest value that this member has seen, without asking the store.
+    ///
+    /// # Errors
+    /// When the copy cannot be read, or has missed a change.
+    pub fn read_copy(&self, key: &str) -> Result<Option<Vec<u8>>, MetadataError> {
+        if self.is_copy_failing.load(Ordering::Relaxed) {
+            return Err(MetadataError::Failed("this member's copy is out of date".into()));
+        }
+        Ok(self.copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
+    }
+
+    /// Brings store and copy to the newer of their values, for every key.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn synchronize(&self) -> Result<(), MetadataError> {
+        MIRRORED_KEYS.iter().try_for_each(|key| self.newest(key).map(drop))
+    }
+
+    /// With its trailer.
+    fn newest(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+        loop {
+            // The copy first: a sound store is then never the older one.
+            let (copied, stored) = (self.copy.read(key).ok().flatten(), self.store.read(key)?);
+            let [copy_version, store_version] =
+                [&copied, &stored].map(|found| found.as_ref().map(version_of));
+            let Some(Revised { value, .. }) = copied.clone().filter(|_| copy_version > store_version) else {
+                if let Some(stored) = &stored
+                    && copied.is_none_or(|copied| copied.value != stored.value)
+                {
+                    self.keep(key, stored);
+                }
+                return Ok(stored);
+            };
+            match self.store.compare_and_set(key, stored.map(|stored| stored.revision), &value) {
+                Ok(revision) => {
+                    tracing::warn!(
+                        key,
+                        "a stale or lost record of the metadata was restored from this member's copy"
+                    );
+                    return Ok(Some(Revised { revision, value }));
+                }
+                Err(MetadataError::Conflict) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// A failure is only logged: the store has the value, and the next read tries again.
+    fn keep(&self, key: &str, stored: &Revised) {
+        let attempt = || match self.copy.read(key)? {
+            Some(copied) if version_of(&copied) > version_of(stored) => Ok(copied.revision),
+            copied => self.copy.compare_and_set(key, copied.map(|copied| copied.revision), &stored.value),
+        };
+        let kept = std::iter::repeat_with(attempt).find(|kept| *kept != Err(MetadataError::Conflict));
+        let error = kept.and_then(Result::err);
+        if let (false, Some(error)) = (self.is_copy_failing.swap(error.is_some(), Ordering::Relaxed), error) {
+            tracing::warn!(%error, "this member cannot keep its copy of the metadata");
+        }
+    }
+}
+
+impl MetadataStore for MirroredMetadata {
+    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+        if !MIRRORED_KEYS.contains(&key) {
+            return self.store.read(key);
+        }
+        Ok(self.newest(key)?.map(|found| Revised { value: without_version(&found.value).to_vec(), ..found }))
+    }
+
+    fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
+        if !MIRRORED_KEYS.contains(&key) {
+            return self.store.compare_and_set(key, expected, value);
+        }
+        let before = self.newest(key)?;
+        if before.as_ref().map(|before| before.revision) != expected {
+            return Err(MetadataError::Conflict);
+        }
+        let changes = before.map_or(0, |before| version_of(&before).0).saturating_add(1);
+        let time_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let value = [value, format!("{MARK}{changes:016x} {time_us:016x}").as_bytes()].concat();
+        let revision = self.store.compare_and_set(key, expected, &value)?;
+        self.keep(key, &Revised { revision, value });
+        Ok(revision)
+    }
+}
+
+/// A mirrored value as its owner wrote it, given the bytes in the underlying store.
+pub fn without_version(stored: &[u8]) -> &[u8] {
+    split(stored).map_or(stored, |(value, _)| value)
+}
+
+fn version_of(stored: &Revised) -> Version {
+    split(&stored.value).map_or((0, Reverse(0)), |(_, version)| version)
+}
+
+fn split(stored: &[u8]) -> Option<(&[u8], Version)> {
+    let (value, trailer) = stored.split_last_chunk::<TRAILER_BYTES>()?;
+    let (changes, time_us) = std::str::from_utf8(trailer).ok()?.strip_prefix(MARK)?.split_once(' ')?;
+    let number = |digits| u64::from_str_radix(digits, 16).ok();
+    Some((value, (number(changes)?, Reverse(number(time_us)?))))
+}

@@ -1,0 +1,121 @@
+//! Asking a node which segment of a protection group it holds: the one question that needs no metadata.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use redoubt_page::{Lsn, VolumeEpoch};
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::geometry::Membership;
+use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
+use crate::message::{Address, CreateSegment, Message};
+use crate::segment::SegmentCore;
+
+/// The question. It changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AskHeld {
+    /// The group, with segment number zero.
+    pub to: Address,
+    /// Repeated in the answer.
+    pub request: RequestId,
+    /// The node; several may share a shard.
+    pub node: NodeId,
+}
+
+/// The answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Held {
+    /// The question.
+    pub ask: AskHeld,
+    /// The node's segment of that group, if it has one.
+    pub segment: Option<HeldSegment>,
+}
+
+/// What a segment durably knows of the volume's layout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeldSegment {
+    /// Its number.
+    pub id: SegmentId,
+    /// Its volume.
+    pub volume: VolumeId,
+    /// Pages in each segment.
+    pub segment_pages: u64,
+    /// The newest volume epoch promised.
+    pub volume_epoch: VolumeEpoch,
+    /// The epoch of its history.
+    pub history_epoch: VolumeEpoch,
+    /// Whether it has reached its join point.
+    pub joined: bool,
+    /// Whether it has received a record.
+    pub has_records: bool,
+    /// Its group's membership.
+    pub membership: Arc<Membership>,
+}
+
+impl HeldSegment {
+    /// Describes a segment.
+    pub fn of(core: &SegmentCore) -> Self {
+        let (control, status) = (core.control(), core.status(RequestId::new(0)));
+        Self {
+            id: control.address.segment,
+            volume: control.volume,
+            segment_pages: control.geometry.segment_pages(),
+            volume_epoch: control.volume_epoch,
+            history_epoch: status.history_epoch,
+            joined: control.joined,
+            has_records: status.highest_received.max(status.scl) > Lsn::ZERO,
+            membership: Arc::clone(&control.membership),
+        }
+    }
+
+    /// Whether the node must refuse to put a segment of a new group in this one's place. A new group may only replace the
+    /// empty remains of an earlier attempt. Any other such request is late, or rests on stale metadata.
+    pub fn blocks(&self, create: &CreateSegment) -> bool {
+        let is_later = (create.volume_epoch, create.to.segment) > (self.volume_epoch, self.id);
+        create.membership.epoch().get() == 1 && (self.has_records || !is_later)
+    }
+}
+
+impl AskHeld {
+    pub(crate) fn encode(&self, w: &mut Writer<'_>) {
+        w.u64(self.request.get());
+        w.u16(self.node.get());
+    }
+
+    pub(crate) fn decode(to: Address, r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self { to, request: r.request()?, node: NodeId::new(r.u16()?) })
+    }
+}
+
+impl Held {
+    pub(crate) fn encode(&self, w: &mut Writer<'_>) {
+        self.ask.encode(w);
+        w.bool(self.segment.is_some());
+        let Some(segment) = &self.segment else { return };
+        w.u64(segment.id.get());
+        w.bytes(&segment.volume.get());
+        w.u64(segment.segment_pages);
+        w.u64(segment.volume_epoch.get());
+        w.u64(segment.history_epoch.get());
+        w.bool(segment.joined);
+        w.bool(segment.has_records);
+        w.membership(&segment.membership);
+    }
+
+    pub(crate) fn decode(to: Address, r: &mut Reader<'_>) -> Result<Message, DecodeError> {
+        let ask = AskHeld::decode(to, r)?;
+        let segment = match r.bool("has a segment")? {
+            false => None,
+            true => Some(HeldSegment {
+                id: r.segment()?,
+                volume: r.volume()?,
+                segment_pages: r.u64()?,
+                volume_epoch: r.volume_epoch()?,
+                history_epoch: r.volume_epoch()?,
+                joined: r.bool("joined")?,
+                has_records: r.bool("has records")?,
+                membership: Arc::new(r.membership()?),
+            }),
+        };
+        Ok(Message::Held(Box::new(Self { ask, segment })))
+    }
+}
