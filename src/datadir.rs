@@ -1,16 +1,20 @@
 //! A member's directory: its format, configuration and keys, which cluster it belongs to, and the sockets in it.
 
+pub(crate) mod admission;
 mod cgroup;
 pub(crate) mod config;
 pub(crate) mod control;
 pub(crate) mod credentials;
 pub(crate) mod directory;
 pub(crate) mod encryption;
+pub(crate) mod join_token;
 pub(crate) mod joining;
 pub(crate) mod members;
+pub(crate) mod metadata;
 pub(crate) mod options;
 pub(crate) mod owner;
 pub(crate) mod permissions;
+pub(crate) mod registry;
 pub(crate) mod requests;
 pub(crate) mod settings;
 pub(crate) mod shared_config;

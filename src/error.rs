@@ -19,6 +19,8 @@ pub(crate) enum Error {
     NoCluster(PathBuf),
     #[error("directory \"{}\" is in use by another server", .0.display())]
     InUse(PathBuf),
+    #[error("{0} was removed from the cluster; join with a new directory")]
+    Removed(String),
     #[error("could not start threads: {0}")]
     Threads(io::Error),
     /// See [`Context`].
@@ -30,6 +32,8 @@ pub(crate) enum Error {
     Archive(#[from] redoubt_archive::ArchiveError),
     #[error(transparent)]
     Embedded(#[from] redoubt_embedded::ClusterError),
+    #[error(transparent)]
+    Etcd(#[from] redoubt_etcd::SetupError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]

@@ -2,10 +2,10 @@
 
 use crate::datadir::joining::Machine;
 use crate::datadir::members::NodeEntry;
+use crate::datadir::registry::Registry;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
-use redoubt_client::Placement;
-use redoubt_etcd::Etcd;
+use redoubt_client::{MirroredMetadata, Placement};
 use redoubt_protocol::NodeId;
 use std::path::Path;
 use std::time::Duration;
@@ -29,13 +29,13 @@ pub(crate) struct NodeRow {
 /// The storage nodes of a cluster, as its metadata have them.
 pub(crate) struct Nodes {
     machine: Machine,
-    etcd: Etcd,
+    etcd: MirroredMetadata,
 }
 
 impl Nodes {
     pub(crate) fn of(directory: &Path) -> Result<Self> {
         match Topology::of(directory)? {
-            Topology::Machine(machine) => Ok(Self { etcd: machine.etcd()?, machine }),
+            Topology::Machine(machine) => Ok(Self { etcd: machine.store()?, machine }),
             _ => Err("only a cluster made with redoubt cluster init can change its nodes".into()),
         }
     }
@@ -85,9 +85,11 @@ impl Nodes {
         if self.find(id)?.state != State::Spare {
             return Err(format!("node {id} has to be drained first").into());
         }
-        self.machine
-            .change_registry(&self.etcd, |registry| registry.nodes.retain(|entry| entry.id != id))
-            .map(drop)
+        Registry::change(&self.etcd, |registry| {
+            registry.nodes.retain(|entry| entry.id != id);
+            Ok(())
+        })
+        .map(drop)
     }
 }
 

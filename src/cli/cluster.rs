@@ -1,28 +1,72 @@
 //! `redoubt cluster`, and the options with which a member joins.
 
-use crate::cli::output;
-use crate::datadir::joining::{self, Joining};
+use crate::cli::{Place, output};
+use crate::datadir::joining::{self, Joining, Machine};
+use crate::datadir::registry::Registry;
+use crate::datadir::topology::Topology;
+use crate::datadir::{join_token, metadata};
 use crate::error::Result;
 use std::net::IpAddr;
+
+const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
 
 /// `redoubt cluster`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Arguments {
-    /// Makes a cluster in etcd, and prints the token that admits machines to it. Keep the token secret.
+    /// Makes a cluster in etcd, and prints a token that admits machines to it. Keep the token secret.
+    #[command(after_help = ETCD_VARIABLES)]
     Init {
-        /// etcd://HOST[:PORT],...[/NAME]
+        /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS
         #[arg(long, value_name = "URL")]
         metadata: String,
         /// Pages of 8 KiB in a segment of the volume. 1310720 (10 GiB) by default.
         #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
         segment_pages: Option<u64>,
+        #[command(flatten)]
+        token: Lifetime,
     },
+    /// Prints a new join token.
+    Token {
+        #[command(flatten)]
+        token: Lifetime,
+        /// Makes all join tokens invalid instead. Members stay.
+        #[arg(long, conflicts_with = "lifetime_s")]
+        revoke_all: bool,
+        /// The cluster's earlier token; needed once by a member that joined under an earlier release.
+        #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
+        join: Option<String>,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Removes an instance for good: it stops, and its certificate is refused.
+    RemoveInstance {
+        /// The instance's number.
+        instance: u16,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Fills an etcd that has lost the cluster's metadata, from any member's directory.
+    #[command(after_help = ETCD_VARIABLES)]
+    Rebuild {
+        /// Where etcd is from now on. Run it for every member then, while they are stopped.
+        #[arg(long, value_name = "URL")]
+        metadata: Option<String>,
+        #[command(flatten)]
+        place: Place,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Lifetime {
+    /// For how many seconds machines can join with the token.
+    #[arg(long, default_value_t = 86_400, value_parser = clap::value_parser!(u64).range(1..))]
+    lifetime_s: u64,
 }
 
 /// How a member joins. Needed for its first start only.
 #[derive(clap::Args)]
 pub(crate) struct JoinArguments {
-    /// Makes a new directory a member of the cluster for which `redoubt cluster init` printed this token.
+    /// Makes a new directory a member of the cluster for which `redoubt cluster init` or `token` printed this token.
     #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
     join: Option<String>,
     /// With --join: the address at which other machines reach this one; by default the one from which it reaches etcd.
@@ -38,6 +82,32 @@ impl From<JoinArguments> for Joining {
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
-        Arguments::Init { metadata, segment_pages } => output::line(joining::init(&metadata, segment_pages)?),
+        Arguments::Init { metadata, segment_pages, token } => {
+            output::line(joining::init(&metadata, segment_pages, token.lifetime_s)?)
+        }
+        Arguments::Token { revoke_all: true, place, .. } => {
+            join_token::revoke_all(&member(&place)?)?;
+            output::line("all join tokens are revoked")
+        }
+        Arguments::Token { token, join, place, .. } => {
+            output::line(join_token::issue(&member(&place)?, join.as_deref(), token.lifetime_s)?)
+        }
+        Arguments::RemoveInstance { instance, place } => {
+            Registry::change(&member(&place)?.store()?, |registry| registry.remove_instance(instance))?;
+            output::line(format!("instance {instance} is removed"))
+        }
+        Arguments::Rebuild { metadata, place } => {
+            metadata::rebuild(&place.directory, metadata.as_deref())?;
+            output::line(
+                "the store has this member's records; the writer rebuilds the volume's layout from the nodes",
+            )
+        }
+    }
+}
+
+fn member(place: &Place) -> Result<Machine> {
+    match Topology::of(&place.directory)? {
+        Topology::Machine(machine) => Ok(machine),
+        _ => Err("this needs a cluster made with redoubt cluster init".into()),
     }
 }

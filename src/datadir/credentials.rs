@@ -1,20 +1,24 @@
 //! Tokens and access keys: logins without passwords. Their secrets are one record of the cluster metadata, which is
-//! read for each use, so that a revocation holds at once on all instances.
+//! read for each use, so that a revocation holds at once on all instances. While the store is down, logins are checked
+//! against this member's copy.
 
+use crate::datadir::metadata;
 use crate::datadir::topology::Topology;
-use crate::error::Result;
-use redoubt_client::{MetadataError, MetadataStore};
+use crate::error::{Error, Result};
+use redoubt_client::{MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_data_api::AccessKey;
-use redoubt_embedded::SharedFileMetadata;
 use redoubt_wire::token;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 const RECORD: &str = "credentials";
 const MAX_KEYS: usize = 500;
+/// How often a store that has failed is tried again.
+const PROBE: Duration = Duration::from_millis(200);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
@@ -25,24 +29,25 @@ struct Record {
 /// The record of one cluster. Nothing is opened before it is needed.
 pub(crate) struct Credentials {
     directory: PathBuf,
-    store: OnceLock<Box<dyn MetadataStore>>,
+    store: OnceLock<Arc<MirroredMetadata>>,
+    /// The store has failed, and a thread waits for its return so that no login has to.
+    is_down: Arc<AtomicBool>,
 }
 
 impl Credentials {
     pub(crate) fn of(directory: &Path) -> Self {
-        Credentials { directory: directory.into(), store: OnceLock::new() }
+        Credentials { directory: directory.into(), store: OnceLock::new(), is_down: Arc::default() }
     }
 
     pub(crate) fn token_secret(&self) -> Option<String> {
-        self.read()
+        self.read_for_login()
             .inspect_err(|error| tracing::error!(%error, "tokens cannot be checked"))
             .ok()?
-            .1
             .token_secret
     }
 
     pub(crate) fn key(&self, id: &str) -> Result<Option<AccessKey>> {
-        Ok(self.read()?.1.keys.remove(id))
+        Ok(self.read_for_login()?.keys.remove(id))
     }
 
     pub(crate) fn keys(&self) -> Result<BTreeMap<String, AccessKey>> {
@@ -79,21 +84,43 @@ impl Credentials {
         self.change(|record| Ok(record.keys.remove(id).ok_or(format!("there is no key {id}"))?)).map(drop)
     }
 
-    fn store(&self) -> Result<&dyn MetadataStore> {
+    fn store(&self) -> Result<&Arc<MirroredMetadata>> {
         if let Some(store) = self.store.get() {
-            return Ok(&**store);
+            return Ok(store);
         }
-        let home = &self.directory;
+        Topology::of(&self.directory)?;
+        let store = metadata::open(&self.directory)?;
+        Ok(self.store.get_or_init(|| Arc::new(store)))
+    }
 
-        let store: Box<dyn MetadataStore> = match Topology::of(home)? {
-            Topology::Machine(machine) => Box::new(machine.etcd()?),
-            _ => {
-                let store = SharedFileMetadata::open(&home.join("meta"))?;
-                std::fs::set_permissions(home.join("meta"), PermissionsExt::from_mode(0o700))?;
-                Box::new(store)
+    fn read_for_login(&self) -> Result<Record> {
+        let store = self.store()?;
+        if !self.is_down.load(Ordering::SeqCst) {
+            match self.read() {
+                Err(Error::Metadata(error @ MetadataError::Failed(_))) => self.await_store(store, &error),
+                read => return Ok(read?.1),
             }
+        }
+        store
+            .read_copy(RECORD)?
+            .map_or_else(|| Ok(Record::default()), |value| Ok(serde_json::from_slice(&value)?))
+    }
+
+    fn await_store(&self, store: &Arc<MirroredMetadata>, error: &MetadataError) {
+        if self.is_down.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        tracing::warn!(%error, "tokens and access keys are checked against this member's copy");
+        let (store, is_down) = (Arc::downgrade(store), Arc::clone(&self.is_down));
+        let probe = move || {
+            while store.upgrade().is_some_and(|store| store.read(RECORD).is_err()) {
+                std::thread::park_timeout(PROBE);
+            }
+            is_down.store(false, Ordering::SeqCst);
         };
-        Ok(&**self.store.get_or_init(|| store))
+        if std::thread::Builder::new().name("redoubt-probe".into()).spawn(probe).is_err() {
+            self.is_down.store(false, Ordering::SeqCst);
+        }
     }
 
     fn read(&self) -> Result<(Option<u64>, Record)> {

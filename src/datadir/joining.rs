@@ -1,27 +1,28 @@
 //! A cluster on several machines: `redoubt cluster init`, and what `--join` makes of a directory.
 //!
 //! ```text
-//! DIR/machine.json   where etcd is, this member's number, its address
+//! DIR/machine.json   where etcd is and how to log in, this member's number, its address
 //! DIR/tls/           its certificate and key, and the authority's certificate; not the authority's key
 //! ```
 
 use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::join_token::{SealedKey, Token};
 use crate::datadir::members::NodeEntry;
+use crate::datadir::metadata::{self, COPY_FOLDER, ClusterEtcd};
+use crate::datadir::registry::{Certificate, REGISTRY_KEY, Registry, ZONES};
 use crate::datadir::shared_config;
 use crate::error::{Context, Result};
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use redoubt_client::{MetadataError, MetadataStore, SEGMENTS_PER_ZONE};
-use redoubt_etcd::Etcd;
+use redoubt_client::{MetadataError, MetadataStore, MirroredMetadata};
+use redoubt_etcd::{Access, Etcd};
 use redoubt_protocol::NodeId;
-use redoubt_quic::{MemberName, tls};
+use redoubt_quic::{Identity, MemberName, tls};
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
-use std::path::Path;
+use std::io::Write;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 const MACHINE_FILE: &str = "machine.json";
-const REGISTRY_KEY: &str = "registry";
-const ZONES: [char; 3] = ['a', 'b', 'c'];
 
 /// How a member joins. Needed for its first start only.
 #[derive(Clone, Default)]
@@ -32,38 +33,15 @@ pub(crate) struct Joining {
     pub(crate) advertise: Option<IpAddr>,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Token {
-    metadata: String,
-    cluster: u64,
-    authority_key: String,
-}
-
-/// Who has joined. Numbers are not used twice.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Registry {
-    /// Random: tells this cluster from an earlier one of the same name.
-    cluster: u64,
-    pub(crate) segment_pages: Option<u64>,
-    pub(crate) nodes: Vec<NodeEntry>,
-    last_node: u16,
-    last_instance: u16,
-}
-
-impl Registry {
-    /// Whether there are enough nodes for a volume.
-    pub(crate) fn has_all_zones(&self) -> bool {
-        ZONES
-            .iter()
-            .all(|zone| self.nodes.iter().filter(|node| node.zone == *zone).count() >= SEGMENTS_PER_ZONE)
-    }
-}
-
 /// What a member's directory says of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Machine {
-    metadata: String,
-    cluster: u64,
+    #[serde(skip)]
+    directory: PathBuf,
+    pub(super) metadata: String,
+    #[serde(default)]
+    etcd: Access,
+    pub(crate) cluster: u64,
     pub(crate) id: u16,
     pub(crate) is_node: bool,
     pub(crate) address: IpAddr,
@@ -73,58 +51,100 @@ impl Machine {
     /// Nothing unless the directory has joined a cluster.
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         let path = directory.join(MACHINE_FILE);
-        let read = || -> io::Result<Self> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
+        let read = || -> io::Result<Self> {
+            let stored: Self = serde_json::from_slice(&fs::read(&path)?)?;
+            Ok(Self { directory: directory.into(), etcd: stored.etcd.with_environment(), ..stored })
+        };
         path.exists().then(read).transpose().context(format!("\"{}\"", path.display()))
     }
 
-    pub(crate) fn etcd(&self) -> Result<Etcd> {
-        Ok(Etcd::new(&self.metadata)?)
+    /// The cluster's metadata.
+    pub(crate) fn store(&self) -> Result<MirroredMetadata> {
+        metadata::with_copy(&self.directory, self.connect()?)
     }
 
-    pub(crate) fn registry(&self, etcd: &dyn MetadataStore) -> Result<Registry> {
-        self.change_registry(etcd, |_| ())
+    pub(crate) fn registry(&self, store: &dyn MetadataStore) -> Result<Registry> {
+        Registry::read(store)
     }
 
-    /// Returns it as it is afterwards.
-    pub(crate) fn change_registry(
-        &self,
-        etcd: &dyn MetadataStore,
-        change: impl Fn(&mut Registry),
-    ) -> Result<Registry> {
-        loop {
-            let stored = etcd.read(REGISTRY_KEY)?;
-            let found = stored
-                .and_then(|stored| Some((serde_json::from_slice::<Registry>(&stored.value).ok()?, stored)));
-            let found = found.filter(|(registry, _)| registry.cluster == self.cluster);
-            let (mut registry, stored) =
-                found.ok_or(format!("{} does not hold this cluster", self.metadata))?;
-            let encode = |registry: &Registry| serde_json::to_vec(registry).expect("a registry is JSON");
-            let before = encode(&registry);
-            change(&mut registry);
-            let changed = Some(encode(&registry)).filter(|after| *after != before);
-            match changed.map(|after| etcd.compare_and_set(REGISTRY_KEY, Some(stored.revision), &after)) {
-                None | Some(Ok(_)) => return Ok(registry),
-                Some(Err(MetadataError::Conflict)) => {}
-                Some(Err(error)) => return Err(error.into()),
+    pub(super) fn connect(&self) -> Result<ClusterEtcd> {
+        ClusterEtcd::new(&self.metadata, &self.etcd, self.cluster)
+    }
+
+    pub(super) fn moved_to(self, url: Option<&str>) -> Self {
+        Self { metadata: url.map_or(self.metadata, str::to_owned), ..self }
+    }
+
+    pub(super) fn identity(&self) -> Result<Identity> {
+        Ok(Identity::load(&self.directory.join("tls"), self.certificate_name())?)
+    }
+
+    fn certificate_name(&self) -> MemberName {
+        if self.is_node { MemberName::Node(NodeId::new(self.id)) } else { MemberName::Writer }
+    }
+
+    /// Only its owner can read the file, which may hold a password.
+    pub(super) fn write(&self) -> Result<()> {
+        let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
+        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.as_file().sync_all()?;
+        file.persist(self.directory.join(MACHINE_FILE)).map_err(io::Error::from)?;
+        Ok(fs::File::open(&self.directory)?.sync_all()?)
+    }
+
+    /// Takes a number and makes a certificate. An attempt that reached the registry without learning so is found by
+    /// its certificate, so it leaves no member behind that will never start.
+    fn register(&mut self, registry: &mut Registry, token: &Token, zone: Option<char>) -> Result<()> {
+        let is_node = self.is_node;
+        for listed in registry.certificates.iter().filter(|listed| listed.is_node == is_node) {
+            self.id = listed.id;
+            if self.identity().is_ok_and(|own| own.fingerprint() == listed.fingerprint) {
+                return Ok(());
             }
         }
+        let (key, last_id) = (token.authority_key(registry)?, registry.last_id(is_node));
+        *last_id = last_id.checked_add(1).ok_or("the cluster has used up its members' numbers")?;
+        self.id = *last_id;
+        let _no_earlier_attempt = fs::remove_dir_all(self.directory.join("tls"));
+        tls::issue_under(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
+        let (id, identity) = (self.id, self.identity()?);
+        let authority_key = Some(SealedKey::new(&key, identity.derived_key()));
+        registry.certificates.push(Certificate {
+            is_node,
+            id,
+            fingerprint: identity.fingerprint(),
+            authority_key,
+        });
+        registry.nodes.extend(zone.map(|zone| NodeEntry { id, zone }));
+        Ok(())
     }
 }
 
-/// Makes a cluster in etcd. Returns its join token.
-pub(crate) fn init(metadata: &str, segment_pages: Option<u64>) -> Result<String> {
-    let (etcd, cluster) = (Etcd::new(metadata)?, getrandom::u64()?);
-    let token = Token { metadata: metadata.into(), cluster, authority_key: tls::new_authority_key()? };
-    if etcd.read(REGISTRY_KEY)?.is_some() {
-        return Err(format!("{metadata} holds a cluster already").into());
+/// Makes a cluster in etcd. Returns its first join token.
+pub(crate) fn init(metadata: &str, segment_pages: Option<u64>, lifetime_s: u64) -> Result<String> {
+    let (etcd, cluster) = (Etcd::new(metadata, &Access::default().with_environment())?, getrandom::u64()?);
+    let mut registry = Registry { cluster, segment_pages, refuses_key_tokens: true, ..Registry::default() };
+    let token = Token::grant(&mut registry, metadata, &tls::new_authority_key()?, lifetime_s)?;
+    let (stored, taken) = (etcd.read(REGISTRY_KEY)?, format!("{metadata} holds a cluster already"));
+    if stored
+        .as_ref()
+        .is_some_and(|stored| !Registry::decode(&stored.value).is_ok_and(|old| old.is_abandoned()))
+    {
+        return Err(taken.into());
     }
     redoubt_crypto::is_on().then(redoubt_crypto::MasterKeys::get).transpose()?;
-    let registry = Registry { cluster, segment_pages, ..Registry::default() };
-    etcd.compare_and_set(REGISTRY_KEY, None, &serde_json::to_vec(&registry)?)?;
+    match etcd.compare_and_set(
+        REGISTRY_KEY,
+        stored.map(|stored| stored.revision),
+        &serde_json::to_vec(&registry)?,
+    ) {
+        Err(MetadataError::Conflict) => return Err(taken.into()),
+        written => written?,
+    };
     if redoubt_crypto::is_on() {
-        shared_config::admit(&etcd)?;
+        shared_config::admit(&Token::decode(&token)?.store()?)?;
     }
-    Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
+    Ok(token)
 }
 
 /// What a directory joins as.
@@ -137,14 +157,7 @@ pub(crate) enum Part {
 impl Joining {
     /// Joins if it is asked to and has not yet. Returns the member that the directory is, if it is one.
     pub(crate) fn enter(&self, dir: &Path, part: Part) -> Result<Option<Machine>> {
-        let decode = |text: &str| {
-            serde_json::from_slice::<Token>(&BASE64_URL_SAFE_NO_PAD.decode(text.trim()).ok()?).ok()
-        };
-        let token = self
-            .join
-            .as_deref()
-            .map(|text| decode(text).ok_or("--join: this is not a cluster's token"))
-            .transpose()?;
+        let token = self.join.as_deref().map(Token::decode).transpose()?;
         if let Some(token) = &token
             && Mode::of(dir).is_none()
             && directory::examine(dir, Mode::Processes)? != Found::Cluster
@@ -174,41 +187,63 @@ impl Joining {
                 Some(zone.filter(|zone| ZONES.contains(zone)).ok_or("a node needs --zone a, b or c")?)
             }
         };
-        let etcd = Etcd::new(&token.metadata)?;
-        let address =
-            self.advertise.or_else(|| etcd.servers().iter().find_map(|server| address_towards(server)));
-        let address = address.ok_or("there is no route to etcd")?;
+        let etcd = token.connect()?;
+        token.authority_key(&Registry::read(&etcd)?)?;
         let mut machine = Machine {
+            directory: dir.into(),
             metadata: token.metadata.clone(),
+            etcd: Access::default().with_environment(),
             cluster: token.cluster,
             id: 0,
             is_node: zone.is_some(),
-            address,
+            address: self.advertise.map_or_else(|| own_address(etcd.servers(), sources_towards), Ok)?,
         };
-        machine.registry(&etcd)?;
-        shared_config::admit(&etcd)?;
+        shared_config::admit(&token.store()?)?;
         directory::begin(dir)?;
         shared_config::deny_access(dir)?;
-        let registry = machine.change_registry(&etcd, |registry| match zone {
-            None => registry.last_instance += 1,
-            Some(zone) => {
-                registry.last_node += 1;
-                registry.nodes.push(NodeEntry { id: registry.last_node, zone });
-            }
-        })?;
-        machine.id = if machine.is_node { registry.last_node } else { registry.last_instance };
-        let name =
-            if machine.is_node { MemberName::Node(NodeId::new(machine.id)) } else { MemberName::Writer };
-        let _no_earlier_attempt = fs::remove_dir_all(dir.join("tls"));
-        tls::issue_under(&dir.join("tls"), &token.authority_key, &[name])?;
-        directory::write_durably(&dir.join(MACHINE_FILE), &serde_json::to_string_pretty(&machine)?)?;
+        let _no_earlier_attempt = fs::remove_dir_all(dir.join(COPY_FOLDER));
+        Registry::change(&machine.store()?, |registry| machine.register(registry, token, zone))?;
+        machine.write()?;
         Ok(directory::finish(dir, Mode::Processes)?)
     }
 }
 
-/// The address that this machine would send from. Nothing is sent.
-fn address_towards(server: &str) -> Option<IpAddr> {
-    let server = server.to_socket_addrs().ok()?.next()?;
-    let socket = UdpSocket::bind(if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
-    socket.connect(server).and_then(|()| socket.local_addr()).ok().map(|own| own.ip())
+/// The address to advertise. A machine's own name often resolves to a loopback address, which is taken only if the URL
+/// plainly says that the whole cluster is on this machine.
+fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>) -> Result<IpAddr> {
+    let is_local = |server: &String| {
+        server.starts_with("localhost:") || server.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback())
+    };
+    let mut sources = servers.iter().flat_map(|server| sources_towards(server));
+    let found = sources.find(|source| !source.is_loopback() || servers.iter().all(is_local));
+    Ok(found.ok_or("the route to etcd does not tell this machine's address; give it with --advertise")?)
+}
+
+/// The addresses that this machine would send from. Nothing is sent.
+fn sources_towards(server: &str) -> Vec<IpAddr> {
+    let source = |server: SocketAddr| {
+        let socket = UdpSocket::bind(if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
+        socket.connect(server).and_then(|()| socket.local_addr()).ok().map(|own| own.ip())
+    };
+    server.to_socket_addrs().into_iter().flatten().filter_map(source).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_for_the_loopback_is_not_advertised() {
+        let (loopback, outer) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
+        let check = |servers: &str, expect| {
+            let servers: Vec<_> = servers.split(',').map(|host| format!("{host}:2379")).collect();
+            let found =
+                own_address(&servers, |server| vec![if server == "h2:2379" { outer } else { loopback }]);
+            assert_eq!(found.ok(), expect, "{servers:?}");
+        };
+        check("h1,h2", Some(outer));
+        check("localhost,h2", Some(outer));
+        check("h1", None);
+        check("127.0.0.1,localhost", Some(loopback));
+    }
 }

@@ -5,17 +5,20 @@
 //! DIR/cluster.json      the storage nodes and their zones
 //! DIR/tls/              the cluster's authority, a certificate and a key per member
 //! DIR/meta/             the metadata store: the volume, its groups' members, where nodes listen
+//! DIR/meta-copy/        a copy of those of its records that the nodes cannot tell
 //! DIR/node-N/           a node: pid, control (a socket), data/ (its log and page images)
 //! DIR/writer/           the writer: pid, control
 //! DIR/instance-N/       with readers, an instance: pid, its temporary files, prewarm
 //! DIR/router            with readers: the socket at which instances join
 //! ```
 
+use crate::datadir::admission;
 use crate::datadir::directory;
 use crate::datadir::joining::Machine;
+use crate::datadir::metadata::{self, COPY_FOLDER, STORE_FOLDER};
+use crate::datadir::registry::Registry;
 use crate::error::{Context, Error, Result};
 use redoubt_client::MetadataStore;
-use redoubt_embedded::SharedFileMetadata;
 use redoubt_io::{DirectoryLock, LockError};
 use redoubt_protocol::{NodeId, Zone};
 use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, tls};
@@ -24,8 +27,11 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 const CLUSTER_FILE: &str = "cluster.json";
+/// How often a node looks whether the store still has its address.
+const REPUBLISH: Duration = Duration::from_secs(1);
 
 /// A storage node, as the cluster's description names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +74,7 @@ impl Cluster {
     /// What an earlier attempt left is removed.
     pub fn make(directory: &Path) -> Result<Self> {
         let cluster = Self { directory: directory.to_path_buf(), nodes: default_nodes(), machine: None };
-        let left = ["tls".into(), "meta".into(), "writer".into()];
+        let left = ["tls".into(), STORE_FOLDER.into(), COPY_FOLDER.into(), "writer".into()];
         for name in left.into_iter().chain(cluster.nodes.iter().map(|node| format!("node-{}", node.id))) {
             let path = directory.join(name);
             if path.exists() {
@@ -87,7 +93,7 @@ impl Cluster {
     /// Reads the description.
     pub fn read(directory: &Path) -> Result<Self> {
         if let Some(machine) = Machine::read(directory)? {
-            let nodes = machine.registry(&machine.etcd()?)?.nodes;
+            let nodes = Registry::read(&machine.store()?)?.nodes;
             return Ok(Self { directory: directory.to_path_buf(), nodes, machine: Some(machine) });
         }
         let path = directory.join(CLUSTER_FILE);
@@ -121,6 +127,11 @@ impl Cluster {
         Identity::load(&self.tls_dir(), member).map_err(Error::from)
     }
 
+    /// The same for a member that accepts connections. On several machines it then follows the registry.
+    pub fn serving_identity(&self, member: MemberName) -> Result<Identity> {
+        self.machine.as_ref().map_or_else(|| self.identity(member), admission::watch)
+    }
+
     /// Where the nodes listen.
     pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
         let source = self.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address);
@@ -129,12 +140,7 @@ impl Cluster {
 
     /// The metadata store.
     pub fn metadata(&self) -> Result<Arc<dyn MetadataStore>> {
-        if let Some(machine) = &self.machine {
-            return Ok(Arc::new(machine.etcd()?));
-        }
-        let path = self.directory.join("meta");
-        let store = SharedFileMetadata::open(&path);
-        store.map(|store| Arc::new(store) as _).context(format!("metadata in \"{}\"", path.display()))
+        Ok(Arc::new(metadata::open(&self.directory)?))
     }
 }
 
@@ -146,13 +152,30 @@ fn endpoint_key(node: NodeId) -> String {
 }
 
 impl Endpoints {
-    /// A node says where it listens.
-    pub fn publish(&self, node: NodeId, address: &NodeAddress) -> Result<()> {
-        let key = endpoint_key(node);
-        let before = self.0.read(&key)?;
-        let revision = before.map(|revised| revised.revision);
-        let set = self.0.compare_and_set(&key, revision, address.to_string().as_bytes());
-        set.map(|_| ()).map_err(Error::from)
+    /// A node says where it listens, and says it again whenever the store has lost it, until this is dropped.
+    pub fn publish(self: &Arc<Self>, node: NodeId, address: &NodeAddress) -> Result<()> {
+        let (key, value, watched) = (endpoint_key(node), address.to_string(), Arc::downgrade(self));
+        if let Err(error) = self.ensure(&key, &value) {
+            tracing::warn!(%error, "the node's address is not published yet");
+        }
+        let repeat = move || loop {
+            std::thread::park_timeout(REPUBLISH);
+            let Some(endpoints) = watched.upgrade() else { return };
+            let _tried_again = endpoints.ensure(&key, &value);
+        };
+        std::thread::Builder::new()
+            .name("redoubt-address".into())
+            .spawn(repeat)
+            .map(drop)
+            .map_err(Error::Threads)
+    }
+
+    fn ensure(&self, key: &str, value: &str) -> Result<()> {
+        let stored = self.0.read(key)?;
+        if stored.as_ref().is_none_or(|stored| stored.value != value.as_bytes()) {
+            self.0.compare_and_set(key, stored.map(|stored| stored.revision), value.as_bytes())?;
+        }
+        Ok(())
     }
 }
 

@@ -148,7 +148,7 @@ pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
 impl SharedConfig {
     /// For an instance. Nothing is asked yet.
     pub(crate) fn open(start: &Start) -> Result<Self> {
-        let connect = |machine: Machine| machine.etcd().map(|store| (machine, Arc::new(store) as _));
+        let connect = |machine: Machine| machine.store().map(|store| (machine, Arc::new(store) as _));
         Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
     }
 
@@ -214,8 +214,7 @@ impl SharedConfig {
 
     /// Compares with the store. Changes nothing.
     pub(crate) fn check(&self) -> Result<Vec<Difference>> {
-        let Some((machine, store)) = &self.member else { return Ok(Vec::new()) };
-        machine.registry(&**store)?;
+        let Some((_, store)) = &self.member else { return Ok(Vec::new()) };
         self.differences_from(Some(read(&**store)?.1))
     }
 
@@ -276,9 +275,7 @@ impl SharedConfig {
     /// Merges the replica into the store, with a change. No lock is held, for the store may hang.
     fn exchange(&self, change: impl Fn(&mut Record)) -> Result<Record> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
-        let Some((machine, store)) = &self.member else { return Ok(known) };
-        // An emptied store may hold another cluster by now.
-        machine.registry(&**store)?;
+        let Some((_, store)) = &self.member else { return Ok(known) };
         update(&**store, |record| {
             record.merge(&known);
             change(record);

@@ -44,9 +44,13 @@ pub(crate) fn start(
     // New, or its disk was lost: whatever it held before, it holds no segment now, and gets new ones.
     let is_new = block_on(ShardIdentity::read(&storage)).context(&name)?.is_none();
     let endpoints = cluster.endpoints()?;
-    let mut server =
-        NodeServer::new(cluster.identity(member)?, listen, &cluster.node_ids(), Arc::clone(&endpoints) as _)
-            .context(&name)?;
+    let mut server = NodeServer::new(
+        cluster.serving_identity(member)?,
+        listen,
+        &cluster.node_ids(),
+        Arc::clone(&endpoints) as _,
+    )
+    .context(&name)?;
     let plan = ShardPlan { nodes: vec![node], executors, is_pinned: is_alone, options };
     let connect = |shard| server.add_shard(shard).map_err(std::io::Error::other);
     let shards = Shards::start(&storage, &plan, connect, stop_when_failed).context(&name)?;

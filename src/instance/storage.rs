@@ -3,6 +3,7 @@
 use crate::datadir::directory::{self, Found};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
+use crate::datadir::registry::Registry;
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
@@ -87,11 +88,16 @@ impl Nodes {
         let Self { cluster, receiver, .. } = self;
         let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
         let (mut found, mut nodes) = (found, cluster.nodes.clone());
+        if cluster.machine.is_some() {
+            nodes = Registry::read(&*metadata)?.nodes;
+        }
+        if *found == Found::Cluster || cluster.machine.is_some() {
+            let known: Vec<_> = nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect();
+            Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
+        }
         // A directory that has joined does not know whether any other has made the volume.
-        if let Some(machine) = &cluster.machine
-            && !Placement::exists(&*metadata)?
-        {
-            (found, nodes) = (&Found::Unfinished, machine.registry(&*metadata)?.nodes);
+        if cluster.machine.is_some() && !Placement::exists(&*metadata)? {
+            found = &Found::Unfinished;
         }
         let options = WriterOptions::default();
         let volume = match found {

@@ -1,6 +1,10 @@
 //! Three machines made of network namespaces, over IPv6. Each has an etcd, two storage nodes and an instance. The test's
 //! own thread is in a fourth namespace, with the bridge.
 
+mod joining;
+mod loopback;
+mod metadata;
+
 use crate::histories::{History, SCHEMA, rounds};
 use crate::network::{self, CLIENTS, MACHINES, address, host, ip, namespace, output};
 use crate::{Client, wait};

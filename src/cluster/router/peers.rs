@@ -11,7 +11,7 @@ use crate::datadir::requests;
 use crate::error::{Context, Error, Result};
 use parking_lot::Mutex;
 use redoubt_protocol::heartbeat_interval_ms;
-use redoubt_quic::{MemberName, tls};
+use redoubt_quic::{Admitted, MemberName, tls};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -46,6 +46,7 @@ pub(super) struct Peers {
     directory: PathBuf,
     connector: TlsConnector,
     acceptor: TlsAcceptor,
+    admitted: Admitted,
     runtime: Handle,
     events: EventSender,
     gossip: watch::Sender<Option<Gossip>>,
@@ -78,7 +79,7 @@ impl Peers {
         events: EventSender,
     ) -> Result<(Arc<Self>, Runtime)> {
         let (identity, runtime) =
-            (cluster.identity(MemberName::Writer)?, Runtime::new().map_err(Error::Threads)?);
+            (cluster.serving_identity(MemberName::Writer)?, Runtime::new().map_err(Error::Threads)?);
         let listener =
             runtime.block_on(TcpListener::bind(address)).context(format!("cannot listen on {address}"))?;
         let peers = Arc::new(Self {
@@ -86,6 +87,7 @@ impl Peers {
             directory: cluster.directory.clone(),
             connector: Arc::new(identity.tls_client_config()?).into(),
             acceptor: Arc::new(identity.tls_server_config()?).into(),
+            admitted: identity.admitted().clone(),
             runtime: runtime.handle().clone(),
             events,
             gossip: watch::Sender::new(None),
@@ -186,8 +188,14 @@ impl Peers {
         Ok((connection.into(), is_instance))
     }
 
+    fn check_admitted(&self, connection: &Connection) -> io::Result<()> {
+        let chain = connection.get_ref().1.peer_certificates().unwrap_or_default();
+        if self.admitted.contains(chain) { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+    }
+
     async fn answer(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
         let (mut connection, is_instance) = timeout(PATIENCE, self.accept(socket)).await??;
+        self.check_admitted(&connection)?;
         let ((other, call), session) = receive(&mut connection).await?;
         if matches!(call, Call::Overview) {
             let overview = tokio::task::spawn_blocking(move || Overview::of(&self.directory)).await?;
@@ -199,6 +207,7 @@ impl Peers {
         self.introduce(other);
         let ours = match call {
             Call::Gossip => loop {
+                self.check_admitted(&connection)?;
                 send(&mut connection, &(), &[]).await?;
                 self.events.send(Event::Gossip(receive(&mut connection).await?.0));
                 self.heard.lock().entry(other).and_modify(|count| *count += 1);

@@ -2,18 +2,34 @@
 //!
 //! Every call blocks. Reads are linearizable.
 
+mod access;
+
+pub use access::{Access, SetupError};
+
 use base64::prelude::{BASE64_STANDARD, Engine};
+use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore, Revised};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const DEFAULT_PORT: u16 = 2379;
 /// How long one server is waited for when another can be asked instead,
 const PATIENCE: Duration = Duration::from_millis(600);
 /// and when it cannot.
 const LAST_PATIENCE: Duration = Duration::from_secs(5);
+/// How long one of several servers is waited for to commit a write.
+const WRITE_PATIENCE: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Every compare-and-set also puts a random number here, by which it recognises itself when its answer was lost.
+const RECEIPT_KEY: &str = "receipt";
+/// How many later versions of a key are searched for that write.
+const MAX_LATER_VERSIONS: usize = 64;
+/// gRPC's codes for a token that has expired, or is older than a change of etcd's users.
+const LOGIN_AGAIN: [u64; 3] = [2, 3, 16];
+/// etcd's reasons that waiting does not cure. Their codes are shared with passing ones.
+const DENIALS: [&str; 3] =
+    ["etcdserver: authentication failed", "etcdserver: user name is empty", "etcdserver: permission denied"];
 
 /// The keys of one cluster.
 pub struct Etcd {
@@ -22,11 +38,19 @@ pub struct Etcd {
     /// Which server is asked first.
     turn: AtomicUsize,
     agent: ureq::Agent,
+    scheme: &'static str,
+    /// The request that logs in, and the token that it gave.
+    login: Option<Value>,
+    token: Mutex<Option<String>>,
 }
 
-/// Keys under a lease are deleted when it is not kept alive.
-#[derive(Clone, Copy, Debug)]
-pub struct Lease(u64);
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error(transparent)]
+    Transport(#[from] ureq::Error),
+    #[error("{reason} (HTTP {status})")]
+    Refused { status: u16, code: u64, reason: String },
+}
 
 /// The gateway writes numbers of 64 bits as strings, and leaves out what is zero.
 fn number(value: &Value) -> u64 {
@@ -40,13 +64,18 @@ fn bytes(value: &Value) -> Result<Vec<u8>, MetadataError> {
 }
 
 impl Etcd {
-    /// `etcd://HOST[:PORT],.../NAME`. Nothing is asked yet.
+    /// `etcd://HOST[:PORT],.../NAME`, or `etcds://` for TLS. Nothing is asked yet.
     ///
     /// # Errors
-    /// When that is not the URL's form.
-    pub fn new(url: &str) -> Result<Self, String> {
-        let wrong = || format!("\"{url}\" is not of the form etcd://HOST[:PORT],...[/NAME]");
-        let rest = url.strip_prefix("etcd://").ok_or_else(wrong)?;
+    /// When that is not the URL's form, or `access` does not fit it.
+    pub fn new(url: &str, access: &Access) -> Result<Self, SetupError> {
+        let wrong = || SetupError::Url(url.into());
+        let (scheme, rest) = match url.split_once("://") {
+            Some(("etcd", rest)) => ("http", rest),
+            Some(("etcds", rest)) => ("https", rest),
+            _ => return Err(wrong()),
+        };
+        let config = ureq::Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
         let (hosts, name) = rest.split_once('/').unwrap_or((rest, "main"));
         let server = |host: &str| {
             let host: ureq::http::uri::Authority = host.parse().ok().filter(|_| !host.contains('@'))?;
@@ -58,7 +87,10 @@ impl Etcd {
             servers: servers.filter(|_| !name.is_empty() && !name.contains('/')).ok_or_else(wrong)?,
             prefix: format!("/redoubt/{name}/"),
             turn: AtomicUsize::new(0),
-            agent: ureq::Agent::config_builder().proxy(None).max_redirects(0).build().into(),
+            agent: config.tls_config(access.tls(scheme == "https")?).build().into(),
+            scheme,
+            login: access.login()?.map(|(name, password)| json!({ "name": name, "password": password })),
+            token: Mutex::default(),
         })
     }
 
@@ -71,21 +103,56 @@ impl Etcd {
     fn call_once(&self, method: &str, request: &Value, patience: Duration) -> Result<Value, MetadataError> {
         let turn = self.turn.load(Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
-        let ask = || -> Result<Value, Box<dyn std::error::Error>> {
-            let post = self
-                .agent
-                .post(format!("http://{server}/v3/{method}"))
-                .config()
-                .timeout_global(Some(patience));
-            let mut answer: Value =
-                serde_json::from_slice(&post.build().send(request.to_string())?.body_mut().read_to_vec()?)?;
-            // The answers of a stream are wrapped.
-            let answer = answer.get_mut("result").map(Value::take).unwrap_or(answer);
-            if answer["header"].is_object() { Ok(answer) } else { Err(answer.to_string().into()) }
+        let ask = || {
+            let post = |token: Option<&str>| self.post(server, method, token, request, patience);
+            let Some(login) = &self.login else { return post(None) };
+            let known = self.token.lock().clone();
+            match known.map(|token| post(Some(&token))) {
+                None => {}
+                Some(Err(CallError::Refused { code, .. })) if LOGIN_AGAIN.contains(&code) => {}
+                Some(answer) => return answer,
+            }
+            // Checking a password takes etcd long.
+            let answer = self.post(server, "auth/authenticate", None, login, patience.max(WRITE_PATIENCE))?;
+            *self.token.lock() = answer["token"].as_str().map(str::to_owned);
+            post(answer["token"].as_str())
         };
         ask().map_err(|error| {
             self.turn.store(turn + 1, Ordering::Relaxed);
-            MetadataError::Failed(format!("etcd at {server}: {error}"))
+            let text = format!("etcd at {server}: {error}");
+            if DENIALS.iter().any(|denial| text.contains(denial)) {
+                MetadataError::Denied(text)
+            } else {
+                MetadataError::Failed(text)
+            }
+        })
+    }
+
+    fn post(
+        &self,
+        server: &str,
+        method: &str,
+        token: Option<&str>,
+        request: &Value,
+        patience: Duration,
+    ) -> Result<Value, CallError> {
+        let mut post = self.agent.post(format!("{}://{server}/v3/{method}", self.scheme));
+        if let Some(token) = token {
+            post = post.header("Authorization", token);
+        }
+        let mut response = post.config().timeout_global(Some(patience)).build().send(request.to_string())?;
+        let (status, body) = (response.status(), response.body_mut().read_to_vec()?);
+        let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if status.is_success() && answer["header"].is_object() {
+            return Ok(answer);
+        }
+        let text = String::from_utf8_lossy(&body);
+        let reason = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or(text.trim());
+        let reason = reason.chars().filter(|letter| !letter.is_control()).take(300).collect();
+        Err(CallError::Refused {
+            status: status.as_u16(),
+            code: answer["code"].as_u64().unwrap_or(0),
+            reason,
         })
     }
 
@@ -103,68 +170,68 @@ impl Etcd {
         BASE64_STANDARD.encode(format!("{}{key}", self.prefix))
     }
 
-    fn range(&self, request: &Value) -> Result<BTreeMap<String, Revised>, MetadataError> {
-        let entry = |entry: &Value| {
-            let key =
-                String::from_utf8_lossy(bytes(&entry["key"])?.get(self.prefix.len()..).unwrap_or_default())
-                    .into_owned();
-            Ok((key, Revised { revision: number(&entry["mod_revision"]), value: bytes(&entry["value"])? }))
-        };
-        self.call("kv/range", request)?["kvs"].as_array().into_iter().flatten().map(entry).collect()
+    /// A key as of a revision of the store; zero is now.
+    fn read_at(&self, key: &str, revision: u64) -> Result<Option<Revised>, MetadataError> {
+        let answer =
+            self.call("kv/range", &json!({ "key": self.key(key), "revision": revision.to_string() }))?;
+        let Some(entry) = answer["kvs"].get(0) else { return Ok(None) };
+        Ok(Some(Revised { revision: number(&entry["mod_revision"]), value: bytes(&entry["value"])? }))
     }
 
-    /// The keys that begin with `folder/`, all as of one moment.
-    ///
-    /// # Errors
-    /// Here and below: when no server answers.
-    pub fn list(&self, folder: &str) -> Result<BTreeMap<String, Revised>, MetadataError> {
-        // `0` follows `/`.
-        self.range(
-            &json!({ "key": self.key(&format!("{folder}/")), "range_end": self.key(&format!("{folder}0")) }),
-        )
-    }
-
-    /// etcd counts whole seconds, and grants no less than two with its default election timeout.
-    pub fn grant(&self, time: Duration) -> Result<Lease, MetadataError> {
-        Ok(Lease(number(
-            &self.call("lease/grant", &json!({ "TTL": time.as_secs_f64().ceil() as u64 }))?["ID"],
-        )))
-    }
-
-    /// Returns whether the lease still runs.
-    pub fn keep_alive(&self, lease: Lease) -> Result<bool, MetadataError> {
-        Ok(number(&self.call("lease/keepalive", &json!({ "ID": lease.0.to_string() }))?["TTL"]) > 0)
-    }
-
-    /// Ends a lease now.
-    pub fn revoke(&self, lease: Lease) -> Result<(), MetadataError> {
-        self.call_once("lease/revoke", &json!({ "ID": lease.0.to_string() }), PATIENCE).map(drop)
-    }
-
-    /// Sets a key for as long as a lease runs.
-    pub fn put(&self, key: &str, value: &[u8], lease: Lease) -> Result<(), MetadataError> {
-        let request = json!({ "key": self.key(key), "value": BASE64_STANDARD.encode(value), "lease": lease.0.to_string() });
-        self.call("kv/put", &request).map(drop)
+    /// After a repeated write has met a conflict: whether the version that followed `expected` was its own first attempt.
+    /// The value cannot tell, because two processes may write the same one.
+    fn find_own_write(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
+        let mut at = 0;
+        for _ in 0..MAX_LATER_VERSIONS {
+            let Some(Revised { revision, .. }) =
+                self.read_at(key, at)?.filter(|found| found.revision > expected)
+            else {
+                return Err(MetadataError::Conflict);
+            };
+            if self
+                .read_at(RECEIPT_KEY, revision)?
+                .is_some_and(|found| found.value == receipt && found.revision == revision)
+            {
+                return Ok(revision);
+            }
+            at = revision - 1;
+        }
+        Err(MetadataError::Failed(format!("it is not known whether {key} was written")))
     }
 }
 
 impl MetadataStore for Etcd {
     fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
-        Ok(self.range(&json!({ "key": self.key(key) }))?.remove(key))
+        self.read_at(key, 0)
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
-        let (key, revision) = (self.key(key), expected.unwrap_or(0).to_string());
+        let receipt = getrandom::u64().map_err(|error| MetadataError::Failed(error.to_string()))?.to_string();
+        let put = |key, value: &[u8]| json!({ "request_put": { "key": self.key(key), "value": BASE64_STANDARD.encode(value) } });
+        let expected = expected.unwrap_or(0);
         let request = json!({
-            "compare": [{ "key": key, "target": "MOD", "result": "EQUAL", "mod_revision": revision }],
-            "success": [{ "request_put": { "key": key, "value": BASE64_STANDARD.encode(value) } }],
+            "compare": [{ "key": self.key(key), "target": "MOD", "result": "EQUAL", "mod_revision": expected.to_string() }],
+            "success": [put(key, value), put(RECEIPT_KEY, receipt.as_bytes())],
         });
-        // Not repeated: a second attempt would take the success of the first for a conflict.
-        let answer = self.call_once("kv/txn", &request, LAST_PATIENCE)?;
-        if answer["succeeded"] == true {
-            Ok(number(&answer["header"]["revision"]))
-        } else {
-            Err(MetadataError::Conflict)
+        let patience = if self.servers.len() > 1 { WRITE_PATIENCE } else { LAST_PATIENCE };
+        let (begun, mut failures) = (Instant::now(), 0);
+        loop {
+            match self.call_once("kv/txn", &request, patience) {
+                Ok(answer) if answer["succeeded"] == true => {
+                    return Ok(number(&answer["header"]["revision"]));
+                }
+                // After a new login, one call may have sent it twice.
+                Ok(_) if failures == 0 && self.login.is_none() => return Err(MetadataError::Conflict),
+                Ok(_) => return self.find_own_write(key, expected, receipt.as_bytes()),
+                Err(error)
+                    if failures >= 3 * self.servers.len()
+                        || failures > 0 && begun.elapsed() > LAST_PATIENCE =>
+                {
+                    return Err(error);
+                }
+                Err(_) => failures += 1,
+            }
+            std::thread::park_timeout(RETRY_PAUSE);
         }
     }
 }

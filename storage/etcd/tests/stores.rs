@@ -1,11 +1,15 @@
-//! What every metadata store promises, and etcd's leases.
+//! What every metadata store promises.
 
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, Revised};
 use redoubt_conformance::{etcd, unused_port};
 use redoubt_embedded::SharedFileMetadata;
-use redoubt_etcd::Etcd;
+use redoubt_etcd::{Access, Etcd, SetupError};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
+
+fn connect(url: &str) -> Result<Etcd, SetupError> {
+    Etcd::new(url, &Access::default())
+}
 
 fn check_store(store: &dyn MetadataStore) {
     assert_eq!(store.read("a"), Ok(None));
@@ -64,25 +68,19 @@ fn a_real_etcd() {
     ]);
     let _server =
         Running(command.current_dir(&home).stderr(std::process::Stdio::null()).spawn().expect("etcd starts"));
-    let store = Etcd::new(&format!("etcd://127.0.0.1:{port}")).expect("a URL");
+    let store = connect(&format!("etcd://127.0.0.1:{port}")).expect("a URL");
     wait(|| store.read("a").is_ok());
     check_store(&store);
 
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let other = format!("etcd://{},127.0.0.1:{port}/other", silent.local_addr().expect("bound"));
-    assert_eq!(Etcd::new(&other).expect("a URL").read("a"), Ok(None));
-
-    let [long, short] = [600, 3].map(|seconds| store.grant(Duration::from_secs(seconds)).expect("a lease"));
-    store.put("live/short", b"1", short).and(store.put("live/long", b"2", long)).expect("put");
-    wait(|| store.list("live").is_ok_and(|keys| keys.keys().eq(["live/long"])));
-    assert_eq!([store.keep_alive(long), store.keep_alive(short)], [Ok(true), Ok(false)]);
-    wait(|| store.revoke(long).is_err() && store.list("live").is_ok_and(|keys| keys.is_empty()));
+    assert_eq!(connect(&other).expect("a URL").read("a"), Ok(None));
 }
 
 #[test]
 fn urls() {
     let check = |url, expect: Option<&str>| {
-        assert_eq!(Etcd::new(url).ok().map(|etcd| etcd.servers().join(" ")).as_deref(), expect, "{url}")
+        assert_eq!(connect(url).ok().map(|etcd| etcd.servers().join(" ")).as_deref(), expect, "{url}")
     };
     check("etcd://a,b:1,[fd00::1]/x", Some("a:2379 b:1 [fd00::1]:2379"));
     for wrong in

@@ -9,6 +9,7 @@ use std::time::Instant;
 use quinn_proto::{ClientConfig, ConnectionHandle, DatagramEvent, EcnCodepoint, ServerConfig, Transmit};
 use redoubt_protocol::{NodeId, Origin};
 
+use crate::admission::Admitted;
 use crate::config;
 use crate::error::{LinkError, QuicError};
 use crate::link::{Link, News, Stage};
@@ -25,6 +26,7 @@ pub(crate) struct Endpoint {
     dialling: ClientConfig,
     accepting: ServerConfig,
     own: MemberName,
+    admitted: Admitted,
     incarnation: u64,
     /// By a number that is not used again.
     pub(crate) links: BTreeMap<Origin, Link>,
@@ -51,6 +53,7 @@ impl Endpoint {
             dialling: ClientConfig::new(Arc::new(identity.client_config()?)),
             accepting,
             own: identity.name(),
+            admitted: identity.admitted().clone(),
             incarnation: incarnation.unwrap_or_default(),
             links: BTreeMap::new(),
             origins: HashMap::new(),
@@ -94,6 +97,7 @@ impl Endpoint {
                 link.connection.handle_timeout(now);
                 link.advance(now);
             }
+            link.check_admission(&self.admitted);
         }
     }
 

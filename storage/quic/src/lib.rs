@@ -6,6 +6,7 @@
 //! client and node, which know nothing of each other. See this crate's README.
 
 mod addresses;
+mod admission;
 mod config;
 mod congestion;
 mod dialler;
@@ -21,6 +22,7 @@ pub mod tls;
 mod transport;
 
 pub use addresses::{Addresses, NodeAddress};
+pub use admission::Admitted;
 pub use error::QuicError;
 pub use server::NodeServer;
 pub use tls::{Identity, MemberName};

@@ -17,9 +17,10 @@ use quinn_proto::{
 };
 use redoubt_protocol::Message;
 
+use crate::admission::Admitted;
 use crate::error::LinkError;
 use crate::frames::{FrameReader, FrameWriter};
-use crate::tls::{MemberName, is_certified};
+use crate::tls::{MemberName, names, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
 const GREETING_BYTES: usize = 32;
@@ -77,6 +78,8 @@ pub(crate) struct Link {
     pub(crate) news: VecDeque<News>,
     stage: Stage,
     begun: Instant,
+    /// The version of the list of members against which it was last checked.
+    admitted_version: u64,
     streams: [Stream; 2],
 }
 
@@ -101,6 +104,7 @@ impl Link {
             news: VecDeque::new(),
             stage,
             begun: now,
+            admitted_version: 0,
             streams: Default::default(),
         }
     }
@@ -171,13 +175,24 @@ impl Link {
     }
 
     fn open(&mut self, other: MemberName, first: Lane) -> Result<(), LinkError> {
-        if !is_certified(&self.connection, other) {
+        if !names(&peer_chain(&self.connection), other) {
             return Err(LinkError::Stranger("its certificate is another member's"));
         }
         self.connection.send_stream(first.stream()).set_priority(1).map_err(|_| LinkError::Closed)?;
         self.stage = Stage::Open;
         self.news.push_back(News::Opened(other));
         Ok(())
+    }
+
+    /// Ends a connection that was opened by somebody who is no member, or is one no more.
+    pub(crate) fn check_admission(&mut self, admitted: &Admitted) {
+        let version = admitted.version();
+        if version != self.admitted_version && self.is_open() && self.connection.side() == Side::Server {
+            self.admitted_version = version;
+            if !admitted.contains(&peer_chain(&self.connection)) {
+                self.close(LinkError::Stranger("its certificate is not in the cluster's registry"));
+            }
+        }
     }
 
     /// Ends the connection, unless it has ended.

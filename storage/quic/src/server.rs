@@ -325,6 +325,7 @@ fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
             | Message::WriteMembership(_)
             | Message::CreateSegment(_)
             | Message::FetchRecords(_)
+            | Message::AskHeld(_)
             | Message::AskStatus(_) => true,
             _ => false,
         },

@@ -24,7 +24,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use sha2::{Digest, Sha256};
 
+use crate::admission::{Admitted, fingerprint};
 use crate::error::QuicError;
 
 /// What is spoken; agreed upon while connecting. Members of different versions do not connect.
@@ -69,6 +71,7 @@ pub struct Identity {
     authority: CertificateDer<'static>,
     certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
+    admitted: Admitted,
 }
 
 /// Makes an authority and a certificate for each member, in a directory that must not hold any.
@@ -180,7 +183,13 @@ impl Identity {
         let mut next = || texts.next().unwrap_or_default().as_bytes();
         let (authority, certificate) =
             (PemObject::from_pem_slice(next())?, PemObject::from_pem_slice(next())?);
-        let identity = Self { name, authority, certificate, key: PemObject::from_pem_slice(next())? };
+        let identity = Self {
+            name,
+            authority,
+            certificate,
+            key: PemObject::from_pem_slice(next())?,
+            admitted: Admitted::default(),
+        };
         identity.verifier()?.verify_client_cert(&identity.certificate, &[], UnixTime::now())?;
         identity.tls_client_config()?;
         let is_its_own = names(std::slice::from_ref(&identity.certificate), name);
@@ -194,6 +203,30 @@ impl Identity {
     /// Whose it is.
     pub fn name(&self) -> MemberName {
         self.name
+    }
+
+    /// Makes this member talk only to those on a list.
+    pub fn admitting(self, admitted: Admitted) -> Self {
+        Self { admitted, ..self }
+    }
+
+    /// That list. Connections over TCP have to be checked against it by their owner.
+    pub fn admitted(&self) -> &Admitted {
+        &self.admitted
+    }
+
+    /// SHA-256 of its certificate, in hexadecimal.
+    pub fn fingerprint(&self) -> String {
+        fingerprint(&self.certificate)
+    }
+
+    /// A symmetric key that only the holder of this member's private key can derive.
+    pub fn derived_key(&self) -> [u8; 32] {
+        Sha256::new()
+            .chain_update(b"redoubt member key")
+            .chain_update(self.key.secret_der())
+            .finalize()
+            .into()
     }
 
     fn roots(&self) -> Result<Arc<RootCertStore>, QuicError> {
@@ -245,11 +278,10 @@ impl Identity {
     }
 }
 
-/// Whether the certificate with which a connection was opened is that of this member.
-pub(crate) fn is_certified(connection: &quinn_proto::Connection, name: MemberName) -> bool {
+/// The certificates with which a connection was opened.
+pub(crate) fn peer_chain(connection: &quinn_proto::Connection) -> Vec<CertificateDer<'static>> {
     let identity = connection.crypto_session().peer_identity();
-    let chain = identity.and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
-    chain.is_some_and(|chain| names(&chain, name))
+    identity.and_then(|identity| identity.downcast().ok()).map_or_else(Vec::new, |chain| *chain)
 }
 
 /// Whether a chain that has been verified is that of this member.

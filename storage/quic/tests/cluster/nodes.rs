@@ -12,7 +12,7 @@ use redoubt_embedded::{ShardPlan, Shards};
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
-use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
+use redoubt_quic::{Addresses, Admitted, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
 
 /// Where nodes listen: what a cluster keeps in its metadata.
 #[derive(Clone, Default)]
@@ -38,6 +38,7 @@ pub struct Nodes {
     running: HashMap<NodeId, Shards>,
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,
+    pub admitted: Admitted,
     /// How many shards the next node to start has.
     pub shards: usize,
     /// Whether the next volume has tail segments: on nodes 2, 4 and 6.
@@ -81,6 +82,7 @@ impl Nodes {
             running: HashMap::new(),
             metadata: Arc::new(MemoryMetadata::default()),
             options,
+            admitted: Admitted::default(),
             shards: 1,
             has_tails: false,
         };
@@ -89,7 +91,7 @@ impl Nodes {
     }
 
     pub fn identity(&self, name: MemberName) -> Identity {
-        Identity::load(self.tls.path(), name).expect("it was issued")
+        Identity::load(self.tls.path(), name).expect("it was issued").admitting(self.admitted.clone())
     }
 
     /// Starts a node on an empty disk.

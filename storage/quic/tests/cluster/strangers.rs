@@ -9,7 +9,7 @@ use redoubt_protocol::NodeId;
 use redoubt_quic::{Addresses, Identity, MemberName, QuicTransport, tls};
 
 use crate::model::Model;
-use crate::nodes::{Nodes, all};
+use crate::nodes::{Nodes, all, eventually};
 
 /// A transport with another cluster's certificates connects to nobody, and the nodes go on serving.
 #[test]
@@ -37,6 +37,23 @@ fn another_authority_and_nonsense_are_refused() {
     }
     volume.wait_durable_blocking(last.expect("written")).expect("durable");
     assert!(!stranger.is_connected(NodeId::new(1)), "a stranger was let in");
+}
+
+#[test]
+fn a_member_that_is_taken_off_the_list_is_cut_off() {
+    let (nodes, mut model) = (Nodes::start(), Model::default());
+    let admit = |members: &[MemberName]| {
+        let listed = members.iter().map(|member| nodes.identity(*member).fingerprint());
+        nodes.admitted.set(listed.collect(), std::thread::current());
+    };
+    let mut members = vec![MemberName::Writer];
+    members.extend(all().into_iter().map(MemberName::Node));
+    admit(&members);
+    let volume = nodes.create();
+    admit(&members[1..]);
+    eventually("no node answers it", || volume.unconfirmed_for().as_secs() >= 2);
+    admit(&members);
+    volume.wait_durable_blocking(model.put(&volume, &[PageId::new(1)], b"back")).expect("durable");
 }
 
 /// A node's certificate does not make a writer: its promise is never made.

@@ -1,0 +1,174 @@
+//! A cluster of joined members and its etcd, all on the loopback interface. Members are named as their directories:
+//! `n1` is node 1, `i2` instance 2.
+
+use crate::{Client, MACHINE, local, reserve_ports, wait};
+use redoubt_conformance::{etcd, redoubt_binary, scratch_dir};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::sync::RwLockReadGuard;
+
+pub const NODES: &str = "n1 n2 n3 n4 n5 n6";
+const INSTANCE_SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=8MB -credoubt.file_cache_size=0";
+
+pub struct Site {
+    pub home: PathBuf,
+    pub environment: BTreeMap<&'static str, String>,
+    /// etcd then takes `ca.pem`, `etcd.pem` and `etcd.key` from `home`, and asks clients for certificates.
+    pub has_tls: bool,
+    running: BTreeMap<String, Child>,
+    first_port: u16,
+    _reserved: TcpListener,
+    _turn: RwLockReadGuard<'static, ()>,
+}
+
+impl Site {
+    pub fn new() -> Self {
+        let (_turn, (first_port, _reserved)) = (MACHINE.read().expect("no panic"), reserve_ports());
+        let (environment, running) = Default::default();
+        Self { home: scratch_dir("site"), environment, has_tls: false, running, first_port, _reserved, _turn }
+    }
+
+    /// With etcd running and the cluster made, but no member.
+    pub fn initialised() -> Self {
+        let mut site = Self::new();
+        site.start("etcd");
+        site.init(site.etcd_port());
+        site
+    }
+
+    pub fn init(&mut self, port: u16) {
+        let token = self.run(&format!("cluster init --segment-pages 1024 --metadata etcd://{}", local(port)));
+        self.environment.insert("REDOUBT_JOIN", token.expect("a token"));
+    }
+
+    pub fn etcd_port(&self) -> u16 {
+        self.first_port
+    }
+
+    /// An instance's cluster address. Its Data API is five ports further.
+    pub fn port(&self, instance: u16) -> u16 {
+        self.first_port + 6 * instance
+    }
+
+    fn etcd_url(&self) -> String {
+        format!("{}://{}", if self.has_tls { "https" } else { "http" }, local(self.etcd_port()))
+    }
+
+    /// Waits for each until it serves; for an instance, until it has joined.
+    pub fn start(&mut self, names: &str) {
+        for name in names.split(' ') {
+            let (id, url) = (name[1..].parse::<u16>().unwrap_or(0), self.etcd_url());
+            let (program, words) = match &name[..1] {
+                "n" => {
+                    let zone = ["a", "b", "c"][usize::from(id - 1) / 2 % 3];
+                    (redoubt_binary(), format!("node -D {name} --zone {zone} -credoubt.shards=1"))
+                }
+                "i" => {
+                    let ports = format!("-p {} -credoubt.data_api_port={}", self.port(id), self.port(id) + 5);
+                    (redoubt_binary(), format!("start -D {name} {ports} {INSTANCE_SETTINGS}"))
+                }
+                _ => {
+                    let tls = "--cert-file etcd.pem --key-file etcd.key --trusted-ca-file ca.pem --client-cert-auth";
+                    let (tls, peer) = (if self.has_tls { tls } else { "" }, local(self.first_port + 1));
+                    let words = format!(
+                        "--data-dir etcd --listen-client-urls {url} --advertise-client-urls {url} {tls} --bcrypt-cost 4
+                         --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer}
+                         --initial-cluster default=http://{peer} --heartbeat-interval 20 --election-timeout 200"
+                    );
+                    (etcd(), words)
+                }
+            };
+            let starts = |site: &Self| site.log(name).matches("storage node is ready").count();
+            let before = starts(self);
+            let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
+            let child = self.command(program, &words).stderr(log.expect("a log")).process_group(0).spawn();
+            self.running.insert(name.into(), child.expect("it starts"));
+            wait(name, || match name {
+                "etcd" => self.ask_etcd("cluster/member/list", "{}").is_ok(),
+                _ if name.starts_with('n') => starts(self) > before,
+                _ => self.home.join(name).join("REDOUBT_VERSION").exists(),
+            });
+        }
+    }
+
+    pub fn stop(&mut self, names: &str) {
+        for name in names.split(' ') {
+            self.shell(&format!("kill {}", self.running[name].id())).expect("signalled");
+            self.wait_for_end(name);
+        }
+    }
+
+    pub fn wait_for_end(&mut self, name: &str) {
+        let child = self.running.get_mut(name).expect("it was started");
+        wait("a member ends", || child.try_wait().expect("it is a child").is_some());
+        self.running.remove(name);
+    }
+
+    fn command(&self, program: PathBuf, words: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.home);
+        command
+    }
+
+    /// What `redoubt` prints, or why it failed.
+    pub fn run(&self, words: &str) -> Result<String, String> {
+        output(&mut self.command(redoubt_binary(), words))
+    }
+
+    pub fn shell(&self, line: &str) -> Result<String, String> {
+        output(self.command("bash".into(), "-c").arg(line))
+    }
+
+    pub fn ask_etcd(&self, method: &str, request: &str) -> Result<String, String> {
+        let tls = if self.has_tls { "--cacert ca.pem --cert client.pem --key client.key" } else { "" };
+        self.shell(&format!("curl -sSf --noproxy '*' {tls} {}/v3/{method} -d '{request}'", self.etcd_url()))
+    }
+
+    pub fn attempt(&self, instance: u16, sql: &str) -> Result<String, String> {
+        Client::connect_at(local(self.port(instance)), "postgres")?.attempt(sql)
+    }
+
+    /// Through instance 1, again until it succeeds.
+    #[track_caller]
+    pub fn sql(&self, sql: &str) -> String {
+        let mut rows = String::new();
+        wait(sql, || self.attempt(1, sql).map(|found| rows = found).is_ok());
+        rows
+    }
+
+    pub fn log(&self, name: &str) -> String {
+        fs::read_to_string(self.home.join(format!("{name}.log"))).unwrap_or_default()
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for (name, mut child) in std::mem::take(&mut self.running) {
+            let _ended = (self.shell(&format!("kill -9 -- -{}", child.id())), child.wait());
+            assert!(std::thread::panicking() || !self.log(&name).contains("panicked"), "{}", self.log(&name));
+        }
+        if std::thread::panicking() {
+            eprintln!("{}", self.log("i1"));
+        } else {
+            let _still_written = fs::remove_dir_all(&self.home);
+        }
+    }
+}
+
+fn output(command: &mut Command) -> Result<String, String> {
+    let output = command.output().expect("it starts");
+    let text = |bytes| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+#[track_caller]
+pub fn refused(outcome: Result<String, String>, reason: &str) {
+    assert!(
+        outcome.as_ref().is_err_and(|error| error.contains(reason)),
+        "expected \"{reason}\": {outcome:?}"
+    );
+}

@@ -1,0 +1,204 @@
+//! Metadata that are stale, lost or out of reach, and answers of etcd that get lost.
+
+use super::loopback::{NODES, Site, refused};
+use crate::{local, wait};
+use redoubt_conformance::{Server, members};
+use std::collections::HashSet;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+/// A table of more pages than a protection group has.
+fn grow(table: &str) -> String {
+    format!(
+        "CREATE TABLE IF NOT EXISTS {table} WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 1100)"
+    )
+}
+
+fn count(tables: &str) -> String {
+    let counts: Vec<_> = tables.split(' ').map(|table| format!("(SELECT count(*) FROM {table})")).collect();
+    format!("SELECT {}", counts.join(" + "))
+}
+
+/// As `ID:SECRET`.
+fn create_key(site: &Site, dir: &str) -> String {
+    let printed = site.run(&format!("ctl access-key create postgres -D {dir}")).expect("a key");
+    printed.replace("AWS_ACCESS_KEY_ID=", "").replace("\nAWS_SECRET_ACCESS_KEY=", ":")
+}
+
+fn with_etcd_stopped(site: &mut Site, line: &str) {
+    site.stop("etcd");
+    site.shell(line).expect(line);
+    site.start("etcd");
+}
+
+#[test]
+fn an_old_backup_of_etcd_is_brought_up_to_date() {
+    let mut site = Site::initialised();
+    site.start(NODES);
+    with_etcd_stopped(&mut site, "cp -a etcd before-the-volume");
+    site.start("i1");
+    site.sql("SELECT 1");
+    let dropped = create_key(&site, "i1");
+    with_etcd_stopped(&mut site, "cp -a etcd backup");
+
+    site.sql(&grow("a"));
+    site.start("n7");
+    for words in
+        ["node add 7", "node drain 1", "node remove 1", &format!("access-key drop {}", &dropped[..20])]
+    {
+        site.run(&format!("ctl {words} -D i1")).expect(words);
+    }
+    site.wait_for_end("n1");
+    site.stop("i1 n2 n3 n4 n5 n6 n7");
+    with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
+    // Without zone c, every quorum needs the node that the backup does not know.
+    site.start("n2 n3 n4 n7 i1");
+    assert_eq!(site.sql(&count("a")), "1100");
+    assert_eq!(site.run("ctl access-key list -D n2").as_deref(), Ok(""));
+    refused(site.run("node -D n1"), "node 1");
+
+    // Under a running writer, and then under running nodes.
+    site.start("n5 n6");
+    with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
+    site.sql(&grow("b"));
+    site.stop("i1");
+    with_etcd_stopped(&mut site, "rm -r etcd && cp -a before-the-volume etcd");
+    site.start("i1");
+    assert_eq!(site.sql(&count("a b")), "2200");
+}
+
+#[test]
+fn logins_outlast_etcd_and_one_command_rebuilds_it() {
+    let mut site = Site::initialised();
+    site.start(&format!("{NODES} i1"));
+    site.sql(&grow("a"));
+    site.attempt(1, "CREATE ROLE app LOGIN").expect("made");
+    site.shell("printf 'host all app all token\nhost all all all trust\n' > i1/pg_hba.conf")
+        .expect("written");
+    site.sql("SELECT pg_reload_conf()");
+    let (key, token) = (create_key(&site, "n3"), site.run("ctl token app -D n3").expect("a token"));
+    let port = site.port(1);
+    let login = |token: &str| {
+        format!("PGPASSWORD={token} psql -XAt -h 127.0.0.1 -p {port} -U app postgres -c 'SELECT 1'")
+    };
+    let call = format!(
+        "curl -sSf --noproxy '*' --aws-sigv4 aws:amz:local:rds-data -u {key} http://{}/Execute -d '{{\"sql\": \"SELECT 1\"}}'",
+        local(port + 5)
+    );
+    wait("tokens are asked for", || site.shell(&login("wrong")).is_err_and(|error| error.contains("token")));
+
+    site.stop("etcd");
+    site.shell(&login(&token)).and(site.shell(&call)).expect("logins work without etcd");
+    refused(site.shell(&login("wrong")), "token authentication failed");
+
+    site.stop(&format!("i1 {NODES}"));
+    site.shell("rm -r etcd").expect("removed");
+    site.start("etcd");
+    refused(site.run("ctl node list -D i1"), "run redoubt cluster rebuild");
+    site.run(&format!("cluster init --metadata etcd://{}", local(site.etcd_port())))
+        .expect("an operator's mistake");
+    refused(site.run("ctl access-key list -D i1"), "run redoubt cluster rebuild");
+    site.run("cluster rebuild -D n1").expect("rebuilt");
+    site.start(&format!("{NODES} i1"));
+    site.sql(&grow("b"));
+    assert_eq!(site.sql(&count("a b")), "2200");
+    site.shell(&login(&token)).and(site.shell(&call)).expect("the credentials are back");
+}
+
+#[test]
+fn the_files_of_one_machine_are_rebuilt_at_its_start() {
+    for (mode, folders) in [(&[][..], "meta volume/metadata"), (&["--processes"], "meta")] {
+        let site = Site::new();
+        let dir = site.home.join("data");
+        let start = |more: &[&str]| Server::start_with(&dir, site.port(1), &[mode, more].concat());
+        let epoch = || members::status(&dir)["writer"]["volume_epoch"].as_u64().expect("an epoch");
+        assert_eq!(start(&["--segment-pages=1024"]).stop(), Some(0));
+        let dropped = create_key(&site, "data");
+        site.shell(&format!("tar -C data -cf old.tar {folders}")).expect("saved");
+        let (mut server, kept) = (start(&[]), create_key(&site, "data"));
+        site.run(&format!("ctl access-key drop {} -D data", &dropped[..20])).expect("dropped");
+        for (table, accident) in [("a", "tar -xf ../old.tar"), ("b", "true")] {
+            server.psql(&grow(table));
+            let before = epoch();
+            assert_eq!(server.stop(), Some(0));
+            site.shell(&format!("cd data && rm -r {folders} && {accident}")).expect(accident);
+            server = start(&[]);
+            assert_eq!((server.psql(&count(table)).as_str(), epoch() > before), ("1100", true));
+            assert_eq!(site.run("ctl access-key list -D data"), Ok(format!("{}  postgres", &kept[..20])));
+        }
+        assert_eq!(server.stop(), Some(0));
+    }
+}
+
+/// Base64 of the beginnings of keys, as requests have them.
+const GROUP_KEY: &str = "L3JlZG91YnQvbWFpbi9ncm91cC0w";
+const VOLUME_KEY: &str = "L3JlZG91YnQvbWFpbi92b2x1bWU=";
+
+/// etcd applies every transaction, and the first answer to each is lost.
+#[derive(Default)]
+struct Losses {
+    seen: HashSet<String>,
+    /// Once a group has been named, so is every answer to the transaction that counts it.
+    is_armed: bool,
+    is_group_named: bool,
+}
+
+fn relay(client: &TcpStream, etcd_port: u16, losses: &Mutex<Losses>) -> io::Result<()> {
+    let mut reader = BufReader::new(client);
+    loop {
+        let head: Vec<_> =
+            reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let Some(length) = length else { return Ok(()) };
+        let body = io::read_to_string(reader.by_ref().take(length))?;
+        let mut etcd = TcpStream::connect(local(etcd_port))?;
+        let line = head[0].replace("HTTP/1.1", "HTTP/1.0");
+        etcd.write_all(format!("{line}\r\ncontent-length: {length}\r\n\r\n{body}").as_bytes())?;
+        let answer = io::read_to_string(etcd)?;
+        let is_lost = line.contains("/txn") && {
+            let mut losses = losses.lock().expect("no panic");
+            losses.is_group_named = losses.is_armed && (losses.is_group_named || body.contains(GROUP_KEY));
+            losses.is_group_named && body.contains(VOLUME_KEY) || losses.seen.insert(body)
+        };
+        let (status, answer) = match answer.split_once("\r\n\r\n") {
+            Some((_, answer)) if !is_lost => (200, answer),
+            _ => (503, r#"{"message": "etcdserver: leader changed", "code": 14}"#),
+        };
+        let response = format!("HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{answer}", answer.len());
+        reader.get_mut().write_all(response.as_bytes())?;
+    }
+}
+
+#[test]
+fn every_write_copes_with_a_lost_answer() {
+    let (mut site, losses) = (Site::new(), Arc::new(Mutex::new(Losses::default())));
+    let (proxy, shared, etcd_port) =
+        (TcpListener::bind(local(0)).expect("a port"), losses.clone(), site.etcd_port());
+    let proxy_port = proxy.local_addr().expect("bound").port();
+    std::thread::spawn(move || {
+        for (client, losses) in proxy.incoming().flatten().zip(std::iter::repeat(shared)) {
+            std::thread::spawn(move || relay(&client, etcd_port, &losses));
+        }
+    });
+    site.start("etcd");
+    site.init(proxy_port);
+    site.start(&format!("{NODES} i1"));
+    site.sql("SELECT 1");
+    site.attempt(1, &grow("a")).expect("the client notices nothing");
+    create_key(&site, "i1");
+    let lines = |words| site.run(words).expect(words).lines().count();
+    assert_eq!(
+        [lines("ctl access-key list -D i1"), lines("ctl node list -D i1")],
+        [1, 7],
+        "each was done once"
+    );
+
+    losses.lock().expect("no panic").is_armed = true;
+    refused(site.attempt(1, &grow("b")), "etcdserver: leader changed");
+    losses.lock().expect("no panic").is_armed = false;
+    site.attempt(1, &grow("b")).expect("the growth goes on");
+    site.stop("i1");
+    site.start("i1");
+    assert_eq!(site.sql(&count("a b")), "2200");
+}

@@ -1,0 +1,155 @@
+//! Join tokens. A token holds a random secret. For as long as it is in force, the registry holds the key of the cluster's
+//! certificate authority, encrypted with that secret.
+
+use crate::datadir::admission;
+use crate::datadir::joining::Machine;
+use crate::datadir::metadata::ClusterEtcd;
+use crate::datadir::registry::Registry;
+use crate::error::Result;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use redoubt_client::{MemoryMetadata, MirroredMetadata};
+use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
+use redoubt_etcd::Access;
+use serde::{Deserialize, Serialize};
+use std::time::UNIX_EPOCH;
+
+const MAX_GRANTS: usize = 100;
+const PLACE: &[u8] = b"authority key";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Token {
+    pub(super) metadata: String,
+    pub(super) cluster: u64,
+    #[serde(flatten)]
+    proof: Proof,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Proof {
+    Secret {
+        secret: String,
+        expires_s: u64,
+    },
+    /// What earlier releases printed.
+    Key {
+        authority_key: String,
+    },
+}
+
+/// The registry's side of a token.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Grant {
+    expires_s: u64,
+    authority_key: SealedKey,
+}
+
+/// The authority's key, encrypted.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SealedKey(String);
+
+/// Issues a token. A member that joined under an earlier release needs a token as well, the first time.
+pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
+    let (identity, mut text) = (machine.identity()?, String::new());
+    Registry::change(&machine.store()?, |registry| {
+        let earlier = earlier
+            .and_then(|text| Token::decode(text).ok())
+            .filter(|token| token.cluster == registry.cluster);
+        let given = earlier.and_then(|token| match token.proof {
+            Proof::Key { authority_key } => Some(authority_key),
+            Proof::Secret { .. } => token.authority_key(registry).ok(),
+        });
+        let own = &mut admission::enrol(registry, machine, &identity)?.authority_key;
+        let key = own.as_ref().and_then(|sealed| sealed.open(identity.derived_key())).or(given);
+        let key = key.ok_or(
+            "this member joined under an earlier release: give the cluster's token once, with --join",
+        )?;
+        *own = Some(SealedKey::new(&key, identity.derived_key()));
+        text = Token::grant(registry, &machine.metadata, &key, lifetime_s)?;
+        Ok(())
+    })?;
+    Ok(text)
+}
+
+/// Revokes every token, those of earlier releases too. Members stay.
+pub(crate) fn revoke_all(machine: &Machine) -> Result<()> {
+    let revoke = |registry: &mut Registry| {
+        registry.grants.clear();
+        registry.refuses_key_tokens = true;
+        Ok(())
+    };
+    Registry::change(&machine.store()?, revoke).map(drop)
+}
+
+impl Token {
+    pub(crate) fn decode(text: &str) -> Result<Self> {
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim()).unwrap_or_default();
+        serde_json::from_slice(&bytes).map_err(|_| "--join: this is not a cluster's token".into())
+    }
+
+    /// The cluster's metadata, for a process that has no directory yet.
+    pub(crate) fn store(&self) -> Result<MirroredMetadata> {
+        Ok(MirroredMetadata::new(Box::new(self.connect()?), Box::new(MemoryMetadata::default())))
+    }
+
+    pub(super) fn connect(&self) -> Result<ClusterEtcd> {
+        ClusterEtcd::new(&self.metadata, &Access::default().with_environment(), self.cluster)
+    }
+
+    /// Enters a new token in the registry, and returns its text.
+    pub(super) fn grant(
+        registry: &mut Registry,
+        metadata: &str,
+        authority_key: &str,
+        lifetime_s: u64,
+    ) -> Result<String> {
+        if registry.grants.iter().filter(|grant| !grant.has_expired()).count() >= MAX_GRANTS {
+            return Err(format!("a cluster has at most {MAX_GRANTS} join tokens at a time").into());
+        }
+        let (secret, expires_s) = (redoubt_embedded::random()?, now_s().saturating_add(lifetime_s));
+        registry.grants.push(Grant { expires_s, authority_key: SealedKey::new(authority_key, secret) });
+        let proof = Proof::Secret { secret: BASE64_URL_SAFE_NO_PAD.encode(secret), expires_s };
+        let token = Self { metadata: metadata.into(), cluster: registry.cluster, proof };
+        Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
+    }
+
+    /// Fails unless the token is in force.
+    pub(super) fn authority_key(&self, registry: &Registry) -> Result<String> {
+        let (key, has_expired) = match &self.proof {
+            Proof::Key { authority_key } => {
+                ((!registry.refuses_key_tokens).then(|| authority_key.clone()), false)
+            }
+            Proof::Secret { secret, expires_s } => {
+                let secret =
+                    BASE64_URL_SAFE_NO_PAD.decode(secret).ok().and_then(|bytes| bytes.try_into().ok());
+                let mut grants = registry.grants.iter().filter(|grant| !grant.has_expired());
+                (grants.find_map(|grant| grant.authority_key.open(secret?)), now_s() > *expires_s)
+            }
+        };
+        let fate = if has_expired { "has expired" } else { "was revoked" };
+        key.ok_or_else(|| format!("the token {fate}; redoubt cluster token prints a new one").into())
+    }
+}
+
+impl Grant {
+    pub(super) fn has_expired(&self) -> bool {
+        now_s() > self.expires_s
+    }
+}
+
+impl SealedKey {
+    pub(super) fn new(authority_key: &str, secret: [u8; KEY_BYTES]) -> Self {
+        let mut bytes = [authority_key.as_bytes(), &[0; TRAILER_BYTES]].concat();
+        Cipher::new(secret).encrypt(PLACE, &mut bytes);
+        Self(BASE64_URL_SAFE_NO_PAD.encode(bytes))
+    }
+
+    fn open(&self, secret: [u8; KEY_BYTES]) -> Option<String> {
+        let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(&self.0).ok()?;
+        String::from_utf8(Cipher::new(secret).decrypt(PLACE, &mut bytes).ok()?.to_vec()).ok()
+    }
+}
+
+fn now_s() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}

@@ -1,0 +1,131 @@
+//! A directory's way to the cluster's metadata: etcd or `DIR/meta/`, and this member's copy in `DIR/meta-copy/`.
+
+use crate::datadir::joining::Machine;
+use crate::datadir::registry::{REGISTRY_KEY, Registry};
+use crate::datadir::topology::Topology;
+use crate::error::{Context, Result};
+use parking_lot::Mutex;
+use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, Revised};
+use redoubt_embedded::SharedFileMetadata;
+use redoubt_etcd::{Access, Etcd};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+pub(crate) const STORE_FOLDER: &str = "meta";
+pub(crate) const COPY_FOLDER: &str = "meta-copy";
+/// How long a look at the registry vouches for the other keys.
+const CHECK_LASTS: Duration = Duration::from_millis(500);
+
+/// The store of the cluster that a directory belongs to, in any topology.
+pub(crate) fn open(dir: &Path) -> Result<MirroredMetadata> {
+    match Machine::read(dir)? {
+        Some(machine) => machine.store(),
+        None => with_copy(dir, files(&dir.join(STORE_FOLDER))?),
+    }
+}
+
+pub(super) fn with_copy(dir: &Path, store: impl MetadataStore + 'static) -> Result<MirroredMetadata> {
+    let folder = dir.join(COPY_FOLDER);
+    let copy = files(&folder)?;
+    for key in MIRRORED_KEYS.iter().filter(|key| matches!(copy.read(key), Err(MetadataError::Damaged(_)))) {
+        // The next read copies it again.
+        let _removed_by_another = fs::remove_file(folder.join("metadata").join(key));
+    }
+    Ok(MirroredMetadata::new(Box::new(store), Box::new(copy)))
+}
+
+fn files(folder: &Path) -> Result<SharedFileMetadata> {
+    let private = |store| fs::set_permissions(folder, PermissionsExt::from_mode(0o700)).map(|()| store);
+    SharedFileMetadata::open(folder)
+        .and_then(private)
+        .context(format!("metadata in \"{}\"", folder.display()))
+}
+
+/// Writes a member's copy back to a store that has lost it. With `url`, the member uses that etcd from now on.
+/// Other members then add what they have that is newer, and the writer adds the layout.
+pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
+    match Topology::of(dir)? {
+        Topology::Machine(machine) => {
+            let machine = machine.moved_to(url);
+            restore_registry(&machine.connect()?, dir)?;
+            machine.write()?;
+        }
+        _ if url.is_some() => return Err("--metadata is for a cluster made with redoubt cluster init".into()),
+        _ => {}
+    }
+    Ok(open(dir)?.synchronize()?)
+}
+
+fn restore_registry(ClusterEtcd { etcd, url, cluster, .. }: &ClusterEtcd, dir: &Path) -> Result<()> {
+    loop {
+        let stored = etcd.read(REGISTRY_KEY)?;
+        match stored.as_ref().and_then(|stored| Registry::decode(&stored.value).ok()) {
+            Some(registry) if registry.cluster == *cluster => return Ok(()),
+            Some(registry) if registry.has_had_members() => {
+                return Err(format!("{url} holds another cluster").into());
+            }
+            // Empty, damaged, or somebody has tried `cluster init` first.
+            _ => {}
+        }
+        let copied = files(&dir.join(COPY_FOLDER))?.read(REGISTRY_KEY)?;
+        let copied =
+            copied.ok_or("this member has no copy of the metadata; use another member's directory")?;
+        match etcd.compare_and_set(REGISTRY_KEY, stored.map(|stored| stored.revision), &copied.value) {
+            Ok(_) | Err(MetadataError::Conflict) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// An etcd that counts as down while it lacks the cluster's registry. Members do not fill an empty etcd by themselves:
+/// it may be a second one beside the real one.
+pub(crate) struct ClusterEtcd {
+    etcd: Etcd,
+    url: String,
+    cluster: u64,
+    checked_at: Mutex<Option<Instant>>,
+}
+
+impl ClusterEtcd {
+    pub(super) fn new(url: &str, access: &Access, cluster: u64) -> Result<Self> {
+        Ok(Self { etcd: Etcd::new(url, access)?, url: url.into(), cluster, checked_at: Mutex::default() })
+    }
+
+    pub(super) fn servers(&self) -> &[String] {
+        self.etcd.servers()
+    }
+
+    fn read_registry(&self) -> Result<Revised, MetadataError> {
+        let is_own =
+            |found: &Revised| Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster);
+        let found = self.etcd.read(REGISTRY_KEY)?.filter(is_own);
+        *self.checked_at.lock() = found.as_ref().map(|_| Instant::now());
+        found.ok_or_else(|| {
+            let advice = "if etcd has lost its data, run redoubt cluster rebuild";
+            MetadataError::Failed(format!("{} does not hold this cluster; {advice}", self.url))
+        })
+    }
+
+    fn check(&self, is_suspect: bool) -> Result<(), MetadataError> {
+        let is_recent = self.checked_at.lock().is_some_and(|at| at.elapsed() < CHECK_LASTS);
+        if is_recent && !is_suspect { Ok(()) } else { self.read_registry().map(drop) }
+    }
+}
+
+impl MetadataStore for ClusterEtcd {
+    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+        if key == REGISTRY_KEY {
+            return self.read_registry().map(Some);
+        }
+        let found = self.etcd.read(key)?;
+        // The absence of a mirrored key is checked against the copy.
+        self.check(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
+    }
+
+    fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
+        self.check(expected.is_none())?;
+        self.etcd.compare_and_set(key, expected, value)
+    }
+}

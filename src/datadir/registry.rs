@@ -1,0 +1,107 @@
+//! The registry of a cluster on several machines: its members, their certificates, and the join tokens in force.
+
+use crate::datadir::join_token::{Grant, SealedKey};
+use crate::datadir::members::NodeEntry;
+use crate::error::Result;
+use redoubt_client::{MetadataError, MetadataStore, SEGMENTS_PER_ZONE, without_version};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+pub(super) const REGISTRY_KEY: &str = "registry";
+pub(super) const ZONES: [char; 3] = ['a', 'b', 'c'];
+
+/// Who has joined. Numbers are not used twice.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Registry {
+    /// Random: tells this cluster from an earlier one of the same name.
+    pub(super) cluster: u64,
+    pub(crate) segment_pages: Option<u64>,
+    pub(crate) nodes: Vec<NodeEntry>,
+    pub(super) last_node: u16,
+    pub(super) last_instance: u16,
+    pub(super) removed_instances: BTreeSet<u16>,
+    /// A member that joined under an earlier release adds its own at its first start.
+    pub(super) certificates: Vec<Certificate>,
+    pub(super) grants: Vec<Grant>,
+    /// Whether the tokens of earlier releases are refused, which hold the authority's key and never expire.
+    pub(super) refuses_key_tokens: bool,
+}
+
+/// A member's certificate. Other members accept only those that are listed.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Certificate {
+    pub(super) is_node: bool,
+    pub(super) id: u16,
+    pub(super) fingerprint: String,
+    /// Encrypted for this member, so that it can issue tokens.
+    pub(super) authority_key: Option<SealedKey>,
+}
+
+impl Registry {
+    pub(crate) fn read(store: &dyn MetadataStore) -> Result<Self> {
+        Self::decode(&store.read(REGISTRY_KEY)?.ok_or("the cluster's registry is missing")?.value)
+    }
+
+    /// Applies a change, again if another was faster, and drops expired tokens and removed members' certificates.
+    /// Returns the registry as it is afterwards.
+    pub(crate) fn change(
+        store: &dyn MetadataStore,
+        mut change: impl FnMut(&mut Self) -> Result<()>,
+    ) -> Result<Self> {
+        loop {
+            let stored = store.read(REGISTRY_KEY)?.ok_or("the cluster's registry is missing")?;
+            let mut registry = Self::decode(&stored.value)?;
+            let before = serde_json::to_vec(&registry)?;
+            change(&mut registry)?;
+            registry.grants.retain(|grant| !grant.has_expired());
+            let listed = std::mem::take(&mut registry.certificates).into_iter();
+            registry.certificates = listed.filter(|of| !registry.has_removed(of.is_node, of.id)).collect();
+            let changed = Some(serde_json::to_vec(&registry)?).filter(|after| *after != before);
+            match changed.map(|after| store.compare_and_set(REGISTRY_KEY, Some(stored.revision), &after)) {
+                None | Some(Ok(_)) => return Ok(registry),
+                Some(Err(MetadataError::Conflict)) => {}
+                Some(Err(error)) => return Err(error.into()),
+            }
+        }
+    }
+
+    pub(super) fn decode(stored: &[u8]) -> Result<Self> {
+        Ok(serde_json::from_slice(without_version(stored))?)
+    }
+
+    /// Whether there are enough nodes for a volume.
+    pub(crate) fn has_all_zones(&self) -> bool {
+        ZONES
+            .iter()
+            .all(|zone| self.nodes.iter().filter(|node| node.zone == *zone).count() >= SEGMENTS_PER_ZONE)
+    }
+
+    pub(crate) fn remove_instance(&mut self, id: u16) -> Result<()> {
+        if !(1..=self.last_instance).contains(&id) {
+            return Err(format!("the cluster has no instance {id}").into());
+        }
+        self.removed_instances.insert(id);
+        Ok(())
+    }
+
+    pub(super) fn has_had_members(&self) -> bool {
+        self.last_node > 0 || self.last_instance > 0
+    }
+
+    /// Nobody has joined, and nobody can any more.
+    pub(super) fn is_abandoned(&self) -> bool {
+        !self.has_had_members() && self.refuses_key_tokens && self.grants.iter().all(Grant::has_expired)
+    }
+
+    pub(super) fn last_id(&mut self, is_node: bool) -> &mut u16 {
+        if is_node { &mut self.last_node } else { &mut self.last_instance }
+    }
+
+    pub(super) fn has_removed(&self, is_node: bool, id: u16) -> bool {
+        match is_node {
+            true => id <= self.last_node && self.nodes.iter().all(|node| node.id != id),
+            false => self.removed_instances.contains(&id),
+        }
+    }
+}
