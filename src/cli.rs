@@ -72,7 +72,9 @@ pub(crate) struct Place {
 
 /// Does what the command line says. A failure is one line on standard error.
 pub(crate) fn run() -> ExitCode {
-    let arguments = Arguments::parse();
+    let matches = <Arguments as clap::CommandFactory>::command().get_matches();
+    let arguments =
+        <Arguments as clap::FromArgMatches>::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_terminal = std::io::stderr().is_terminal();
     // Its table says which nodes it has connected to.
     let is_quiet = matches!(arguments.command, Command::Ctl(ctl::Command::Node(_)));
@@ -84,7 +86,8 @@ pub(crate) fn run() -> ExitCode {
         .with_target(false)
         .init();
     progress::set_display(output::progress_bar);
-    let done = match arguments.command {
+    let user = administered(&matches).map_or(Ok(()), crate::datadir::user::become_owner_of);
+    let done = user.and_then(|()| match arguments.command {
         Command::Start(arguments) => start::run(arguments),
         Command::Node(arguments) => start::node(arguments),
         Command::Writer(arguments) => start::writer(arguments),
@@ -98,7 +101,7 @@ pub(crate) fn run() -> ExitCode {
         }
         Command::Generate(what) => reference::generate(&what, Arguments::command()),
         Command::Formats => output::line(upgrade::formats()),
-    };
+    });
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -106,6 +109,18 @@ pub(crate) fn run() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// The existing directory or archive that a command works on, unless it runs a member or makes a new directory.
+fn administered(matches: &clap::ArgMatches) -> Option<&std::path::Path> {
+    let (command, matches) = matches.subcommand()?;
+    if !["ctl", "backtrack", "cluster"].contains(&command) || matches.subcommand_name() == Some("clone") {
+        return None;
+    }
+    let mut levels = std::iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
+    let given = levels
+        .find_map(|level| ["directory", "place"].iter().find_map(|id| level.try_get_raw(id).ok()??.next()));
+    given.map(AsRef::as_ref)
 }
 
 /// What `--processes` asks for.

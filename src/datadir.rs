@@ -19,3 +19,4 @@ pub(crate) mod requests;
 pub(crate) mod settings;
 pub(crate) mod shared_config;
 pub(crate) mod topology;
+pub(crate) mod user;

@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("embedded", &["page", "protocol", "io", "node", "client"]),
     ("etcd", &["client"]),
     ("quic", &["page", "protocol", "io", "node", "client"]),
-    ("archive", &["crypto", "page", "io", "client"]),
+    ("archive", &["crypto", "page", "protocol", "io", "client"]),
     ("sim", &["crypto", "page", "protocol", "io", "node"]),
     ("error", &[]),
     ("functions", &["error"]),

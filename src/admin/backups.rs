@@ -4,12 +4,17 @@
 
 use crate::admin::status::Status;
 use crate::backup::archiving;
-use crate::error::Result;
+use crate::datadir::requests::Call;
+use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use crate::progress;
 use redoubt_archive::{Archive, Kind, Moment, Name, Position, Request, Window};
+use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
+use std::time::Duration;
+
+const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 
 /// The document of `redoubt ctl backup list --json`.
 #[derive(Serialize, Deserialize)]
@@ -22,6 +27,8 @@ pub(crate) struct Listing {
     pub(crate) restore_points: Vec<RestorePoint>,
     pub(crate) snapshots: Vec<Snapshot>,
     pub(crate) archiver: Option<ArchiverStatus>,
+    /// Why the archive lacks commits of its cluster, if that is known.
+    pub(crate) warning: Option<String>,
 }
 
 /// In the forms that users give as targets.
@@ -43,6 +50,7 @@ pub(crate) struct Restorable {
 pub(crate) struct BaseBackup {
     pub(crate) at: ArchivedMoment,
     pub(crate) bytes: u64,
+    pub(crate) incremental: bool,
 }
 
 /// A damaged one has no name.
@@ -70,12 +78,38 @@ pub(crate) struct Verified {
 }
 
 /// Has the running cluster make a base backup. Returns how far it has archived then.
-pub(crate) fn create(place: &str) -> Result<Position> {
-    archiving::ask(Path::new(place), &Request::Base, None).map(Position)
+pub(crate) fn create(place: &str, is_full: bool) -> Result<Position> {
+    ask(place, if is_full { &Request::FullBase } else { &Request::Base }).map(Position)
+}
+
+/// Declares the running cluster the primary of its folder, after a copy has claimed that too.
+pub(crate) fn claim(place: &str) -> Result<Position> {
+    ask(place, &Request::Claim).map(Position)
+}
+
+/// Before an archive is read: a writer that runs may have a second's commits to add. One that cannot is the reason for many
+/// a restore.
+pub(crate) fn flush(place: &str) {
+    let flushed = connect(place).map(|call| call.ask::<u64>(&Request::Flush, Some(FLUSH_LIMIT)));
+    if let Ok(Err(error)) = flushed {
+        tracing::warn!(%error, "the archive may lack the running server's last commits");
+    }
+}
+
+/// Has the writer's archiver do something. Returns a position that can be restored then.
+fn ask(place: &str, request: &Request) -> Result<Lsn> {
+    connect(place)?.ask(request, None).map(Lsn::new)
+}
+
+fn connect(place: &str) -> Result<Call> {
+    let call = crate::cluster::dial(Path::new(place), None, archiving::SOCKET).map(Call::from);
+    call.map_err(|error| {
+        Error::Unavailable(format!("no server with archive_mode=on answers in \"{place}\": {error}"))
+    })
 }
 
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
-    let lsn = archiving::ask(Path::new(place), &Request::Flush, None)?;
+    let lsn = ask(place, &Request::Flush)?;
     archiving::open(place)?.create_snapshot(name, lsn)?;
     Ok(Position(lsn))
 }
@@ -110,7 +144,11 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
     let catalog = &archive.catalog;
     let moment = |at: Moment| ArchivedMoment { time: at.time.to_string(), lsn: Position(at.lsn).to_string() };
     let window = |window: Window| Restorable { from: moment(window.from), to: moment(window.to) };
-    let base = |base: &Name| BaseBackup { at: moment(base.end()), bytes: catalog.base_bytes(base) };
+    let base = |base: &Name| BaseBackup {
+        at: moment(base.end()),
+        bytes: catalog.base_bytes(base),
+        incremental: base.parent.is_some(),
+    };
     let point = |point: &Name| RestorePoint { at: moment(point.end()), name: archive.point_name(point).ok() };
     let mut snapshots = Vec::new();
     for name in archive.snapshots()? {
@@ -127,5 +165,6 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
         restore_points: catalog.of(Kind::Point).map(point).collect(),
         snapshots,
         archiver,
+        warning: archiving::shortfall(place, &archive),
     })
 }

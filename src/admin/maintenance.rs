@@ -1,14 +1,18 @@
 //! Work for which a running cluster is stopped and started again.
 
+use crate::admin::backups;
 use crate::admin::status::Status;
 use crate::backup::archiving;
 use crate::backup::backtrack::{self, Backtracked};
+use crate::backup::reservation::{self, Purpose, Reservation};
 use crate::backup::restore::RecoveryTarget;
 use crate::cluster::standby;
+use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
+use redoubt_archive::Stop;
 use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
@@ -20,16 +24,39 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
     let dir = Path::new(place);
     let topology = Topology::of(dir)?;
     archiving::open(place)?;
-    if matches!(topology, Topology::Machine(_)) {
-        return Err("a cluster on several machines cannot be backtracked; use redoubt restore".into());
-    }
-    let Ok(running) = owner::ask::<Description>(dir, &Request::Describe) else {
-        return backtrack::run(place, target, topology.mode(), &settings::load_for_node(dir, overrides)?);
-    };
+    let running = owner::ask::<Description>(dir, &Request::Describe).ok();
+    let given = running.as_ref().map_or(&[][..], |running| &running.settings);
+    let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
+    let run = |stop| backtrack::run(place, target, topology.mode(), &settings, stop);
     // A slip in the command costs no session.
-    let settings = settings::load_for_node(dir, &[&running.settings[..], overrides].concat())?;
-    target.plan(place)?;
-    while_suspended(dir, running.pid, || backtrack::run(place, target, topology.mode(), &settings))?
+    let check = || {
+        backups::flush(place);
+        target.plan(place).map(drop)
+    };
+    match (&topology, running.map(|running| running.pid)) {
+        (Topology::Machine(_), pid) => {
+            check().and_then(|()| while_reserved(dir, pid, || run(Stop::Resign)))?
+        }
+        (_, Some(pid)) => check().and_then(|()| while_suspended(dir, pid, || run(Stop::Resign)))?,
+        (_, None) => run(Stop::Final),
+    }
+}
+
+/// Does `work` while the instances of all machines are stopped. `pid` is this machine's server, if it runs.
+fn while_reserved<T>(dir: &Path, pid: Option<u32>, work: impl FnOnce() -> T) -> Result<T> {
+    let metadata = Cluster::read(dir)?.metadata()?;
+    let (reservation, begun) =
+        (Reservation::take(&*metadata, Purpose::Backtrack)?, std::time::Instant::now());
+    // A writer that takes longer to notice is fenced, and no other can open the volume.
+    while begun.elapsed() < 3 * reservation::POLL || owner::is_there(dir) {
+        std::thread::park_timeout(LOOK);
+    }
+    let done = work();
+    reservation.release(&*metadata)?;
+    if let Some(Err(error)) = pid.map(|pid| wait_for_writer(dir, pid)) {
+        tracing::error!("{error}");
+    }
+    Ok(done)
 }
 
 /// Promotes a standby. Returns its report once there is a writer.

@@ -1,17 +1,19 @@
 //! The archive of a running writer: its settings, and what it tells SQL, `ctl` and `/metrics`.
 
-use crate::backup::restore;
+use crate::backup::{location, restore};
 use crate::datadir::requests::{self, Call};
 use crate::datadir::{config, directory, settings};
 use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use redoubt_archive::{
-    Archive, Archiver, CommitTime, Files, Host, Limits, Location, Position, Request, Time,
+    Archive, ArchiveError, Archiver, CommitTime, Files, Host, Limits, Location, LogPin, Position, Request,
+    Stop, Time,
 };
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page};
+use redoubt_protocol::ClusterHome;
 use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{ArchiverStatistics, Archiving, Instance};
 use std::fs;
@@ -24,36 +26,84 @@ use std::time::Duration;
 pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
 /// The engine counts time from 2000-01-01.
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
-/// Says where a data directory was last archived, whichever way the server was told.
-pub(crate) const LOCATION_FILE: &str = "archive_location";
+/// Left by a writer that ended before everything was archived. It holds the volume's last LSN.
+const BEHIND_FILE: &str = "archive_behind";
+/// After so long, a paused cluster whose archive is behind starts a writer to try again.
+const WAKE_AFTER: Duration = Duration::from_secs(15);
+/// This part of the nodes' log may be pinned. Six nodes may share one, and small commits leave its blocks half empty.
+const LOG_PER_PINNED: usize = 32;
 /// Where commands reach the archiver, whichever process is the writer.
-const SOCKET: &str = "archiver";
+pub(crate) const SOCKET: &str = "archiver";
 /// How often a session that waits for the archive looks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// A process has one writer at most, which it may become long after it began to answer `ctl` and `/metrics`.
-static RUNNING: Mutex<Option<Archiver>> = Mutex::new(None);
+static RUNNING: Mutex<Option<(Archiver, Volume, PathBuf)>> = Mutex::new(None);
+/// From the opening of the volume until the archiver starts.
+static PINNED: Mutex<Option<LogPin>> = Mutex::new(None);
 
 /// The archive that a user means: that of a data directory, or one by its own path.
 pub(crate) fn open(place: &str) -> Result<Archive> {
     let directory = Path::new(place);
-    let location = match fs::read_to_string(directory.join(LOCATION_FILE)) {
-        Ok(text) => Location::parse(text.trim_end(), directory),
-        Err(_) if directory::Mode::of(directory).is_some() => {
+    let location = match location::last_folder(directory) {
+        Some(folder) => Location::parse(&folder, directory),
+        None if directory::Mode::of(directory).is_some() => {
             return Err(format!(
                 "directory \"{place}\" has no archive; a server keeps one with archive_mode=on"
             )
             .into());
         }
-        Err(_) => Location::parse(place, Path::new("")),
+        None => Location::parse(place, Path::new("")),
     };
     Ok(Archive::open(&location?)?)
+}
+
+/// Why the archive of `place` is known not to have all of its cluster's commits.
+pub(crate) fn shortfall(place: &str, archive: &Archive) -> Option<String> {
+    let last = fs::read_to_string(Path::new(place).join(BEHIND_FILE))
+        .ok()
+        .and_then(|text| text.parse::<Position>().ok());
+    let behind = last.filter(|last| last.0 > archive.catalog.end()).map(|last| {
+        format!(
+            "the server stopped at LSN {last}, beyond the archive's end; its next start archives the rest"
+        )
+    });
+    behind.or(archive.departure().map(String::from))
+}
+
+/// Whether a paused cluster should start a writer for the archive's sake.
+pub(crate) fn wants_writer(directory: &Path) -> bool {
+    let left = fs::metadata(directory.join(BEHIND_FILE)).and_then(|file| file.modified());
+    left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < WAKE_AFTER))
+}
+
+/// Keeps the log that earlier writers have not archived. For a writer, before its engine raises the read floor.
+pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
+    if settings.text(Parameter::ArchiveMode) != "off" {
+        *PINNED.lock().expect("nothing panics under it") = Some(new_pin(volume, settings)?);
+    }
+    Ok(())
+}
+
+fn new_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
+    let bytes = |parameter| settings.int(parameter) as usize * 1024;
+    // What is pinned is measured in the archiver's buffers, which never fill to the last byte.
+    let limit_bytes =
+        (bytes(Parameter::ArchiveBuffers) / 8 * 7).min(bytes(Parameter::LogSize) / LOG_PER_PINNED);
+    LogPin::start(volume, limit_bytes).map_err(Error::Threads)
 }
 
 /// Begins to archive, if the settings say so. For the writer, once its volume holds a database.
 pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path) -> Result<()> {
     let settings = instance.settings();
-    let Some(location) = settings::archive_location(&settings, directory)? else { return Ok(()) };
+    let location = settings::archive_location(&settings, directory)?;
+    if let Err(error) = location::leave_former(volume, directory, location.as_ref()) {
+        tracing::warn!(%error, "could not tell whether the archive's location has changed");
+    }
+    let Some(location) = location else {
+        let _absent = fs::remove_file(directory.join(BEHIND_FILE));
+        return Ok(());
+    };
     if !(settings.text(Parameter::ArchiveCommand).is_empty()
         && settings.text(Parameter::ArchiveLibrary).is_empty())
     {
@@ -68,25 +118,14 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
     }
     instance.set_archiving(Box::new(ForSessions(archiver.clone(), directory.into())));
-    *RUNNING.lock().expect("nothing panics under it") = Some(archiver);
+    *RUNNING.lock().expect("nothing panics under it") = Some((archiver, volume.clone(), directory.into()));
     Ok(())
-}
-
-/// Has the archiver of the cluster in this directory do something. Returns a position that can be restored then.
-pub(crate) fn ask(directory: &Path, request: &Request, limit: Option<Duration>) -> Result<Lsn> {
-    let call = Call::to(directory, SOCKET).map_err(|error| {
-        Error::Unavailable(format!(
-            "no server with archive_mode=on answers in \"{}\": {error}",
-            directory.display()
-        ))
-    })?;
-    call.ask(request, limit).map(Lsn::new)
 }
 
 /// Goes on with the archive of a cluster that does not run, wherever that was last kept. Nothing expires meanwhile.
 pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
-    let noted = fs::read_to_string(directory.join(LOCATION_FILE))?;
-    let location = &*Location::parse(noted.trim_end(), Path::new(""))?.parent().to_string();
+    let noted = location::last_folder(directory).ok_or("the cluster has no archive")?;
+    let location = &*Location::parse(&noted, Path::new(""))?.parent().to_string();
     let most = &*i32::MAX.to_string();
     let mut settings = Settings::default();
     for (name, value) in [("location", location), ("retention", most), ("size", most)] {
@@ -97,8 +136,22 @@ pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
 }
 
 /// Archives the last records. For when sessions have ended and the volume has not. Only the first call counts.
-pub(crate) fn stop(is_final: bool) {
-    running().inspect(|archiver| archiver.stop(is_final));
+pub(crate) fn stop(stop: Stop) {
+    let Some((archiver, volume, directory)) = RUNNING.lock().expect("nothing panics under it").take() else {
+        return;
+    };
+    let (is_done, status, last) = (archiver.stop(stop), archiver.status(), Position(volume.vdl()));
+    if stop == Stop::Handover {
+        return;
+    }
+    if status.archived.lsn < last.0 || status.restorable_from.is_none() {
+        tracing::warn!(%last, "the last records were not archived in time; the next start archives them");
+        if let Err(error) = directory::write_durably(&directory.join(BEHIND_FILE), &last.to_string()) {
+            tracing::warn!(%error, "could not write \"{BEHIND_FILE}\"");
+        }
+    } else if !is_done {
+        tracing::warn!("the archive has every commit, but does not say that the server has stopped");
+    }
 }
 
 /// Nothing when nothing is archived here.
@@ -108,7 +161,7 @@ pub(crate) fn describe() -> Option<ArchiverStatus> {
         archived_lsn: Position(status.archived.lsn).to_string(),
         lag_ms: Time::now().since(status.archived.time).as_millis() as u64,
         failures: status.failed_count,
-        error: status.error,
+        error: status.error.or(status.review_error.map(|error| format!("the log is archived, but: {error}"))),
     })
 }
 
@@ -155,17 +208,23 @@ fn spawn(
 ) -> Result<Archiver> {
     let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
     let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
-    let server = Server { settings: Box::new(settings), directory: directory.into() };
-    Archiver::start(volume, location, buffer_bytes, server).map_err(Error::Threads)
+    let pinned = PINNED.lock().expect("nothing panics under it").take();
+    let (pin, home) =
+        (pinned.map_or_else(|| new_pin(volume, &settings()), Ok)?, location::home(directory, &location)?);
+    let server =
+        Server { settings: Box::new(settings), directory: directory.into(), volume: volume.clone(), home };
+    Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::Threads)
 }
 
 fn running() -> Option<Archiver> {
-    RUNNING.lock().expect("nothing panics under it").clone()
+    RUNNING.lock().expect("nothing panics under it").as_ref().map(|(archiver, ..)| archiver.clone())
 }
 
 struct Server {
     settings: Box<dyn Fn() -> Arc<Settings> + Send>,
     directory: PathBuf,
+    volume: Volume,
+    home: ClusterHome,
 }
 
 impl Host for Server {
@@ -200,15 +259,18 @@ impl Host for Server {
         redoubt_buffer::pages_in_use(first)
     }
 
-    fn note_folder(&self, folder: &str) {
-        let path = self.directory.join(LOCATION_FILE);
+    fn note_folder(&self, folder: &str) -> Result<(), ArchiveError> {
         let location = Location::parse((self.settings)().text(Parameter::ArchiveLocation), Path::new(""));
-        let text = format!("{}\n", location.expect("the archiver was started with it").join(folder));
-        if fs::read_to_string(&path).ok().as_ref() != Some(&text)
-            && let Err(error) = directory::write_durably(&path, &text)
-        {
-            tracing::warn!(path = %path.display(), %error, "the archive's location was not noted");
-        }
+        let folder = location.expect("the archiver was started with it").join(folder);
+        Ok(location::note(&self.volume, &self.directory, &folder.to_string())?)
+    }
+
+    fn note_caught_up(&self) {
+        let _absent = fs::remove_file(self.directory.join(BEHIND_FILE));
+    }
+
+    fn home(&self) -> ClusterHome {
+        self.home
     }
 }
 
@@ -236,9 +298,7 @@ impl Archiving for ForSessions {
         let failed = |error: &dyn std::error::Error| PgError::new(code::IO_ERROR, error.to_string());
         let archive = open(&self.1.to_string_lossy()).map_err(|error| failed(&error))?;
         archive.create_snapshot(name, lsn).map_err(|error| match error {
-            redoubt_archive::ArchiveError::Refused(reason) => {
-                PgError::new(code::INVALID_PARAMETER_VALUE, reason)
-            }
+            ArchiveError::Refused(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
             other => failed(&other),
         })
     }

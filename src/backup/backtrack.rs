@@ -8,7 +8,7 @@ use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory::Mode;
 use crate::error::Result;
 use crate::progress;
-use redoubt_archive::{Archiver, Request, Target};
+use redoubt_archive::{Archiver, Request, Stop, Target};
 use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
@@ -23,19 +23,20 @@ pub(crate) struct Backtracked {
     pub(crate) from: Lsn,
 }
 
-/// Backtracks a cluster that does not run.
+/// Backtracks a cluster whose instances do not run. `stop` says whether they start afterwards.
 pub(crate) fn run(
     place: &str,
     target: &RecoveryTarget,
     mode: Mode,
     settings: &Settings,
+    stop: Stop,
 ) -> Result<Backtracked> {
     let dir = Path::new(place);
     offline::with_volume(dir, mode, None, settings, |volume| {
         volume.inherit(&cloning::opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
         let report = go(place, target, volume, &archiver);
-        archiver.stop(true);
+        archiver.stop(stop);
         report
     })
 }

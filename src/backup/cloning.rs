@@ -27,7 +27,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Makes a clone in `directory` of the archive or the cluster at `from`.
 pub(crate) fn run(from: &str, target: &RecoveryTarget, directory: &Path, mode: Mode) -> Result<AsOf> {
-    restore::make_directory(from, target, directory, mode, |archive, plan, dir, mode| {
+    restore::make_directory(from, target, directory, mode, None, |archive, plan, dir, mode| {
         let origin = begin(archive, plan, dir)?;
         // Its first base backup would take the space that it has saved.
         config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
@@ -40,9 +40,8 @@ pub(crate) fn describe(origin: &Origin) -> AsOf {
     AsOf::new(origin.lsn(), origin.last_commit())
 }
 
-/// Gives an empty directory its configuration files and an origin.
+/// Gives a new directory its configuration files and an origin.
 pub(crate) fn begin(archive: &Archive, plan: &Plan, dir: &Path) -> Result<Origin> {
-    directory::begin(dir)?;
     restore::write_files(dir, &archive.files(plan)?)?;
     let origin = progress::show("reading", |progress| {
         Origin::create(archive, plan, restore::commit_time, &dir.join(ORIGIN), progress)

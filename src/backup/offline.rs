@@ -1,6 +1,7 @@
-//! The volume of a cluster that does not run, with all its storage nodes in this process and no engine.
+//! The volume of a cluster that does not run, with no engine. On one machine its storage nodes run in this process.
 
 use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::{encryption, settings};
 use crate::error::Result;
@@ -41,12 +42,17 @@ pub(crate) fn with_volume<T>(
         cluster.shutdown()?;
         return Ok(done);
     }
-    let _locks = lock_members(dir)?;
+    let has_joined = Machine::read(dir)?.is_some();
+    let _locks = if has_joined { Vec::new() } else { lock_members(dir)? };
     let (cluster, found) = match new {
-        Some(_) => (Cluster::make(dir)?, Found::Unfinished),
-        None => (Cluster::read(dir)?, Found::Cluster),
+        Some(_) if !has_joined => (Cluster::make(dir)?, Found::Unfinished),
+        _ => (Cluster::read(dir)?, Found::Cluster),
     };
-    let nodes = cluster.nodes.iter().map(|entry| node::start(&cluster, entry, None, settings));
+    let nodes = cluster
+        .nodes
+        .iter()
+        .filter(|_| !has_joined)
+        .map(|entry| node::start(&cluster, entry, None, settings));
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     let storage = Nodes::dial(&cluster)?.open(&found, segment_pages, base_lsn, settings)?;
     let done = work(&storage.volume)?;

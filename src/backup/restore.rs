@@ -3,21 +3,24 @@
 //! It is made in a folder of the target and moved up when it is whole, so that no server takes half of one for a cluster.
 
 use crate::backup::archiving::{self, ENGINE_EPOCH};
+use crate::backup::location;
 use crate::backup::offline::{self, NewVolume};
+use crate::backup::reservation::{self, Purpose, Reservation};
 use crate::datadir::directory::{self, Mode};
+use crate::datadir::join_token::Token;
+use crate::datadir::joining::{Joining, Machine, Part};
+use crate::datadir::members::Cluster;
 use crate::error::{Context, Result};
 use crate::progress;
-use redoubt_archive::{Archive, Files, Manifest, Plan, Position, Request, Restored, Target, Time};
+use redoubt_archive::{Archive, Files, Location, Manifest, Plan, Position, Restored, Target, Time};
 use redoubt_buffer::{backtrack_origin, kinds};
 use redoubt_page::{Lsn, Page, PageId, PageKind, RecordRef};
 use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 const UNFINISHED: &str = "unfinished-restore";
-const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 
 /// The moment that a restore, a clone or a backtrack goes to.
 pub(crate) enum RecoveryTarget {
@@ -47,51 +50,84 @@ impl std::fmt::Display for AsOf {
 
 impl RecoveryTarget {
     pub(crate) fn plan(&self, place: &str) -> Result<(Archive, Plan)> {
-        // A writer that runs may have a second's commits to add. One that cannot is the reason for many a restore.
-        let _in_vain = archiving::ask(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT));
         let (archive, target) = match self {
             Self::Log(target) => (archiving::open(place)?, target),
             Self::Snapshot(name) => (archiving::open(place)?.snapshot(name)?, &Target::Latest),
         };
+        if let (Self::Log(Target::Latest), Some(shortfall)) = (self, archiving::shortfall(place, &archive)) {
+            tracing::warn!("{shortfall}");
+        }
         let plan = archive.plan(target)?;
         Ok((archive, plan))
     }
 }
 
-/// Has `make` begin and fill a data directory, which is there whole or not at all.
+/// Whether the archive at `from` is that of the cluster which a token admits to.
+pub(crate) fn is_archive_of(from: &str, joining: &Joining) -> bool {
+    let own = metadata_of(joining).ok().and_then(|metadata| location::in_metadata(&*metadata));
+    let own = own.and_then(|folder| Location::parse(&folder, Path::new(from)).ok());
+    own.is_some_and(|own| {
+        archiving::open(from).is_ok_and(|archive| archive.location().absolute() == own.absolute())
+    })
+}
+
+/// Has `make` fill a new data directory, which is there whole or not at all. With `joining` it is an instance of a cluster on
+/// several machines, whose volume is reserved for it.
 pub(crate) fn make_directory<T>(
     from: &str,
     target: &RecoveryTarget,
     dir: &Path,
     mode: Mode,
+    joining: Option<&Joining>,
     make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
 ) -> Result<T> {
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("directory \"{}\" is not empty", dir.display()).into());
     }
     let (archive, plan) = target.plan(from)?;
+    if let Some(metadata) = joining.map(metadata_of).transpose()?
+        && Reservation::read(&*metadata)?.has_data(&*metadata)?
+    {
+        return Err(reservation::has_a_volume());
+    }
     let unfinished = dir.join(UNFINISHED);
     let failed = format!("could not make directory \"{}\"", dir.display());
     crate::datadir::permissions::create(dir).and_then(|()| fs::create_dir(&unfinished)).context(&failed)?;
-    let report = make(&archive, &plan, &unfinished, mode).inspect_err(|_| {
-        let _in_vain = fs::remove_dir_all(&unfinished);
-    })?;
-    directory::finish(&unfinished, mode)
-        .and_then(|()| directory::move_up(&unfinished, dir))
-        .context(&failed)?;
+    let report = begin(&unfinished, joining)
+        .and_then(|()| make(&archive, &plan, &unfinished, mode))
+        .inspect_err(|_| {
+            let _in_vain = fs::remove_dir_all(&unfinished);
+        })?;
+    if joining.is_none() {
+        directory::finish(&unfinished, mode).context(&failed)?;
+    }
+    directory::move_up(&unfinished, dir).context(&failed)?;
     Ok(report)
+}
+
+/// The store of a token's cluster, to be read before joining.
+fn metadata_of(joining: &Joining) -> Result<Box<dyn redoubt_client::MetadataStore>> {
+    Ok(Box::new(Token::decode(joining.join.as_deref().unwrap_or(""))?.store()?))
+}
+
+fn begin(dir: &Path, joining: Option<&Joining>) -> Result<()> {
+    let Some(joining) = joining else { return Ok(directory::begin(dir)?) };
+    joining.enter(dir, Part::Instance)?;
+    Reservation::take(&*Cluster::read(dir)?.metadata()?, Purpose::Restore).map(drop)
 }
 
 /// Fills a data directory, and says of which moment it is.
 pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<AsOf> {
-    let files = archive.files(plan)?;
-    let mut past = read(archive, plan, dir)?;
-    directory::begin(dir)?;
+    write_files(dir, &archive.files(plan)?)?;
+    let past = read(archive, plan, dir)?;
     let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
-    offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
+    let fill = |volume: &redoubt_client::Volume| {
         Ok(progress::show("writing", |progress| past.fill(volume, progress))?)
-    })?;
-    write_files(dir, &files)?;
+    };
+    match Machine::read(dir)? {
+        Some(_) => reservation::fill_cluster(dir, &archive.location().absolute().to_string(), new, fill)?,
+        None => offline::with_volume(dir, mode, Some(new), &Settings::default(), fill)?,
+    }
     Ok(AsOf::new(past.lsn, past.last_commit))
 }
 

@@ -12,7 +12,15 @@ pub(crate) enum Arguments {
     /// Which moments can be restored, base backups, restore points, snapshots, and how the archiver is doing.
     List(Which),
     /// Has a running cluster make a base backup now, and waits for it.
-    Create(Which),
+    Create {
+        #[command(flatten)]
+        which: Which,
+        /// Copies all pages, even if few have changed since the last full backup.
+        #[arg(long)]
+        full: bool,
+    },
+    /// Declares a running cluster the primary after a copy of it has claimed its archive too, so that standbys follow again.
+    Claim(Which),
     /// Reads every object, and restores every base backup with its log into a temporary file.
     Verify(Which),
 }
@@ -50,8 +58,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let list = backups::list(&place)?;
             output::either(json, &list, &table(&list))
         }
-        Arguments::Create(Which { place, json }) => {
-            let lsn = backups::create(&place)?.to_string();
+        Arguments::Claim(Which { place, json }) => {
+            let lsn = backups::claim(&place)?.to_string();
+            output::either(json, &json!({ "lsn": lsn }), "this cluster is the primary of its archive\n")
+        }
+        Arguments::Create { which: Which { place, json }, full } => {
+            let lsn = backups::create(&place, full)?.to_string();
             output::either(
                 json,
                 &json!({ "lsn": lsn }),
@@ -100,6 +112,7 @@ fn table(list: &Listing) -> String {
         ("size", format!("{} in {} objects", size(list.bytes), list.objects)),
         ("archiver", state),
     ];
+    lines.extend(list.warning.clone().map(|warning| ("warning", warning)));
     if list.windows.is_empty() {
         lines.push(("restorable", "nothing: there is no complete base backup".into()));
     }
@@ -107,7 +120,8 @@ fn table(list: &Listing) -> String {
         lines.extend([("restorable from", moment(&window.from)), ("             to", moment(&window.to))]);
     }
     for base in &list.base_backups {
-        lines.push(("base backup", format!("{}  {}", moment(&base.at), size(base.bytes))));
+        let kind = if base.incremental { ", incremental" } else { "" };
+        lines.push(("base backup", format!("{}  {}{kind}", moment(&base.at), size(base.bytes))));
     }
     for point in &list.restore_points {
         let name = point.name.as_deref().unwrap_or(DAMAGED);

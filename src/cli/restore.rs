@@ -1,10 +1,11 @@
 //! `redoubt restore`, `backtrack`, `ctl clone` and `ctl promote`.
 
-use crate::admin::maintenance;
+use crate::admin::{backups, maintenance};
 use crate::backup::cloning;
 use crate::backup::restore::{self, RecoveryTarget};
 use crate::cli::output;
 use crate::cluster::standby;
+use crate::datadir::joining::Joining;
 use crate::error::Result;
 use clap::Args;
 use redoubt_archive::{Position, Target, Time};
@@ -28,6 +29,8 @@ pub(crate) struct Arguments {
     /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
     standby: bool,
+    #[command(flatten)]
+    joining: super::cluster::JoinArguments,
 }
 
 #[derive(Args)]
@@ -102,9 +105,36 @@ impl From<TargetArguments> for RecoveryTarget {
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
-    let Arguments { from, directory, target, processes, standby } = arguments;
+    let Arguments { from, directory, target, processes, standby, joining } = arguments;
+    let joining = Some(Joining::from(joining)).filter(|joining| joining.join.is_some());
+    // A cluster's token may still be in the environment of someone who wants a local copy of that cluster.
+    let is_left_over = |joining: &Joining| {
+        joining.join == std::env::var("REDOUBT_JOIN").ok()
+            && (processes || restore::is_archive_of(&from, joining))
+    };
+    let joining = match joining {
+        Some(joining)
+            if is_left_over(&joining)
+                && !std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--join")) =>
+        {
+            tracing::warn!(
+                "restoring onto this machine alone; unset REDOUBT_JOIN before you start the new directory"
+            );
+            None
+        }
+        Some(_) if processes => return Err("--processes cannot be used with --join".into()),
+        joining => joining,
+    };
+    backups::flush(&from);
     let make = if standby { standby::make } else { restore::make };
-    let at = restore::make_directory(&from, &target.into(), &directory, super::mode(processes), make)?;
+    let at = restore::make_directory(
+        &from,
+        &target.into(),
+        &directory,
+        super::mode(processes),
+        joining.as_ref(),
+        make,
+    )?;
     let done = if standby { "the standby begins at" } else { "restored to" };
     output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))
 }
@@ -119,6 +149,7 @@ pub(super) fn backtrack(
 
 pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
     let CloneArguments { directory, from, target, processes, json } = arguments;
+    backups::flush(&from);
     let at = cloning::run(&from, &target.into(), &directory, super::mode(processes))?;
     let document =
         json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory.display().to_string() });

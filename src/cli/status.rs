@@ -109,6 +109,7 @@ fn standby_table(said: &StandbyStatus) -> String {
         ("received", Some(said.received_lsn.clone())),
         ("replayed", Some(said.replayed.lsn.clone())),
         ("last commit", said.replayed.last_commit.clone()),
+        ("complete at", said.complete_at.clone()),
         ("lag ms", Some(said.lag_ms.to_string())),
     ];
     lines.into_iter().filter_map(|(label, value)| Some(format!("{label:<12} {}\n", value?))).collect()

@@ -21,6 +21,7 @@ use crate::instance::storage::{Nodes, Storage};
 use crate::{program, signals};
 use parking_lot::Mutex;
 use redoubt_access::Engine;
+use redoubt_archive::Stop;
 use redoubt_catalog::Catalog;
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
@@ -158,7 +159,9 @@ impl Run {
     /// Fences the writer before. Nothing is written unless this instance is still the writer afterwards: one that was deposed
     /// before it got here does not know its readers.
     fn open(&self, found: &Found, settings: &Settings) -> Result<(Storage, Log)> {
+        crate::backup::reservation::refuse_if_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
+        archiving::pin_log(&storage.volume, settings)?;
         storage.volume.inherit(&cloning::opener(&self.start.directory))?;
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
@@ -222,6 +225,17 @@ impl Run {
         Ok(())
     }
 
+    /// What becomes of the cluster when this writer is told to stop.
+    fn kind_of_stop(&self) -> Stop {
+        let status = self.state.status();
+        let has_others = status.members.iter().any(|member| member.id != status.own.id);
+        match (owner::is_there(&self.start.directory), has_others) {
+            (true, false) => Stop::Pause,
+            (false, _) if !has_others || self.cluster.machine.is_none() => Stop::Final,
+            _ => Stop::Resign,
+        }
+    }
+
     /// Serves clients. Returns why the instance is to start again, if it is.
     fn serve(&self, server: Server, owned: bool) -> Result<Option<End>> {
         let (instance, host, mut watched) =
@@ -256,7 +270,7 @@ impl Run {
                 // Its records and its archive are the next writer's affair.
                 Some(End::Failed(_)) => drop(writing),
                 _ => {
-                    archiving::stop(end.is_none() && !owner::is_there(&self.start.directory));
+                    archiving::stop(if end.is_some() { Stop::Handover } else { self.kind_of_stop() });
                     writing.stop()?;
                 }
             }

@@ -3,11 +3,13 @@
 //! The router decides and `redoubt start` follows. An instance gets no more clients from before it is told to stop, so those
 //! that come meanwhile wait in the router, as in a failover.
 
+use crate::backup::archiving;
 use crate::error::Result;
 use parking_lot::Mutex;
 use redoubt_session::cluster::{Member, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::Thread;
 
@@ -21,6 +23,7 @@ pub(super) struct Scaler {
     pub(super) wanted: Wanted,
     /// Starts and stops them.
     owner: Thread,
+    directory: PathBuf,
     min_readers: u16,
     pub(super) max_readers: u16,
     reader_connections: usize,
@@ -36,7 +39,7 @@ pub(super) struct Scaler {
 
 impl Scaler {
     /// For the calling thread to follow.
-    pub(super) fn new(min_readers: u16, settings: &Settings) -> Result<Self> {
+    pub(super) fn new(directory: &Path, min_readers: u16, settings: &Settings) -> Result<Self> {
         let max_readers = settings.int(Parameter::MaxReaders) as u16;
         if max_readers > 0 && !(1..=max_readers).contains(&min_readers) {
             return Err(format!("redoubt.max_readers needs --readers between 1 and {max_readers}").into());
@@ -44,6 +47,7 @@ impl Scaler {
         Ok(Scaler {
             wanted: Arc::new(Mutex::new([1].into())),
             owner: std::thread::current(),
+            directory: directory.into(),
             min_readers,
             max_readers: max_readers.max(min_readers),
             reader_connections: settings.int(Parameter::ReaderConnections) as usize,
@@ -77,7 +81,8 @@ impl Scaler {
         }
         match settled.zip(writer) {
             _ if wanted.is_empty() => {
-                wanted.extend((is_used && !members.iter().any(|member| self.is_own(member))).then_some(1))
+                let is_needed = is_used || archiving::wants_writer(&self.directory);
+                wanted.extend((is_needed && !members.iter().any(|member| self.is_own(member))).then_some(1))
             }
             None => {}
             // The writer goes last, or a reader would be promoted.

@@ -4,9 +4,11 @@
 mod following;
 mod serving;
 
-use crate::backup::cloning;
+use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, AsOf};
+use crate::backup::{cloning, reservation};
 use crate::datadir::directory::{self, Mode};
+use crate::datadir::joining::Machine;
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
 use crate::datadir::topology::PRIMARY_FILE;
@@ -14,7 +16,7 @@ use crate::error::{Context, Error, Result};
 use crate::instance::server::{Front, Services};
 use crate::{program, signals};
 use following::{End, Following};
-use redoubt_archive::{Archive, Location, Mirror, Origin, Plan};
+use redoubt_archive::{Archive, Location, Mirror, Origin, Plan, Time};
 use redoubt_io::DirectoryLock;
 use redoubt_page::PageId;
 use redoubt_session::settings::{Parameter, Settings};
@@ -41,6 +43,8 @@ pub(crate) struct StandbyStatus {
     pub(crate) lag_ms: u64,
     pub(crate) archive: String,
     pub(crate) received_lsn: String,
+    /// It has received every commit before this time, by the primary's clock.
+    pub(crate) complete_at: Option<String>,
     pub(crate) error: Option<String>,
 }
 
@@ -80,7 +84,8 @@ fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<
 
 /// Follows and serves until it is told to stop, or is promoted.
 pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
-    let (dir, mode) = (&start.directory, start.mode);
+    let dir = &start.directory;
+    let mode = Machine::read(dir)?.map_or(start.mode, |_| Mode::Processes);
     // One without a name would refuse the settings that are for the router that it will have.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
     let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
@@ -108,8 +113,8 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     match following.take_end() {
         End::Stop => return Ok(following.origin.save()?),
         End::Restart => following.origin.save()?,
-        End::Promote { is_complete, call } => {
-            let report = become_primary(&following, is_complete, dir, mode, &settings);
+        End::Promote { stopped_at, call } => {
+            let report = become_primary(&following, stopped_at, dir, mode, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }
@@ -124,7 +129,7 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
 /// The directory is a standby's until the last step.
 fn become_primary(
     following: &Following,
-    is_complete: bool,
+    stopped_at: Option<Time>,
     dir: &Path,
     mode: Mode,
     settings: &Settings,
@@ -133,16 +138,37 @@ fn become_primary(
     following.catch_up()?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
     origin.save()?;
-    // Left by an attempt that did not finish.
-    if directory::volume_dir(dir).exists() {
-        fs::remove_dir_all(directory::volume_dir(dir))?;
+    let has_joined = Machine::read(dir)?.is_some();
+    if has_joined {
+        // Other machines cannot read this one's origin, so the nodes get all pages first.
+        let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
+        let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
+        reservation::fill_cluster(dir, &following.source.to_string(), new, |volume| {
+            Ok(origin.fill(volume, page_count, &mut |_, _| ())?)
+        })?;
+    } else {
+        // Left by an attempt that did not finish.
+        if directory::volume_dir(dir).exists() {
+            fs::remove_dir_all(directory::volume_dir(dir))?;
+        }
+        cloning::make_volume(origin, dir, mode, settings)?;
+        cloning::wish_detached(dir)?;
     }
-    cloning::make_volume(origin, dir, mode, settings)?;
-    cloning::wish_detached(dir)?;
     fs::remove_file(dir.join(PRIMARY_FILE))?;
     File::open(dir)?.sync_all()?;
-    let verdict = if is_complete { "nothing is lost" } else { "later commits of the old primary are lost" };
+    if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN)) {
+        tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN);
+    }
+    let verdict = match stopped_at {
+        Some(time) => format!("nothing is lost up to the primary's clean stop at {time}"),
+        None => "later commits of the old primary are lost".into(),
+    };
     let message = format!("promoted at {}; {verdict}", cloning::describe(origin));
     tracing::info!("{message}");
-    Ok(Promoted { at: cloning::describe(origin), complete: is_complete, message, pid: std::process::id() })
+    Ok(Promoted {
+        at: cloning::describe(origin),
+        complete: stopped_at.is_some(),
+        message,
+        pid: std::process::id(),
+    })
 }

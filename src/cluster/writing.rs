@@ -63,7 +63,7 @@ impl Writing {
         drop(self.control);
         // Commits that were answered without waiting are in the log when a clean stop ends.
         self.storage.volume.send();
-        archiving::stop(true);
+        archiving::stop(redoubt_archive::Stop::Final);
         (self.storage.stop)()
     }
 }

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 pub const FORMAT_VERSION: u32 = 4;
 /// The oldest format it reads.
 const OLDEST_VERSION: u32 = 2;
-const VERSION_FILE: &str = "REDOUBT_VERSION";
+pub(crate) const VERSION_FILE: &str = "REDOUBT_VERSION";
 
 /// What a new data directory's `postgresql.conf` says: everything is at its default.
 pub(crate) const DEFAULT_CONFIGURATION: &str = "\

@@ -97,6 +97,7 @@ fn serve(
     Listeners::inherit(Vec::new());
     let storage = open(found, &front.settings)?;
     let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start)).transpose()?;
+    crate::backup::archiving::pin_log(&storage.volume, &front.settings)?;
     storage.volume.inherit(&cloning::opener(&start.directory))?;
     let (volume, nodes) = (storage.volume.clone(), storage.nodes.clone());
     let engine = open_engine(&volume, &front.settings)?;

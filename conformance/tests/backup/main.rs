@@ -1,10 +1,12 @@
 //! Going back in time as an operator does: `archive_mode`, `redoubt restore`, `redoubt ctl backup`.
 
 mod backtrack;
+mod bases;
 mod clones;
 mod faults;
 mod moments;
 mod operating;
+mod ownership;
 mod regions;
 mod s3;
 
@@ -109,6 +111,15 @@ fn count(dir: &Path, what: &str) -> usize {
 /// The folder that a directory's volume is archived in.
 fn folder(dir: &Path) -> PathBuf {
     list(dir)["location"].as_str().expect("a path").into()
+}
+
+/// Copies a directory with its times and modes.
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
+}
+
+fn archived_at(location: &Path) -> String {
+    format!("redoubt.archive_location={}", location.display())
 }
 
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {

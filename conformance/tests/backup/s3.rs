@@ -1,5 +1,6 @@
 //! The archive in a bucket of a real S3 server. Every location here has a loopback endpoint, and every process has keys.
 
+mod outages;
 mod region;
 mod store;
 
@@ -8,7 +9,8 @@ pub(crate) use store::give_keys;
 use crate::moments::load;
 use crate::regions::{OFTEN, standby_of};
 use crate::{
-    Home, ask_cloned, ask_restored, count, folder, list, redoubt, refusal, start, verify, wait_until,
+    Home, archived_at, ask_cloned, ask_restored, count, folder, list, redoubt, refusal, start, verify,
+    wait_until,
 };
 use redoubt_conformance::members::status;
 use redoubt_conformance::{Server, redoubt_binary};
@@ -16,24 +18,25 @@ use region::Region;
 use serde_json::Value;
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
 use std::process::Command;
 use store::{Link, Store};
 
 const ROWS: &str = "SELECT count(*) FROM t";
-
-fn archived_at(url: &Path) -> String {
-    format!("redoubt.archive_location={}", url.display())
-}
 
 /// The store takes seconds to start, so one serves them all.
 #[test]
 fn with_seaweedfs() {
     let Some(store) = &Store::start() else { return };
     std::thread::scope(|scope| {
-        for test in
-            [every_use, a_failing_store_stops_no_write_and_loses_none, a_region_is_lost, a_region_takes_over]
-        {
+        for test in [
+            every_use,
+            a_failing_store_stops_no_write_and_loses_none,
+            a_region_is_lost,
+            a_region_takes_over,
+            outages::refused_deletes_stop_no_log,
+            outages::a_base_backup_resumes,
+            outages::a_late_conditional_write_fails,
+        ] {
             scope.spawn(move || test(store));
         }
     });

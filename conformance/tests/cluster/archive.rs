@@ -1,7 +1,8 @@
 //! The archive goes on under whichever instance is the writer.
 
-use crate::Cluster;
-use redoubt_conformance::{Server, redoubt_binary};
+use crate::{Cluster, wait};
+use redoubt_conformance::{Server, members, redoubt_binary};
+use std::fs;
 use std::process::Command;
 
 #[test]
@@ -19,4 +20,37 @@ fn one_window_reaches_across_changes_of_the_writer() {
     restore.args(["restore", "--from"]).arg(&cluster.server.dir).arg("-D").arg(&new);
     assert!(restore.status().expect("the binary starts").success());
     assert_eq!(Server::start(&new).psql("SELECT sum(n) FROM t"), "7");
+}
+
+/// The owner's object is a named pipe, so every attempt to read it hangs.
+#[test]
+fn a_store_that_hangs_holds_up_no_switchover_and_no_pause() {
+    let cluster = Cluster::start(1, &["archive_mode=on", "redoubt.pause_after_s=2"]);
+    let (dir, mut client) = (&cluster.server.dir, cluster.writer().after("CREATE TABLE t (n int)"));
+    client.run("SELECT pg_switch_wal()");
+    let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
+    let (new, hanging) = (dir.with_file_name("new"), dir.join("hanging"));
+    fs::create_dir(&hanging).expect("made");
+    assert!(Command::new("mkfifo").arg(hanging.join("owner")).status().expect("it runs").success());
+    let swap = |other: &std::path::Path| {
+        let (here, flags) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
+        rustix::fs::renameat_with(here, &folder, here, other, flags).expect("exchanged");
+    };
+    swap(&hanging);
+    client.run("INSERT INTO t VALUES (1)");
+    cluster.wait_until_whole();
+    assert!(cluster.run("ctl failover").ends_with("is the writer"));
+    assert!(!Server::log(dir).contains("not archived in time"), "it has waited");
+    drop(client.after("INSERT INTO t VALUES (2)"));
+    let is_paused = || members::status(dir)["instances"] == serde_json::json!([]);
+    wait("it pauses", || is_paused() && dir.join("archive_behind").exists());
+    swap(&hanging);
+    // As if that had been long ago.
+    let _awake_already =
+        fs::File::open(dir.join("archive_behind")).and_then(|file| file.set_modified(std::time::UNIX_EPOCH));
+    wait("it wakes, archives and pauses", || !dir.join("archive_behind").exists() && is_paused());
+    let mut restore = Command::new(redoubt_binary());
+    restore.args(["restore", "--from"]).arg(&folder).arg("-D").arg(&new);
+    assert!(restore.status().expect("the binary starts").success());
+    assert_eq!(Server::start(&new).psql("SELECT sum(n) FROM t"), "3");
 }

@@ -7,7 +7,7 @@ use crate::datadir::requests::Call;
 use crate::error::{Error, Result};
 use crate::signals;
 use parking_lot::{Condvar, Mutex};
-use redoubt_archive::{ArchiveError, Location, Mirror, Origin, Position, Time};
+use redoubt_archive::{ArchiveError, Location, Mirror, Origin, Position, Primary, Time};
 use redoubt_buffer::backtrack_origin;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, now_us};
@@ -18,6 +18,10 @@ use std::{io, thread};
 
 /// How often the archive is asked for news.
 const POLL: Duration = Duration::from_millis(100);
+/// While there are none, it waits a tenth of the time since the last, up to this.
+const IDLE_POLL: Duration = Duration::from_secs(2);
+/// While it fails, a tenth of the time since it last worked, from the second up to the first.
+const FAILING_POLL: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a failure that lasts is logged.
 const REMINDER: Duration = Duration::from_secs(60);
@@ -32,7 +36,8 @@ pub(super) enum End {
     /// The primary was backtracked: nothing in memory holds.
     Restart,
     Promote {
-        is_complete: bool,
+        /// When the primary was stopped, if the archive shows that and has arrived whole.
+        stopped_at: Option<Time>,
         call: Option<Call>,
     },
 }
@@ -44,7 +49,7 @@ pub(super) struct Following {
     /// What snapshots see.
     visible: AtomicU64,
     replayed_objects: AtomicU64,
-    source: Location,
+    pub(super) source: Location,
     state: Mutex<State>,
     changed: Condvar,
     this: Weak<Self>,
@@ -57,6 +62,8 @@ struct State {
     behind_since_us: Option<i64>,
     /// When the archive was last read to its end.
     heard_us: i64,
+    /// What it said then.
+    primary: Option<Primary>,
     error: Option<String>,
     end: Option<End>,
 }
@@ -72,7 +79,9 @@ impl Following {
         source: Location,
         port: u16,
     ) -> io::Result<Arc<Self>> {
-        let mut state = State { heard_us: now_us(), ..State::default() };
+        // Until the archive answers, nothing is known beyond the last object here.
+        let known_at = mirror.last().time.max(origin.last_commit().unwrap_or(ENGINE_EPOCH));
+        let mut state = State { heard_us: engine_us(known_at), ..State::default() };
         state.status.own =
             Member { id: 1, pid: std::process::id(), port, role: Role::Reader, ..Member::default() };
         state.status.last_commit_us = origin.last_commit().map(engine_us);
@@ -161,22 +170,23 @@ impl Following {
     }
 
     pub(super) fn begin_promotion(&self, allow_data_loss: bool, call: Option<Call>) {
-        let doubt = match self.receive_rest(allow_data_loss) {
-            Ok(()) if self.mirror.last().is_final() => None,
-            Ok(()) => Some("the primary has not been stopped cleanly".into()),
-            Err(error) => Some(error),
-        };
-        match (doubt, call) {
-            (Some(doubt), Some(call)) if !allow_data_loss => {
+        let stopped_at = self.receive_rest(allow_data_loss).and_then(|primary| match primary.is_stopped {
+            true => Ok(primary.complete_at),
+            false => Err("the primary has not been stopped cleanly".into()),
+        });
+        match (stopped_at, call) {
+            (Err(doubt), Some(call)) if !allow_data_loss => {
                 call.refuse(format!("{doubt}; --allow-data-loss promotes with what has arrived"));
             }
-            (doubt, call) => self.finish(End::Promote { is_complete: doubt.is_none(), call }),
+            (stopped_at, call) => self.finish(End::Promote { stopped_at: stopped_at.ok(), call }),
         }
     }
 
     pub(super) fn describe(&self) -> StandbyStatus {
         let (own, received) = (self.status().own, self.mirror.last().upto);
+        let primary = self.state.lock().primary;
         StandbyStatus {
+            complete_at: primary.map(|primary| primary.complete_at.to_string()),
             replayed: cloning::describe(&self.origin),
             pid: own.pid,
             port: own.port,
@@ -187,9 +197,9 @@ impl Following {
         }
     }
 
-    fn receive_rest(&self, may_give_up: bool) -> Result<()> {
+    fn receive_rest(&self, may_give_up: bool) -> Result<Primary> {
         let ((done, wait), this) = (mpsc::channel(), self.this.upgrade().expect("it lives"));
-        thread::Builder::new().spawn(move || drop(done.send(this.receive())))?;
+        thread::Builder::new().spawn(move || drop(done.send(this.receive(may_give_up))))?;
         loop {
             let before = self.mirror.last();
             match wait.recv_timeout(LAST_CALL) {
@@ -202,25 +212,31 @@ impl Following {
 
     fn keep_receiving(&self) {
         let mut logged: Option<Instant> = None;
+        let (mut news, mut worked) = (Instant::now(), Instant::now());
         while self.state.lock().end.is_none() {
             let (begun, before) = (Instant::now(), self.mirror.last());
-            match self.receive() {
+            match self.receive(false) {
                 Err(error) if logged.is_none_or(|at| at.elapsed() >= REMINDER) => {
                     tracing::error!(%error, "the primary's archive cannot be followed; reads go on");
                     logged = Some(Instant::now());
                 }
-                Ok(()) if logged.take().is_some() => {
+                Ok(_) if logged.take().is_some() => {
                     tracing::info!("the primary's archive is followed again")
                 }
                 _ => {}
             }
             // A directory is listed whole each time, and may be long.
             let rest = if self.mirror.last() == before { begun.elapsed() * 2 } else { Duration::ZERO };
-            thread::park_timeout(if logged.is_some() { RETRY_AFTER } else { rest.clamp(POLL, RETRY_AFTER) });
+            news = if rest.is_zero() { Instant::now() } else { news };
+            worked = if logged.is_none() { Instant::now() } else { worked };
+            thread::park_timeout(match logged {
+                Some(_) => (worked.elapsed() / 10).clamp(RETRY_AFTER, FAILING_POLL),
+                None => rest.max(news.elapsed() / 10).clamp(POLL, IDLE_POLL),
+            });
         }
     }
 
-    fn receive(&self) -> Result<()> {
+    fn receive(&self, is_last_call: bool) -> Result<Primary> {
         let note = |state: &mut State| {
             let last = self.mirror.last();
             let (received_lsn, sent_us) = (last.upto.get(), engine_us(last.time));
@@ -230,10 +246,12 @@ impl Following {
             state.behind_since_us = state.behind_since_us.or((last.upto > self.visible()).then_some(sent_us));
         };
         let begun_us = now_us();
-        let received = self.mirror.receive(|| self.update(note)).map_err(Error::from);
+        let received = self.mirror.receive(is_last_call, || self.update(note)).map_err(Error::from);
         let mut state = self.state.lock();
         state.error = received.as_ref().err().map(Error::to_string);
-        state.heard_us = if received.is_ok() { begun_us } else { state.heard_us };
+        if let Ok(primary) = received {
+            (state.heard_us, state.primary) = (begun_us, Some(primary));
+        }
         received
     }
 
@@ -247,7 +265,13 @@ impl Following {
 impl Cluster for Following {
     fn status(&self) -> ClusterStatus {
         let (state, at_us) = (self.state.lock(), now_us());
-        let lag_us = at_us.abs_diff(state.behind_since_us.unwrap_or(at_us).min(state.heard_us));
+        let silent = state.primary.filter(|primary| primary.is_overdue(Time::now()));
+        let doubts = [
+            state.behind_since_us,
+            Some(state.heard_us),
+            silent.map(|primary| engine_us(primary.complete_at)),
+        ];
+        let lag_us = at_us.abs_diff(doubts.into_iter().flatten().fold(at_us, i64::min));
         let own = Member { lsn: self.visible().get(), lag_us, at_us, ..state.status.own };
         ClusterStatus { members: vec![own.clone()], own, ..state.status.clone() }
     }

@@ -1,5 +1,6 @@
 //! The writer's thread that keeps the archive. Nothing on the way of a commit waits for it.
 
+mod pin;
 mod shift;
 
 use std::cell::Cell;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_client::{Follower, Volume};
 use redoubt_page::{Lsn, Page};
+use redoubt_protocol::{ArchiveWriter, ClusterHome};
 
 use crate::Files;
 use crate::error::{ArchiveError, Result};
@@ -19,14 +21,38 @@ use crate::moment::{Moment, Time};
 use crate::name::Name;
 use crate::restore::CommitTime;
 use crate::retention::Limits;
+pub use pin::LogPin;
 use shift::Shift;
 
 /// How often the thread looks for work, and tries a store that has failed.
 const LOOK: Duration = Duration::from_secs(1);
 /// How often a failure that lasts is logged.
 const REMINDER: Duration = Duration::from_secs(60);
-/// How long a server that stops waits for its last records to be archived.
+/// How often a writer with nothing to archive says so in the owner's object.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
+/// How long a server that stops waits for a store that is slow,
 const STOP_LIMIT: Duration = Duration::from_secs(10);
+/// and after how long without an answer the store is taken to hang.
+const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+/// How long a writer waits when clients may be waiting for the next one.
+const SHORT_LIMIT: Duration = Duration::from_secs(2);
+/// Who waits for a base backup under way is not told of failures that end within this time.
+const BASE_PATIENCE: Duration = Duration::from_secs(120);
+/// So many conflicts in a row are tried again at once: a deposed writer causes some.
+const CONFLICTS: u32 = 4;
+
+/// Why a writer ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// Another takes over at once, and archives the rest.
+    Handover,
+    /// It is told to stop. Another takes over, unless that is being stopped too.
+    Resign,
+    /// The next one starts when a client comes.
+    Pause,
+    /// The cluster stops. Standbys are told that they have everything.
+    Final,
+}
 
 /// What the archiver asks of the server.
 pub trait Host: Send + 'static {
@@ -41,7 +67,14 @@ pub trait Host: Send + 'static {
     /// How commits are recognised in the log.
     fn commit_time(&self) -> CommitTime;
     /// The volume is archived in this folder of the location.
-    fn note_folder(&self, folder: &str);
+    ///
+    /// # Errors
+    /// When the metadata store fails.
+    fn note_folder(&self, folder: &str) -> Result<()>;
+    /// The archive has all that earlier writers committed.
+    fn note_caught_up(&self);
+    /// What tells this cluster from its copies.
+    fn home(&self) -> ClusterHome;
 }
 
 /// What can be waited for. The answer is a position that can be restored, not below the durable end at the time of asking.
@@ -53,6 +86,16 @@ pub enum Request {
     Point(String),
     /// A base backup is made, or the one under way finished.
     Base,
+    /// The same, but not an incremental one.
+    FullBase,
+    /// The operator declares this cluster the primary, whichever copy has claimed its folder too.
+    Claim,
+}
+
+impl Request {
+    fn is_for_base(&self) -> bool {
+        matches!(self, Self::Base | Self::FullBase)
+    }
 }
 
 /// How the archiver is doing.
@@ -78,6 +121,10 @@ pub struct Status {
     pub gap_count: u64,
     /// Objects that were found damaged when they were read back.
     pub damaged_count: u64,
+    /// Why objects do not expire or are not read back, while the log is archived all the same.
+    pub review_error: Option<String>,
+    /// Since when the thread has been working without getting an object archived.
+    busy_since: Option<Instant>,
 }
 
 type Asked = (Request, Sender<Result<Lsn>>);
@@ -86,11 +133,8 @@ enum Call {
     /// Many records have gathered.
     Look,
     Ask(Asked),
-    /// The sender is dropped when it is done.
-    Stop {
-        done: Sender<()>,
-        is_final: bool,
-    },
+    /// Answered if everything is archived.
+    Stop(Stop, Sender<()>),
 }
 
 /// The way to the thread. Clones share it.
@@ -98,6 +142,8 @@ enum Call {
 pub struct Archiver {
     calls: Sender<Call>,
     status: Arc<Mutex<Status>>,
+    /// It outlives the thread: a writer that stops still tells the nodes its read floor.
+    _pin: LogPin,
 }
 
 impl Archiver {
@@ -107,6 +153,7 @@ impl Archiver {
     /// When there is no thread to be had. A store that fails is tried again and again.
     pub fn start(
         volume: &Volume,
+        pin: LogPin,
         location: Location,
         buffer_bytes: usize,
         host: impl Host,
@@ -117,9 +164,21 @@ impl Archiver {
         let archived = Moment { lsn: Lsn::ZERO, time: Time::now() };
         let status = Arc::new(Mutex::new(Status { archived, ..Status::default() }));
         let (volume, host, serial) = (volume.clone(), Box::new(host), Cell::new(0));
-        let worker = Worker { volume, follower, location, host, status: Arc::clone(&status), serial };
+        let token = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+        let identity = ArchiveWriter { token, epoch: volume.volume_epoch(), home: host.home() };
+        let worker = Worker {
+            identity,
+            pin: pin.clone(),
+            is_copying: Cell::new(false),
+            volume,
+            follower,
+            location,
+            host,
+            status: Arc::clone(&status),
+            serial,
+        };
         std::thread::Builder::new().name("redoubt-archive".into()).spawn(move || worker.run(&called))?;
-        Ok(Self { calls, status })
+        Ok(Self { calls, status, _pin: pin })
     }
 
     /// How it is doing.
@@ -142,18 +201,34 @@ impl Archiver {
         self.ask(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
     }
 
-    /// Archives what has been appended, and ends the thread. `is_final` tells standbys that no other writer takes over.
-    pub fn stop(&self, is_final: bool) {
-        let (done, wait) = mpsc::channel();
-        drop(self.calls.send(Call::Stop { done, is_final }));
-        if wait.recv_timeout(STOP_LIMIT) == Err(RecvTimeoutError::Timeout) {
-            tracing::warn!("the last records were not archived in time; the next start archives them");
+    /// Archives what has been appended, and ends the thread. Returns whether that was done in time; the next writer
+    /// archives what is left.
+    pub fn stop(&self, stop: Stop) -> bool {
+        let ((done, wait), begun) = (mpsc::channel(), Instant::now());
+        drop(self.calls.send(Call::Stop(stop, done)));
+        let limit = match stop {
+            Stop::Handover => Duration::ZERO,
+            Stop::Resign | Stop::Pause => SHORT_LIMIT,
+            Stop::Final => STOP_LIMIT,
+        };
+        let hangs =
+            || self.status.lock().busy_since.is_some_and(|since| since.elapsed() >= SILENCE_LIMIT.min(limit));
+        while begun.elapsed() < limit && !hangs() {
+            match wait.recv_timeout(LOOK / 10) {
+                Err(RecvTimeoutError::Timeout) => {}
+                answer => return answer.is_ok(),
+            }
         }
+        false
     }
 }
 
 /// What the thread has for as long as it lives.
 struct Worker {
+    identity: ArchiveWriter,
+    pin: LogPin,
+    /// Whether a base backup was under way at the last turn.
+    is_copying: Cell<bool>,
     volume: Volume,
     follower: Follower,
     location: Location,
@@ -165,35 +240,55 @@ struct Worker {
 impl Worker {
     fn run(&self, calls: &Receiver<Call>) {
         let (mut shift, mut asked, mut pause) = (None, Vec::new(), Duration::ZERO);
-        let (mut stop, mut logged) = (None, None);
+        let (mut stop, mut logged, mut worked) = (None, None, Instant::now());
         while stop.is_none() {
             for call in calls.recv_timeout(pause).into_iter().chain(calls.try_iter()) {
                 match call {
                     Call::Look => {}
                     Call::Ask(one) => asked.push(one),
-                    Call::Stop { done, is_final } => stop = Some((done, is_final)),
+                    Call::Stop(why, done) => stop = Some((why, done)),
                 }
             }
-            if self.volume.ended().is_some() {
-                return;
+            if self.volume.ended().is_some() || matches!(stop, Some((Stop::Handover, _))) {
+                break;
             }
-            // After a failure nobody knows what the store holds, so the next shift begins with a listing.
-            let turn = shift.take().map_or_else(|| Shift::begin(self), Ok).and_then(|mut current| {
-                pause = match &stop {
-                    Some((_, is_final)) => current.finish(*is_final).map(|()| LOOK),
-                    None => current.turn(&mut asked),
-                }?;
-                shift = Some(current);
-                Ok(())
+            self.status.lock().busy_since = Some(Instant::now());
+            let turn = self.in_shift(&mut shift, |shift| match &stop {
+                Some((why, _)) => shift.finish(*why).map(|()| LOOK),
+                None => shift.turn(&mut asked),
             });
-            match turn {
-                Err(error) => {
-                    self.note_failure(&error, &mut logged);
-                    asked.drain(..).for_each(|(_, answer)| drop(answer.send(Err(error.clone()))));
-                    pause = LOOK;
+            self.status.lock().busy_since = None;
+            pause = *turn.as_ref().unwrap_or(&LOOK);
+            if let Err(error) = turn {
+                self.note_failure(&error, &mut logged);
+                let is_patient = self.is_copying.get() && worked.elapsed() < BASE_PATIENCE;
+                let failed = asked.extract_if(.., |(request, _)| !(is_patient && request.is_for_base()));
+                failed.for_each(|(_, answer)| drop(answer.send(Err(error.clone()))));
+                continue;
+            }
+            worked = Instant::now();
+            if logged.take().is_some() {
+                tracing::info!("archiving works again");
+            }
+            let _given_up = stop.as_ref().map(|(_, done)| done.send(()));
+        }
+    }
+
+    /// After a failure nobody knows what the store holds, so the next shift begins with a listing.
+    fn in_shift<'a>(
+        &'a self,
+        shift: &mut Option<Shift<'a>>,
+        mut work: impl FnMut(&mut Shift<'a>) -> Result<Duration>,
+    ) -> Result<Duration> {
+        let mut conflicts = 0;
+        loop {
+            let begun = shift.take().map_or_else(|| Shift::begin(self), Ok);
+            match begun.and_then(|mut current| work(&mut current).inspect(|_| *shift = Some(current))) {
+                Err(error @ ArchiveError::Conflict(_)) if conflicts < CONFLICTS => {
+                    tracing::warn!("{error}; listing it again");
+                    conflicts += 1;
                 }
-                Ok(()) if logged.take().is_some() => tracing::info!("archiving works again"),
-                Ok(()) => {}
+                done => return done,
             }
         }
     }

@@ -1,9 +1,10 @@
 //! A base backup: every page, each as of whenever it was read. The records of the meantime make them consistent.
+//! An incremental one leaves out the pages that have not changed since its parent, a full one, began.
 
 use std::ops::Range;
 
 use redoubt_client::Follower;
-use redoubt_page::{PAGE_BYTES, Page, PageId};
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Result, damaged};
@@ -32,19 +33,23 @@ pub(crate) struct Copying {
 }
 
 impl Copying {
-    /// The name and the content of the next object.
-    pub(crate) fn next_part(&mut self, follower: &Follower) -> Result<(Name, Vec<u8>)> {
+    /// The name and the content of the next object, and the highest LSN in it.
+    pub(crate) fn next_part(&mut self, follower: &Follower) -> Result<(Name, Vec<u8>, Lsn)> {
         let ids: Vec<_> = self.pages.by_ref().take(PART_PAGES as usize).map(PageId::new).collect();
-        let mut content = Vec::with_capacity(ids.len() * PAGE_BYTES);
+        let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
+        let parent = self.name.parent_images(self.name.part);
+        let is_needed =
+            |page: &Page| page.is_initialised() && parent.is_none_or(|parent| page.lsn() > parent.after);
         for ids in ids.chunks(READ_PAGES) {
-            for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
+            for mut page in follower.read_pages(ids)?.into_iter().filter(is_needed) {
+                highest = highest.max(page.lsn());
                 page.seal(page.page_id());
                 content.extend_from_slice(page.bytes());
             }
         }
         let name = self.name.images(self.name.part);
         self.name.part += 1;
-        Ok((name, content))
+        Ok((name, content, highest))
     }
 }
 

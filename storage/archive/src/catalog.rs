@@ -60,7 +60,7 @@ impl Catalog {
         self.objects.range(first..Name { after: Lsn::MAX, ..first }).map(|(name, _)| name)
     }
 
-    /// What the pages of a base backup take.
+    /// What the pages of a base backup take, without its parent's.
     pub fn base_bytes(&self, base: &Name) -> u64 {
         self.objects.range(base.images(0)..base.images(base.part)).map(|(_, bytes)| bytes).sum()
     }
@@ -109,6 +109,15 @@ impl Catalog {
         let later = |a: Moment, b: Moment| Moment { lsn: b.lsn, time: a.time.max(b.time) };
         let ends = self.log_from(base.after).map(Name::end).filter(|end| end.lsn >= base.upto);
         Some(Window { from: base.end(), to: ends.reduce(later)? })
+    }
+
+    /// A base backup that was interrupted, with the number of its parts that are done, and the end of the log since it began.
+    pub(crate) fn unfinished_base(&self) -> Option<(Name, Moment)> {
+        let first = self.of(Kind::Images).next_back()?.images(0);
+        let end = self.log_from(first.after).last()?.end();
+        let part = (0..).take_while(|part| self.contains(&first.images(*part))).count() as u64;
+        (self.of(Kind::Base).all(|base| base.images(0) < first) && end.lsn == self.end())
+            .then_some((Name { kind: Kind::Base, part, ..first }, end))
     }
 
     /// Stretches of the log that were archived once and are not there.

@@ -1,58 +1,259 @@
-//! Which folder a volume is archived in.
-//!
-//! The cluster's metadata name the folder and the last writer that took it. A copy of a data directory has the same
-//! metadata, and from then on another history. It finds objects that none of its own writers can have written, and takes
-//! a new folder.
+//! Taking a folder of the archive and keeping it: the driver of [`OwnershipCore`].
 
 use redoubt_client::{Follower, MetadataError, VolumeError};
-use redoubt_page::VolumeEpoch;
+use redoubt_page::{RecordRef, VolumeEpoch, records};
+use redoubt_protocol::{
+    ArchiveClaim, ArchiveWriter, ClusterHome, Departure, FolderListing, Lineage, OwnerRecord, OwnershipCore,
+    OwnershipStep,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
-use crate::error::Result;
+use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::name::Name;
+use crate::name::{Kind, Name};
+use crate::owner::{Owner, StoredDeparture};
+use crate::restore::CommitTime;
 use crate::store::{Store, VOLUME_PREFIX};
 
-const KEY: &str = "archive";
+pub(crate) const KEY: &str = "archive";
+/// So many objects of the log are searched for a commit that proves the lineage.
+const PROOF_OBJECTS: usize = 64;
 
+/// Format 3 wrote only the first two fields.
 #[derive(Serialize, Deserialize)]
-struct Claim {
+struct StoredClaim {
     folder: String,
     epoch: u64,
+    home: Option<[u64; 3]>,
+    #[serde(default)]
+    tokens: Vec<u64>,
+    left: Option<(u64, StoredDeparture)>,
 }
 
-/// Takes the volume's folder for the writer of this epoch. Returns its name, and what is in it.
-pub(crate) fn claim(
-    location: &Location,
-    follower: &Follower,
-    epoch: VolumeEpoch,
-) -> Result<(String, Store, Catalog)> {
-    let stored = follower.metadata().read(KEY)?;
-    let take = |folder: &str| {
-        let claim =
-            serde_json::to_vec(&Claim { folder: folder.into(), epoch: epoch.get() }).expect("it is JSON");
-        follower.metadata().compare_and_set(KEY, stored.as_ref().map(|stored| stored.revision), &claim)
-    };
-    if let Some(stored) = &stored {
-        let last: Claim = serde_json::from_slice(&stored.value)
-            .map_err(|error| MetadataError::Damaged(format!("{KEY}: {error}")))?;
-        if last.epoch > epoch.get() {
-            return Err(VolumeError::Fenced { by: VolumeEpoch::new(last.epoch) }.into());
-        }
-        let store = Store::create(location.join(&last.folder))?;
-        let catalog = store.list()?;
-        let is_ours = |name: &Name| name.epoch.get() <= last.epoch;
-        if catalog.names().all(is_ours) && follower.is_durable(catalog.end()) {
-            if last.epoch < epoch.get() {
-                take(&last.folder)?;
+/// A folder that this writer has taken.
+pub(crate) struct OwnedFolder {
+    pub(crate) name: String,
+    pub(crate) store: Store,
+    pub(crate) catalog: Catalog,
+    /// Objects that nobody reads, and that are still to be deleted.
+    pub(crate) garbage: Vec<Name>,
+    /// The object that was written last.
+    previous: Option<Name>,
+    core: OwnershipCore,
+}
+
+impl OwnedFolder {
+    /// Makes one attempt.
+    pub(crate) fn take(
+        location: &Location,
+        follower: &Follower,
+        writer: ArchiveWriter,
+        commit_time: CommitTime,
+    ) -> Result<Self> {
+        let mut core = OwnershipCore::new(writer, getrandom::u64().map_err(|error| location.failed(error))?);
+        let place = |folder| location.join(&folder_name(folder));
+        let (mut revision, mut owner) = (None, Owner::default());
+        let (mut catalog, mut garbage) = (Catalog::default(), Vec::new());
+        loop {
+            match core.next_step() {
+                OwnershipStep::ReadClaim => {
+                    let stored = follower.metadata().read(KEY)?;
+                    revision = stored.as_ref().map(|stored| stored.revision);
+                    core.on_claim(stored.map(|stored| decode(&stored.value)).transpose()?);
+                }
+                OwnershipStep::WriteClaim(claim) => {
+                    revision = Some(follower.metadata().compare_and_set(KEY, revision, &encode(&claim))?);
+                    if let Some((former, departure)) = claim.left {
+                        log_departure(&place(former), departure);
+                    }
+                    core.on_claim(Some(claim));
+                }
+                OwnershipStep::Search => core.on_folders(search(location)?),
+                OwnershipStep::ReadRecord(folder) => {
+                    owner = Store::existing(place(folder))?
+                        .as_ref()
+                        .map(Owner::read)
+                        .transpose()?
+                        .unwrap_or_default();
+                    core.on_record(folder, owner.record.clone());
+                }
+                OwnershipStep::WriteRecord(folder, record) => {
+                    (owner.record, owner.heartbeat.is_last) = (record.clone(), false);
+                    owner.write(&Store::create(place(folder))?)?;
+                    core.on_record_written(folder, record);
+                }
+                OwnershipStep::List { folder, wants_proof } => {
+                    let store = Store::existing(place(folder))?;
+                    catalog = store.as_ref().map(Store::list).transpose()?.unwrap_or_default();
+                    garbage = owner.remove_void(&mut catalog);
+                    let (newest_epoch, end) = (catalog.names().map(|name| name.epoch).max(), catalog.end());
+                    let lineage = match store.filter(|_| newest_epoch.is_some()) {
+                        None => Lineage::Proven,
+                        Some(_) if !follower.is_durable(end) => Lineage::Diverged,
+                        Some(store) if wants_proof => compare(&store, &catalog, follower, commit_time)?,
+                        Some(_) => Lineage::Plausible,
+                    };
+                    core.on_listing(FolderListing {
+                        newest_epoch,
+                        end,
+                        lineage,
+                        has_void: !garbage.is_empty(),
+                    });
+                }
+                OwnershipStep::Owned(folder) => {
+                    let (store, previous) =
+                        (Store::open(place(folder))?, catalog.of(Kind::Log).next_back().copied());
+                    return Ok(Self { name: folder_name(folder), store, catalog, garbage, previous, core });
+                }
+                OwnershipStep::Deposed(by) => return Err(VolumeError::Fenced { by }.into()),
             }
-            return Ok((last.folder, store, catalog));
         }
-        tracing::warn!(archive = %store.location, "a copy of this volume has written to its archive; beginning a new one");
     }
-    let folder = format!("{VOLUME_PREFIX}{:016x}", getrandom::u64().map_err(|error| location.failed(error))?);
-    take(&folder)?;
-    let store = Store::create(location.join(&folder))?;
-    Ok((folder, store, Catalog::default()))
+
+    /// Adds an object. Every later owner will find it.
+    pub(crate) fn put(&mut self, name: Name, content: &[u8]) -> Result<()> {
+        let bytes = self.store.put(&name, content)?;
+        if self.confirm()?.record.departure == Some(Departure::Moved) {
+            self.update(|_| ())?;
+        }
+        self.catalog.extend([(name, bytes)]);
+        self.previous = Some(name);
+        Ok(())
+    }
+
+    pub(crate) fn put_json(&mut self, name: Name, content: &impl Serialize) -> Result<()> {
+        self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
+    }
+
+    pub(crate) fn delete(&mut self, names: &[Name]) -> Result<()> {
+        if !names.is_empty() {
+            self.confirm()?;
+            self.previous.take_if(|previous| names.contains(previous));
+            self.store.delete(names)?;
+            names.iter().for_each(|name| self.catalog.remove(name));
+        }
+        Ok(())
+    }
+
+    /// Changes the owner's object. That the owner runs shows that it was a copy which has moved.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Owner)) -> Result<()> {
+        let mut owner = self.confirm()?;
+        owner.record.departure.take_if(|departure| *departure == Departure::Moved);
+        change(&mut owner);
+        owner.write(&self.store)
+    }
+
+    fn confirm(&self) -> Result<Owner> {
+        let has_previous = self.previous.map_or(Ok(true), |name| self.store.has(&name))?;
+        let owner = Owner::read(&self.store)?;
+        match self.core.confirms(&owner.record, has_previous) {
+            true => Ok(owner),
+            false => Err(ArchiveError::Conflict(self.store.location.to_string())),
+        }
+    }
+}
+
+/// Tells the standbys of a folder that the writer of this epoch archives elsewhere, or not at all.
+///
+/// # Errors
+/// When the store fails.
+pub fn note_departure(folder: &Location, epoch: VolumeEpoch) -> Result<()> {
+    let Some(store) = Store::existing(folder.clone())? else { return Ok(()) };
+    let mut owner = Owner::read(&store)?;
+    // The new location may be another name for the old one.
+    let is_superseded = owner.record.owner.is_some_and(|owner| owner.epoch >= epoch);
+    if is_superseded || owner.record.departure.is_some() || !store.has_objects_in(Kind::Base.folder())? {
+        return Ok(());
+    }
+    (owner.record.departure, owner.heartbeat.is_last) = (Some(Departure::Moved), false);
+    owner.write(&store)
+}
+
+fn log_departure(former: &Location, departure: Departure) {
+    match departure {
+        Departure::Moved => tracing::warn!(
+            %former,
+            "this directory is a copy, or was moved to another file system; beginning a new archive"
+        ),
+        Departure::Rival => tracing::error!(
+            %former,
+            "a copy of this volume may have written to its archive; beginning a new one, which standbys do not follow"
+        ),
+    }
+}
+
+fn search(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
+    let Some(store) = Store::existing(location.clone())? else { return Ok(Vec::new()) };
+    let mut found = Vec::new();
+    for folder in store.folders("")?.iter().filter_map(|name| folder_number(name)) {
+        match Store::open(location.join(&folder_name(folder))).and_then(|store| Owner::read(&store)) {
+            // A directory may hold the archives of several users.
+            Err(_) if location.directory().is_some() => {}
+            owner => found.push((folder, owner?.record)),
+        }
+    }
+    Ok(found)
+}
+
+/// Compares the archived log with the volume's, from the last commit on. Its time is in no other history.
+fn compare(
+    store: &Store,
+    catalog: &Catalog,
+    follower: &Follower,
+    commit_time: CommitTime,
+) -> Result<Lineage> {
+    let is_same = |a: &RecordRef<'_>, b: &RecordRef<'_>| {
+        (a.lsn(), a.page_id()) == (b.lsn(), b.page_id()) && a.ops().eq(b.ops())
+    };
+    for name in catalog.of(Kind::Log).rev().filter(|name| name.after < name.upto).take(PROOF_OBJECTS) {
+        let content = match store.get(name) {
+            Err(ArchiveError::Damaged { .. }) => break,
+            content => content?,
+        };
+        let (mut archived, mut last) = (records(&content).flatten(), name.after);
+        while last < name.upto {
+            let Some(stretch) = follower.records(last, name.upto)? else { return Ok(Lineage::Plausible) };
+            let mut own = records(&stretch.records).flatten();
+            if !own.all(|own| archived.next().is_some_and(|other| is_same(&own, &other))) {
+                return Ok(Lineage::Diverged);
+            }
+            last = stretch.upto;
+        }
+        if records(&content).flatten().any(|record| commit_time(&record).is_some()) {
+            return Ok(Lineage::Proven);
+        }
+    }
+    Ok(Lineage::Plausible)
+}
+
+fn folder_name(folder: u64) -> String {
+    format!("{VOLUME_PREFIX}{folder:016x}")
+}
+
+fn folder_number(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(VOLUME_PREFIX)?, 16).ok()
+}
+
+fn encode(claim: &ArchiveClaim) -> Vec<u8> {
+    let stored = StoredClaim {
+        folder: folder_name(claim.folder),
+        epoch: claim.epoch.get(),
+        home: claim.home.map(|home| [home.id, home.path, home.device]),
+        tokens: claim.tokens.clone(),
+        left: claim.left.map(|(folder, departure)| (folder, StoredDeparture(departure))),
+    };
+    serde_json::to_vec(&stored).expect("texts and numbers are JSON")
+}
+
+fn decode(bytes: &[u8]) -> Result<ArchiveClaim> {
+    let damaged = |reason: String| MetadataError::Damaged(format!("{KEY}: {reason}"));
+    let stored: StoredClaim = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+    Ok(ArchiveClaim {
+        folder: folder_number(&stored.folder).ok_or_else(|| damaged(stored.folder))?,
+        epoch: VolumeEpoch::new(stored.epoch),
+        home: stored.home.map(|[id, path, device]| ClusterHome { id, path, device }),
+        tokens: stored.tokens,
+        left: stored.left.map(|(folder, departure)| (folder, departure.0)),
+    })
 }

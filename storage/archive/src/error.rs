@@ -17,6 +17,9 @@ pub enum ArchiveError {
         /// What the store said.
         reason: String,
     },
+    /// The folder is not as this writer left it.
+    #[error("archive \"{0}\" was changed by another writer, or has lost objects")]
+    Conflict(String),
     /// An object is not what was written.
     #[error("archived object \"{name}\" is damaged: {reason}")]
     Damaged {

@@ -12,6 +12,7 @@ mod mirror;
 mod moment;
 mod name;
 mod origin;
+mod owner;
 mod pages;
 mod parallel;
 mod replay;
@@ -23,19 +24,21 @@ mod store;
 mod verify;
 mod writing;
 
-pub use archiver::{Archiver, Host, Request, Status};
+pub use archiver::{Archiver, Host, LogPin, Request, Status, Stop};
 pub use base::Manifest;
 pub use catalog::{Catalog, Window};
+pub use claim::note_departure;
 pub use error::ArchiveError;
 pub use keys::master_keys_in;
 pub use location::Location;
-pub use mirror::Mirror;
+pub use mirror::{Mirror, Primary};
 pub use moment::{Moment, Position, Time};
-pub use name::{Kind, Name};
+pub use name::{FullBase, Kind, Name};
 pub use origin::Origin;
 pub use replay::Restored;
 pub use restore::{Archive, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
+pub use writing::fill_volume;
 
 /// Configuration files: their names and texts.
 pub type Files = std::collections::BTreeMap<String, String>;

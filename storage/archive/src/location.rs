@@ -64,7 +64,8 @@ impl Location {
         self.directory().and_then(|path| path.canonicalize().ok()).map_or_else(|| self.clone(), Self::from)
     }
 
-    pub(crate) fn directory(&self) -> Option<&Path> {
+    /// The directory, unless it is in a bucket.
+    pub fn directory(&self) -> Option<&Path> {
         match &self.0 {
             Place::Directory(path) => Some(path),
             Place::S3(..) => None,

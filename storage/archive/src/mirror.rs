@@ -2,18 +2,40 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, RecordRef};
+use redoubt_protocol::Departure;
 
+use crate::archiver::HEARTBEAT;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::moment::Position;
+use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
 use crate::origin::Origin;
+use crate::owner::Owner;
 use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::store::Store;
+
+/// What the archive says of its primary, once all of it has been received.
+#[derive(Clone, Copy, Debug)]
+pub struct Primary {
+    /// Every commit before this time, by the primary's clock, has been received.
+    pub complete_at: Time,
+    /// It was stopped cleanly then, and no start is known since.
+    pub is_stopped: bool,
+    /// It is taken to run, and to say so while it is idle.
+    owes_heartbeats: bool,
+}
+
+impl Primary {
+    /// Whether it should have been heard of by now. It may be committing without reaching its archive.
+    pub fn is_overdue(&self, now: Time) -> bool {
+        self.owes_heartbeats && now.since(self.complete_at) > HEARTBEAT + Duration::from_secs(5)
+    }
+}
 
 /// See the module. One thread may receive while another replays.
 pub struct Mirror {
@@ -53,17 +75,28 @@ impl Mirror {
         *self.last.lock()
     }
 
-    /// Copies what is new in the archive, and calls `received` after each object.
+    /// Copies what is new in the archive, and calls `received` after each object. While a new writer takes the folder
+    /// over, its last objects may yet become void: only the `is_last_call` of a promotion copies them.
     ///
     /// # Errors
-    /// When a store fails, an object is damaged, or the archive goes on only after a gap.
-    pub fn receive(&self, received: impl Fn()) -> Result<()> {
+    /// When a store fails, an object is damaged, the archive goes on only after a gap, or the primary has left it.
+    pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<Primary> {
         let (_turn, source, last) = (self.turn.lock(), Store::open(self.source.clone())?, self.last());
         let mut log = source.list_from(Kind::Log, last.after)?;
-        let end = log.end();
+        let mut end = log.end();
         if log.log_from(last.upto).last().is_none_or(|name| name.upto < end) {
             // A new writer's first object may begin before its predecessor's last, and a listing may miss a new one.
             log = source.list_from(Kind::Log, Lsn::ZERO)?;
+        }
+        let owner = Owner::read(&source)?;
+        owner.remove_void(&mut log);
+        end = end.min(log.end());
+        let departure = owner.departure().map(|reason| ArchiveError::Refused(reason.into()));
+        if let Some(rival) = departure.clone().filter(|_| owner.record.departure == Some(Departure::Rival)) {
+            return Err(rival);
+        }
+        if owner.record.sealed_by.is_some() && !is_last_call {
+            return Ok(self.primary(&owner));
         }
         let is_new =
             |name: &&Name| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
@@ -80,7 +113,18 @@ impl Mirror {
                 Position(upto)
             ))),
             upto if upto > log.end() => Err(self.source.failed("its log is missing")),
-            _ => Ok(()),
+            _ if owner.is_damaged => Err(self.source.failed("its object \"owner\" is damaged")),
+            _ => departure.map_or_else(|| Ok(self.primary(&owner)), Err),
+        }
+    }
+
+    fn primary(&self, owner: &Owner) -> Primary {
+        let (last, heartbeat) = (self.last(), owner.heartbeat);
+        let has_all = heartbeat.lsn <= last.upto.get();
+        Primary {
+            complete_at: if has_all { last.time.max(Time(heartbeat.time_us)) } else { last.time },
+            is_stopped: has_all && last.is_final() && owner.record.ends_with(last.epoch),
+            owes_heartbeats: owner.record.owner.is_some() && !(has_all && heartbeat.is_last),
         }
     }
 

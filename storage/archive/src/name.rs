@@ -63,6 +63,18 @@ pub struct Name {
     pub part: u64,
     /// When.
     pub time: Time,
+    /// For an incremental base backup and its images: the full one, which has the pages that have not changed since.
+    pub parent: Option<FullBase>,
+}
+
+/// Identifies the images of a full base backup. They outlive its manifest for as long as an incremental one needs them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FullBase {
+    after: Lsn,
+    epoch: VolumeEpoch,
+    serial: u64,
+    parts: u64,
+    time: Time,
 }
 
 impl Name {
@@ -81,6 +93,41 @@ impl Name {
         Self { kind: Kind::Images, upto: self.after, part, time: Time(0), ..*self }
     }
 
+    /// This base backup if it is full, or else its parent, but for where that ends.
+    pub(crate) fn full(&self) -> Self {
+        self.parent.map_or(*self, |FullBase { after, epoch, serial, parts, time }| Self {
+            kind: Kind::Base,
+            after,
+            upto: after,
+            epoch,
+            serial,
+            part: parts,
+            time,
+            parent: None,
+        })
+    }
+
+    /// The parent of an incremental base backup that follows this one.
+    pub(crate) fn as_parent(&self) -> FullBase {
+        let Self { after, epoch, serial, part, time, .. } = self.full();
+        FullBase { after, epoch, serial, parts: part, time }
+    }
+
+    /// The parent's object for a part, if there is one.
+    pub(crate) fn parent_images(&self, part: u64) -> Option<Self> {
+        self.parent.filter(|parent| part < parent.parts).map(|_| self.full().images(part))
+    }
+
+    /// The objects that make up one part of this base backup. Pages in a later one replace those in an earlier one.
+    pub(crate) fn layers(&self, part: u64) -> impl Iterator<Item = Self> + use<> {
+        self.parent_images(part).into_iter().chain([self.images(part)])
+    }
+
+    /// The same for all parts.
+    pub(crate) fn all_images(&self) -> Vec<Self> {
+        (0..self.part).flat_map(|part| self.layers(part)).collect()
+    }
+
     /// Nothing for what is not ours.
     pub(crate) fn parse(path: &str) -> Option<Self> {
         let (folder, rest) = path.split_once('/')?;
@@ -94,6 +141,16 @@ impl Name {
             serial: next(10)?,
             part: next(10)?,
             time: Time(next(10)?.try_into().ok()?),
+            parent: next(16).and_then(|after| {
+                let (epoch, serial, parts) = (VolumeEpoch::new(next(10)?), next(10)?, next(10)?);
+                Some(FullBase {
+                    after: Lsn::new(after),
+                    epoch,
+                    serial,
+                    parts,
+                    time: Time(next(10)?.try_into().ok()?),
+                })
+            }),
         };
         (name.after <= name.upto && name.to_string() == path).then_some(name)
     }
@@ -101,9 +158,12 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { kind, after, upto, epoch, serial, part, time } = *self;
+        let Self { kind, after, upto, epoch, serial, part, time, parent } = *self;
         let (folder, after, upto) = (kind.folder(), after.get(), upto.get());
-        write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)
+        write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)?;
+        parent.map_or(Ok(()), |FullBase { after, epoch, serial, parts, time }| {
+            write!(f, "-{:016X}-{epoch}-{serial}-{parts}-{}", after.get(), time.0)
+        })
     }
 }
 

@@ -87,14 +87,14 @@ impl Origin {
 
     fn on_base(archive: &Archive, base: Name, must_encrypt: bool, directory: &Path) -> Result<Self> {
         let store = Store::create(directory.to_owned().into())?;
-        let images: Vec<_> = (0..base.part).map(|part| base.images(part)).collect();
+        let images = base.all_images();
         if must_encrypt {
             ahead(&images, |name| store.put(name, &archive.store.get(name)?).map(drop))
                 .collect::<Result<()>>()?;
         } else {
             archive.store.share(&images, &store)?;
         }
-        let parts = images.iter().map(|name| (name.part, vec![*name])).collect();
+        let parts = (0..base.part).map(|part| (part, base.layers(part).collect())).collect();
         let manifest = archive.store.get_json(&base)?;
         Self::at(
             store,

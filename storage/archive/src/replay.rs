@@ -59,15 +59,13 @@ impl<'a> Restored<'a> {
     ) -> Result<()> {
         let (catalog, base) = (&self.archive.catalog, self.base);
         let (store, log) = (&self.archive.store, self.archive.log_of(plan, &base));
-        let (parts, images_bytes) =
-            if plan.is_sparse { (0, 0) } else { (base.part, catalog.base_bytes(&base)) };
+        let images = if plan.is_sparse { Vec::new() } else { base.all_images() };
         let (mut done_bytes, total_bytes) =
-            (0, images_bytes + log.iter().map(|log| catalog.bytes_of(log)).sum::<u64>());
+            (0, images.iter().chain(&log).map(|name| catalog.bytes_of(name)).sum());
         let mut count = |name: &Name| {
             done_bytes += catalog.bytes_of(name);
             progress(done_bytes, total_bytes);
         };
-        let images: Vec<_> = (0..parts).map(|part| base.images(part)).collect();
         for (name, content) in images.iter().zip(ahead(&images, |name| store.get(name))) {
             self.take_part(name, &content?)?;
             count(name);
@@ -85,13 +83,12 @@ impl<'a> Restored<'a> {
         if part >= self.base.part || self.read_parts.contains(&part) {
             return Ok(());
         }
-        let name = &self.base.images(part);
-        self.take_part(name, &self.archive.store.get(name)?)
+        self.base.layers(part).try_for_each(|name| self.take_part(&name, &self.archive.store.get(&name)?))
     }
 
     fn take_part(&mut self, name: &Name, content: &[u8]) -> Result<()> {
         images_in(name, content)?.iter().try_for_each(|page| self.pages.write(page))?;
-        self.read_parts.insert(name.part);
+        self.read_parts.extend((*name == self.base.images(name.part)).then_some(name.part));
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use crate::error::{ArchiveError, Result, damaged};
 use crate::location::Location;
 use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
+use crate::owner::Owner;
 use crate::replay::Restored;
 use crate::store::Store;
 
@@ -75,6 +76,7 @@ pub struct Archive {
     pub(crate) store: Store,
     /// What it held when it was opened.
     pub catalog: Catalog,
+    pub(crate) owner: Owner,
 }
 
 impl Archive {
@@ -93,7 +95,15 @@ impl Archive {
                 again.names().filter(|name| name.upto <= end).map(|name| (*name, again.bytes_of(name))),
             );
         }
-        Ok(Self { store, catalog })
+        // After the listing, so that it has the fences of every writer in there.
+        let owner = Owner::read(&store)?;
+        owner.remove_void(&mut catalog);
+        Ok(Self { store, catalog, owner })
+    }
+
+    /// Why its cluster may have commits that will never be archived here.
+    pub fn departure(&self) -> Option<&'static str> {
+        self.owner.departure()
     }
 
     /// Where it is.

@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use crate::catalog::Catalog;
 use crate::moment::Time;
-use crate::name::{Kind, Name};
+use crate::name::{FullBase, Kind, Name};
+
+/// A full base backup is made when the changes since the last one take this part of its size,
+const CHANGES_PER_FULL: u64 = 4;
+/// or after so many retention times, so that deleted rows and old keys leave the archive.
+const RETENTIONS_PER_FULL: u32 = 7;
 
 /// The settings that may change while a server runs.
 #[derive(Clone, Copy, Debug)]
@@ -24,13 +29,22 @@ impl Limits {
     /// always waited for: however small the limit, pages are not copied faster than they are changed.
     pub fn is_base_due(&self, catalog: &Catalog, now: Time) -> bool {
         let Some(base) = catalog.of(Kind::Base).next_back() else { return true };
-        let since = catalog.of(Kind::Log).filter(|log| log.upto > base.upto);
-        let log_bytes: u64 = since.map(|log| catalog.bytes_of(log)).sum();
+        let log_bytes = log_bytes_since(catalog, base);
         let is_old = now.since(base.time) >= self.retention / 2;
-        log_bytes >= catalog.base_bytes(base).max(self.size_bytes / 6) || (is_old && log_bytes > 0)
+        log_bytes >= catalog.base_bytes(&base.full()).max(self.size_bytes / 6) || (is_old && log_bytes > 0)
     }
 
-    /// The oldest base backup and what only it needs, if it may go; the manifest first. For the sake of size the last two
+    /// What the next base backup builds on, unless it should be a full one.
+    pub(crate) fn parent(&self, catalog: &Catalog, now: Time) -> Option<FullBase> {
+        let base = catalog.of(Kind::Base).next_back()?;
+        let changed_bytes =
+            base.parent.map_or(0, |_| catalog.base_bytes(base)) + log_bytes_since(catalog, base);
+        let is_near = changed_bytes < catalog.base_bytes(&base.full()) / CHANGES_PER_FULL;
+        (is_near && now.since(base.full().time) < self.retention * RETENTIONS_PER_FULL)
+            .then(|| base.as_parent())
+    }
+
+    /// The oldest base backup and the log that only it needs, if it may go; the manifest first. For the sake of size the last two
     /// never do: the window would shrink to nothing each time that one is made.
     pub fn expired(&self, catalog: &Catalog, now: Time) -> Vec<Name> {
         let bases: Vec<_> = catalog.of(Kind::Base).collect();
@@ -43,18 +57,22 @@ impl Limits {
             catalog.of(Kind::Files).rfind(|files| files.upto <= next.after && files.time <= next.time);
         let goes = |name: &&Name| match name.kind {
             Kind::Base => name == oldest,
-            Kind::Images => **name == oldest.images(name.part),
             Kind::Point => name.upto < next.upto,
             Kind::Log | Kind::Gap => name.upto < next.after,
             Kind::Files => files.is_some_and(|files| *name < files),
-            Kind::Changes | Kind::Index => false,
+            Kind::Images | Kind::Changes | Kind::Index => false,
         };
         catalog.names().filter(goes).copied().collect()
     }
 }
 
-/// Pages of base backups that were never finished, or not deleted to the end.
-pub(crate) fn orphans(catalog: &Catalog) -> Vec<Name> {
-    let is_owned = |images: &Name| catalog.of(Kind::Base).any(|base| base.images(images.part) == *images);
-    catalog.of(Kind::Images).filter(|images| !is_owned(images)).copied().collect()
+/// Images that no base backup needs, nor the one under way.
+pub(crate) fn orphans(catalog: &Catalog, under_way: Option<&Name>) -> Vec<Name> {
+    let bases = catalog.of(Kind::Base).chain(under_way);
+    let needed: Vec<_> = bases.flat_map(|base| [base.images(0), base.full().images(0)]).collect();
+    catalog.of(Kind::Images).filter(|images| !needed.contains(&images.images(0))).copied().collect()
+}
+
+fn log_bytes_since(catalog: &Catalog, base: &Name) -> u64 {
+    catalog.of(Kind::Log).filter(|log| log.upto > base.upto).map(|log| catalog.bytes_of(log)).sum()
 }

@@ -24,7 +24,7 @@ impl Archive {
         }
         let plan = self.plan(&Target::Lsn(lsn))?;
         let base = plan.base();
-        let mut names: Vec<_> = (0..base.part).map(|part| base.images(part)).collect();
+        let mut names = base.all_images();
         names.extend(self.files_name(&plan));
         names.extend(self.catalog.log_from(base.after).filter(|log| log.upto <= lsn));
         // It marks the end, so that the loss of the last records is noticed.

@@ -6,10 +6,12 @@
 //! 12  the content, as one zstd frame; in version 2, encrypted under the master key and bound to the name
 //! ```
 
+mod conditional;
+
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -28,6 +30,7 @@ use crate::location::{Location, Place};
 use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 use crate::s3;
+pub(crate) use conditional::Version;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
@@ -62,6 +65,12 @@ impl Store {
         Ok(Self { objects, prefix, runtime, location })
     }
 
+    /// Nothing for a directory that is missing.
+    pub(crate) fn existing(location: Location) -> Result<Option<Self>> {
+        let exists = location.directory().map_or(Ok(true), Path::try_exists);
+        exists.map_err(|error| location.failed(error))?.then(|| Self::open(location)).transpose()
+    }
+
     /// The one volume's archive that is here, or in a folder here.
     pub(crate) fn only_volume(self) -> Result<Self> {
         let mut folders = self.folders("")?;
@@ -87,10 +96,10 @@ impl Store {
     /// Removes what earlier writers were writing when they ended.
     pub(crate) fn clear_incoming(&self) -> Result<()> {
         let Some(root) = self.location.directory() else { return Ok(()) };
-        match fs::remove_dir_all(root.join(INCOMING)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.location.failed(error)),
-            _ => Ok(()),
-        }
+        let files = incoming(root).and_then(fs::read_dir).map_err(|error| self.location.failed(error))?;
+        // One that stays harms nothing, and a deposed writer may be renaming it.
+        files.flatten().for_each(|file| drop(fs::remove_file(file.path())));
+        Ok(())
     }
 
     /// The folders within one, in order. Some stores show those too that have become empty.
@@ -105,7 +114,14 @@ impl Store {
         Ok(self.ask(self.objects.list(Some(&self.path(folder))).try_next())?.is_some())
     }
 
-    /// All that an archive has.
+    pub(crate) fn has(&self, name: &Name) -> Result<bool> {
+        match self.wait(self.objects.head(&self.path(&name.to_string()))) {
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            found => found.map(|_| true).map_err(|error| self.location.failed(error)),
+        }
+    }
+
+    /// All that an archive has, void objects included.
     pub(crate) fn list(&self) -> Result<Catalog> {
         self.list_kinds(&[Kind::Base, Kind::Images, Kind::Point, Kind::Log, Kind::Gap, Kind::Files])
     }
@@ -304,6 +320,20 @@ fn link(names: &[Name], from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     File::open(folder)?.sync_all()
+}
+
+fn incoming(root: &Path) -> io::Result<PathBuf> {
+    make_directory(&root.join(INCOMING))?;
+    give_to_owner_of(root, &root.join(INCOMING)).map(|()| root.join(INCOMING))
+}
+
+/// A copy that root starts writes to its original's folder, and must not lock that one's user out.
+fn give_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
+    let folder = folder.metadata()?;
+    if rustix::process::geteuid().is_root() && folder.uid() != path.symlink_metadata()?.uid() {
+        std::os::unix::fs::lchown(path, Some(folder.uid()), Some(folder.gid()))?;
+    }
+    Ok(())
 }
 
 fn check_room(directory: &Path) -> io::Result<()> {

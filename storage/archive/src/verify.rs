@@ -46,6 +46,7 @@ impl Archive {
         let missing =
             |(after, upto)| format!("the log from LSN {} to {} is missing", Position(after), Position(upto));
         let mut problems: BTreeSet<_> = catalog.holes().into_iter().map(missing).collect();
+        problems.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
         // What has expired meanwhile is not missed.
         let now = self.store.list()?;
         for (_, error) in found.into_iter().filter(|(name, _)| now.contains(name)) {

@@ -16,23 +16,13 @@ use crate::replay::{Restored, records_above};
 use crate::restore::Progress;
 
 impl Restored<'_> {
-    /// Writes all pages to a volume that is empty, and from which this instance never reads. Its LSNs must begin above
-    /// `self.lsn`, since indexes keep LSNs in their pages and compare them.
+    /// Writes all pages to a volume whose LSNs begin above `self.lsn`, since indexes keep LSNs in their pages and compare them.
+    /// The volume is empty, or holds what an interrupted call for the same moment wrote.
     ///
     /// # Errors
     /// When the volume or the temporary file fails.
-    pub fn fill(&mut self, volume: &Volume, progress: Progress<'_>) -> Result<()> {
-        volume.set_read_floor(Lsn::MAX);
-        let (end, mut last) = (self.pages.end(), Lsn::ZERO);
-        for first in (0..end).step_by(MAX_MTR_PAGES) {
-            let mut records = Vec::new();
-            for id in (first..end).take(MAX_MTR_PAGES).map(PageId::new) {
-                records.extend(image_record(&self.pages.copy(id)?, Lsn::ZERO));
-            }
-            last = last.max(append(volume, records)?);
-            progress(first, end);
-        }
-        Ok(volume.wait_durable_blocking(last)?)
+    pub fn fill(&self, volume: &Volume, progress: Progress<'_>) -> Result<()> {
+        fill_volume(volume, self.pages.end(), |id| self.pages.copy(id), progress)
     }
 
     /// Makes the archived volume itself what it was. Nobody else may write to it, and the archive must have been opened with
@@ -86,6 +76,14 @@ impl Restored<'_> {
 }
 
 impl Origin {
+    /// As [`Restored::fill`], for its first `page_count` pages.
+    ///
+    /// # Errors
+    /// When the volume fails, or a page cannot be read.
+    pub fn fill(&self, volume: &Volume, page_count: u64, progress: Progress<'_>) -> Result<()> {
+        fill_volume(volume, page_count, |id| self.page(id), progress)
+    }
+
     /// Makes an empty volume, whose LSNs begin above this origin's, its clone. It gets a copy of page 0, so that nobody takes it
     /// for empty, and protection groups for `page_count` pages.
     ///
@@ -97,6 +95,36 @@ impl Origin {
         let first = image_record(&self.page(PageId::new(0))?, Lsn::ZERO);
         Ok(volume.wait_durable_blocking(append(volume, first.into_iter().collect())?)?)
     }
+}
+
+/// Writes the pages below `end` to a new volume. They go in order, so those of an interrupted call are the first ones.
+///
+/// # Errors
+/// When the volume or `page` fails.
+pub fn fill_volume(
+    volume: &Volume,
+    end: u64,
+    page: impl Fn(PageId) -> Result<Page>,
+    progress: Progress<'_>,
+) -> Result<()> {
+    let (mut is_skipping, mut last) = (true, Lsn::ZERO);
+    for first in (0..end).step_by(MAX_MTR_PAGES) {
+        let mut records = Vec::new();
+        for id in (first..end).take(MAX_MTR_PAGES).map(PageId::new) {
+            records.extend(image_record(&page(id)?, Lsn::ZERO));
+        }
+        if let Some(record) = records.first().filter(|_| is_skipping) {
+            is_skipping = record.page.get() < volume.page_count()
+                && volume.read_page(record.page, volume.vdl())?.is_initialised();
+        }
+        if !is_skipping {
+            // Nothing is read from here on.
+            volume.set_read_floor(Lsn::MAX);
+            last = last.max(append(volume, records)?);
+        }
+        progress(first, end);
+    }
+    Ok(volume.wait_durable_blocking(last)?)
 }
 
 /// Gives pages other contents. None of them may have a record that is not durable.

@@ -35,6 +35,11 @@ pub(super) enum Link {
     Tearing,
     /// Uploads arrive, and their answers do not.
     Unanswered,
+    /// Requests whose first line has this text get this status.
+    RefusingSome(&'static str, &'static str),
+    /// The next upload of the owner's object waits, and the link is `Holding` until it is set again.
+    AboutToHold,
+    Holding,
 }
 
 pub(super) struct Store {
@@ -108,6 +113,16 @@ impl Store {
         listener: TcpListener,
         prefix: &str,
     ) -> (PathBuf, impl Fn(Link) + use<>) {
+        let (url, link) = self.watched_location(listener, prefix);
+        (url, move |now| *link.lock().expect("no panic") = now)
+    }
+
+    /// The same with a link whose state can also be read.
+    pub(super) fn watched_location(
+        &self,
+        listener: TcpListener,
+        prefix: &str,
+    ) -> (PathBuf, Arc<Mutex<Link>>) {
         let link = Arc::new(Mutex::new(Link::Sound));
         let url =
             format!("s3://backups/{prefix}?endpoint=http://{}", listener.local_addr().expect("an address"));
@@ -118,7 +133,7 @@ impl Store {
                 thread::spawn(move || carry(&client, port, &link));
             }
         });
-        (url.into(), move |now| *link.lock().expect("no panic") = now)
+        (url.into(), link)
     }
 
     /// Behind S3's back.
@@ -161,12 +176,23 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     client.read_exact(&mut body)?;
+    let request = head.lines().next().unwrap_or("");
+    let state = || link.lock().expect("no panic");
+    if request.starts_with("PUT") && request.contains("/owner ") && *state() == Link::AboutToHold {
+        *state() = Link::Holding;
+        while *state() == Link::Holding {
+            thread::park_timeout(Duration::from_millis(10));
+        }
+    }
     let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
     match link {
         Link::Far => thread::park_timeout(Duration::from_millis(50)),
         Link::Away => return Ok(0),
         Link::Silent => return io::copy(&mut client, &mut io::sink()),
         Link::Refusing(status) if is_upload => {
+            return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
+        }
+        Link::RefusingSome(text, status) if request.contains(text) => {
             return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
         Link::Tearing if is_upload => body.truncate(body.len() / 2),

@@ -4,19 +4,17 @@ use std::time::{Duration, Instant};
 
 use redoubt_client::STRETCH_BYTES;
 use redoubt_page::{Lsn, PageId};
-use serde::Serialize;
 
-use super::{Asked, LOOK, Request, Worker};
+use super::{Asked, HEARTBEAT, LOOK, Request, Stop, Worker};
 use crate::Files;
-use crate::base::{Copying, Manifest};
-use crate::catalog::Catalog;
-use crate::claim::claim;
+use crate::base::{Copying, Manifest, PART_PAGES};
+use crate::claim::OwnedFolder;
 use crate::error::{ArchiveError, Result};
 use crate::moment::{Moment, Position, Time};
 use crate::name::{Kind, Name};
 use crate::origin::head::{self, HeadKeeper};
+use crate::owner::Heartbeat;
 use crate::retention::{Limits, orphans};
-use crate::store::Store;
 
 /// The whole catalog is looked at this often, and whenever it has grown by a part of its limit.
 const REVIEW: Duration = Duration::from_secs(60);
@@ -24,8 +22,7 @@ const REVIEWS_PER_LIMIT: u32 = 32;
 
 pub(super) struct Shift<'a> {
     worker: &'a Worker,
-    store: Store,
-    catalog: Catalog,
+    folder: OwnedFolder,
     /// The end of the archived log.
     end: Moment,
     /// Where the window begins that reaches to there.
@@ -36,38 +33,48 @@ pub(super) struct Shift<'a> {
     /// When the log was last looked at, and the catalog, which had this size then.
     flushed: Instant,
     reviewed: (Instant, u64),
+    /// When standbys last got an object of the log or a heartbeat.
+    heard: Instant,
 }
 
 impl<'a> Shift<'a> {
     pub(super) fn begin(worker: &'a Worker) -> Result<Self> {
-        let (folder, store, catalog) =
-            claim(&worker.location, &worker.follower, worker.volume.volume_epoch())?;
-        worker.host.note_folder(&folder);
+        let commit_time = worker.host.commit_time();
+        let folder = OwnedFolder::take(&worker.location, &worker.follower, worker.identity, commit_time)?;
+        worker.status.lock().busy_since = Some(Instant::now());
+        worker.host.note_folder(&folder.name)?;
+        let OwnedFolder { store, catalog, .. } = &folder;
         store.clear_incoming()?;
-        let window = catalog.windows().pop();
-        let end = window.map_or(Moment { lsn: worker.volume.vdl(), time: Time(0) }, |window| window.to);
+        let (window, unfinished) = (catalog.windows().pop(), catalog.unfinished_base());
+        let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.to));
+        let end = end.unwrap_or(Moment { lsn: worker.volume.vdl(), time: Time(0) });
         let files = catalog.of(Kind::Files).next_back().and_then(|name| store.get_json(name).ok());
-        let (from, now) = (window.map(|window| window.from), Instant::now());
+        let (from, now) =
+            (window.filter(|window| window.to.lsn == end.lsn).map(|window| window.from), Instant::now());
         let mut shift = Self {
             worker,
-            head: HeadKeeper::new(store.location.clone(), worker.host.commit_time()),
-            store,
-            catalog,
+            head: HeadKeeper::new(store.location.clone(), commit_time),
+            folder,
             end,
             from,
             copying: None,
             files,
             flushed: now,
             reviewed: (now, 0),
+            heard: now,
         };
-        shift.delete(&orphans(&shift.catalog))?;
-        // First, as the store may be full.
-        if worker.status.lock().error.is_some() {
-            head::remove(&shift.store.location);
+        if let Some((name, _)) = unfinished {
+            tracing::info!(parts_done = name.part, "resuming a base backup");
+            shift.copy_from(name)?;
         }
-        shift.review(&worker.host.limits())?;
-        shift.flush()?;
-        tracing::info!(archive = %shift.store.location, up_to = %Position(shift.end.lsn), "archiving");
+        let flushed = shift.flush();
+        // The store may be full, so room is made whether or not that has worked.
+        if flushed.is_err() {
+            head::remove(&shift.folder.store.location);
+        }
+        flushed.and(shift.review(&worker.host.limits()))?;
+        worker.host.note_caught_up();
+        tracing::info!(archive = %shift.folder.store.location, up_to = %Position(shift.end.lsn), "archiving");
         Ok(shift)
     }
 
@@ -77,16 +84,23 @@ impl<'a> Shift<'a> {
         if self.flushed.elapsed() >= limits.interval || self.worker.follower.kept_bytes() >= STRETCH_BYTES {
             self.flush_if_changed()?;
         }
+        if self.heard.elapsed() >= HEARTBEAT {
+            self.send_heartbeat(false)?;
+        }
         if self.reviewed.0.elapsed() >= REVIEW.min(limits.retention / REVIEWS_PER_LIMIT)
-            || self.catalog.bytes() >= self.reviewed.1 + limits.size_bytes / u64::from(REVIEWS_PER_LIMIT)
+            || self.folder.catalog.bytes()
+                >= self.reviewed.1 + limits.size_bytes / u64::from(REVIEWS_PER_LIMIT)
         {
             self.review(&limits)?;
         }
-        if self.from.is_none() || asked.iter().any(|(request, _)| matches!(request, Request::Base)) {
-            self.begin_base()?;
+        if self.from.is_none() || asked.iter().any(|(request, _)| matches!(request, Request::FullBase)) {
+            self.begin_full_base()?;
+        } else if asked.iter().any(|(request, _)| request.is_for_base()) {
+            self.begin_base(&limits)?;
         }
+        self.worker.is_copying.set(self.copying.is_some());
         self.copy_part(&limits)?;
-        self.head.turn(limits.head_lag_bytes, self.from.and(self.catalog.of(Kind::Base).next_back()));
+        self.head.turn(limits.head_lag_bytes, self.from.and(self.folder.catalog.of(Kind::Base).next_back()));
         self.publish();
         self.answer(asked)?;
         Ok(match (&self.copying, self.from) {
@@ -98,16 +112,30 @@ impl<'a> Shift<'a> {
     }
 
     /// The last turn. Commits that were answered without waiting belong to it.
-    pub(super) fn finish(&mut self, is_final: bool) -> Result<()> {
+    pub(super) fn finish(&mut self, stop: Stop) -> Result<()> {
         self.worker.follower.wait_for_appended()?;
         self.flush()?;
-        if is_final { self.put(Name { part: 1, ..self.name(Kind::Log) }, &[]) } else { Ok(()) }
+        if stop == Stop::Final {
+            self.folder.put(Name { part: 1, ..self.name(Kind::Log) }, &[])?;
+        }
+        self.publish();
+        self.send_heartbeat(stop != Stop::Resign)
+    }
+
+    fn send_heartbeat(&mut self, is_last: bool) -> Result<()> {
+        let time = Time::now();
+        if self.worker.volume.vdl() == self.end.lsn {
+            self.end.time = time;
+        }
+        self.heard = Instant::now();
+        let heartbeat = Heartbeat { lsn: self.end.lsn.get(), time_us: self.end.time.0, is_last };
+        self.folder.update(|owner| owner.heartbeat = heartbeat)
     }
 
     /// Nobody is answered before there is something to restore from.
     fn answer(&mut self, asked: &mut Vec<Asked>) -> Result<()> {
         let is_copying = self.copying.is_some();
-        let is_due = |(request, _): &Asked| !(is_copying && matches!(request, Request::Base));
+        let is_due = |(request, _): &Asked| !(is_copying && request.is_for_base());
         if self.from.is_some() && asked.iter().any(is_due) {
             self.worker.follower.wait_for_appended()?;
             self.flush()?;
@@ -115,8 +143,11 @@ impl<'a> Shift<'a> {
         }
         while let (Some(at), Some(_)) = (asked.iter().position(is_due), self.from) {
             if let Request::Point(point) = &asked[at].0 {
-                self.put(self.name(Kind::Point), point.as_bytes())?;
+                self.folder.put(self.name(Kind::Point), point.as_bytes())?;
                 tracing::info!("restore point \"{point}\" created at {}", Position(self.end.lsn));
+            }
+            if matches!(asked[at].0, Request::Claim) {
+                self.folder.update(|owner| owner.record.departure = None)?;
             }
             let _cancelled = asked.remove(at).1.send(Ok(self.end.lsn));
         }
@@ -126,7 +157,7 @@ impl<'a> Shift<'a> {
     fn publish(&self) {
         let mut status = self.worker.status.lock();
         (status.restorable_from, status.archived) = (self.from, self.end);
-        (status.bytes, status.error) = (self.catalog.bytes(), None);
+        (status.bytes, status.error) = (self.folder.catalog.bytes(), None);
     }
 
     fn flush_if_changed(&mut self) -> Result<()> {
@@ -150,12 +181,14 @@ impl<'a> Shift<'a> {
             };
             let time = if stretch.upto == vdl { time } else { self.end.time };
             let name = Name { upto: stretch.upto, time, ..self.name(Kind::Log) };
-            self.put(name, &stretch.records)?;
-            self.end = name.end();
+            self.folder.put(name, &stretch.records)?;
+            (self.end, self.heard) = (name.end(), Instant::now());
+            self.worker.pin.on_archived(name.upto);
             self.head.on_log(stretch.records.len());
             self.worker.follower.forget(name.upto);
             let mut status = self.worker.status.lock();
             status.archived_count += 1;
+            status.busy_since = Some(self.heard);
             status.last_archived = Some((name, Time::now()));
             if name.upto == vdl {
                 break;
@@ -166,40 +199,66 @@ impl<'a> Shift<'a> {
 
     /// The records that would come next are nowhere any more.
     fn skip_to(&mut self, vdl: Lsn) -> Result<()> {
-        self.put(Name { upto: vdl, ..self.name(Kind::Gap) }, &[])?;
+        self.folder.put(Name { upto: vdl, ..self.name(Kind::Gap) }, &[])?;
         tracing::warn!(
             after = %self.end,
             "records were gone before they were archived; later moments can be restored from the end of a new base backup on"
         );
         self.worker.status.lock().gap_count += 1;
         (self.end.lsn, self.from, self.copying) = (vdl, None, None);
-        self.delete(&orphans(&self.catalog))
+        Ok(())
     }
 
     fn keep_files(&mut self) -> Result<()> {
         let files = self.worker.host.files();
         if self.files.as_ref() != Some(&files) {
-            self.put_json(self.name(Kind::Files), &files)?;
+            self.folder.put_json(self.name(Kind::Files), &files)?;
             self.files = Some(files);
         }
         Ok(())
     }
 
-    fn begin_base(&mut self) -> Result<()> {
-        if self.copying.is_none() {
-            let first = self.worker.follower.read_pages(&[PageId::new(0)])?;
-            let pages = 0..self.worker.host.pages_in_use(&first[0]);
-            self.copying = Some(Copying { name: self.name(Kind::Base), pages });
+    fn begin_base(&mut self, limits: &Limits) -> Result<()> {
+        if self.copying.is_some() {
+            return Ok(());
         }
+        let name = Name { parent: limits.parent(&self.folder.catalog, Time::now()), ..self.name(Kind::Base) };
+        // Its key may have been given up.
+        let is_readable = name.parent_images(0).is_some_and(|images| self.folder.store.get(&images).is_ok());
+        if is_readable { self.copy_from(name) } else { self.begin_full_base() }
+    }
+
+    /// Gives up an incremental one that is under way.
+    fn begin_full_base(&mut self) -> Result<()> {
+        match &self.copying {
+            Some(copying) if copying.name.parent.is_none() => Ok(()),
+            _ => self.copy_from(self.name(Kind::Base)),
+        }
+    }
+
+    /// Goes on with a base backup at `name.part`.
+    fn copy_from(&mut self, name: Name) -> Result<()> {
+        let first = self.worker.follower.read_pages(&[PageId::new(0)])?;
+        let pages = name.part * PART_PAGES..self.worker.host.pages_in_use(&first[0]);
+        self.copying = Some(Copying { name, pages });
         Ok(())
     }
 
     fn copy_part(&mut self, limits: &Limits) -> Result<()> {
         let Some(copying) = &mut self.copying else { return Ok(()) };
-        let (name, content) = copying.next_part(&self.worker.follower)?;
-        let is_last = copying.pages.is_empty();
-        self.put(name, &content)?;
-        if is_last { self.finish_base(limits) } else { Ok(()) }
+        if copying.pages.is_empty() {
+            return self.finish_base(limits);
+        }
+        let (name, content, highest) = copying.next_part(&self.worker.follower)?;
+        // A new base backup is the cure for damage, so it builds on nothing unchecked.
+        if name.parent_images(name.part).map_or(Ok(false), |images| self.is_damaged(&images))? {
+            return self.begin_full_base();
+        }
+        // Log first: whoever resumes this backup has that log in its history, and so these pages.
+        if highest > self.end.lsn {
+            self.flush()?;
+        }
+        self.folder.put(name, &content)
     }
 
     fn finish_base(&mut self, limits: &Limits) -> Result<()> {
@@ -209,18 +268,18 @@ impl<'a> Shift<'a> {
         let Some(copying) = self.copying.take() else { return Ok(()) };
         let name = Name { upto, time, ..copying.name };
         let format_version = self.worker.host.format_version();
-        self.put_json(
+        self.folder.put_json(
             name,
             &Manifest { format_version, segment_pages: self.worker.follower.segment_pages() },
         )?;
         self.from.get_or_insert(name.end());
         self.head.on_base();
         self.review(limits)?;
-        let (bytes, from) = (self.catalog.base_bytes(&name), self.from.unwrap_or_default());
-        tracing::info!(bytes, restorable_from = %from, "a base backup is done");
-        if self.catalog.bytes() > limits.size_bytes {
+        let (bytes, from) = (self.folder.catalog.base_bytes(&name), self.from.unwrap_or_default());
+        tracing::info!(bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
+        if self.folder.catalog.bytes() > limits.size_bytes {
             tracing::warn!(
-                bytes = self.catalog.bytes(),
+                bytes = self.folder.catalog.bytes(),
                 "redoubt.archive_size is too small for this volume, and is exceeded"
             );
         }
@@ -229,28 +288,51 @@ impl<'a> Shift<'a> {
 
     /// Deletes what has expired, reads a sample back, and begins a base backup if it is time for one.
     fn review(&mut self, limits: &Limits) -> Result<()> {
-        while let expired @ [_, ..] = &*limits.expired(&self.catalog, Time::now()) {
-            self.delete(expired)?;
-            self.from = self.from.and(self.catalog.windows().pop()).map(|window| window.from);
+        let (expired, sample) = (self.expire(limits), self.is_sample_damaged());
+        self.reviewed = (Instant::now(), self.folder.catalog.bytes());
+        if matches!(sample, Ok(true)) {
+            self.begin_full_base()?;
+        } else if limits.is_base_due(&self.folder.catalog, Time::now()) {
+            self.begin_base(limits)?;
         }
-        self.reviewed = (Instant::now(), self.catalog.bytes());
-        if self.is_sample_damaged()? || limits.is_base_due(&self.catalog, Time::now()) {
-            self.begin_base()?;
+        let error = match expired.and(sample) {
+            Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
+            reviewed => reviewed.err().map(|error| error.to_string()),
+        };
+        let mut status = self.worker.status.lock();
+        if let (Some(error), None) = (&error, &status.review_error) {
+            tracing::error!(error, "old objects cannot be deleted or read back; archiving goes on");
         }
+        status.review_error = error;
         Ok(())
+    }
+
+    fn expire(&mut self, limits: &Limits) -> Result<()> {
+        loop {
+            let unused = orphans(&self.folder.catalog, self.copying.as_ref().map(|copying| &copying.name));
+            self.folder.delete(&[unused, self.folder.garbage.clone()].concat())?;
+            self.folder.garbage.clear();
+            let expired = limits.expired(&self.folder.catalog, Time::now());
+            if expired.is_empty() {
+                return Ok(());
+            }
+            self.folder.delete(&expired)?;
+            self.from = self.from.and(self.folder.catalog.windows().pop()).map(|window| window.from);
+        }
     }
 
     /// Reads back one of the objects that a restore of the present would need.
     fn is_sample_damaged(&self) -> Result<bool> {
-        let Some(base) = self.catalog.of(Kind::Base).next_back() else { return Ok(false) };
-        let log = self.catalog.log_from(base.after).filter(|log| log.upto > base.after);
-        let log: Vec<_> = log.chain([base]).collect();
-        let lot = getrandom::u64().unwrap_or(0);
-        let name = match (lot % 2, lot / 2) {
-            (0, lot) => base.images(lot % base.part.max(1)),
-            (_, lot) => *log[lot as usize % log.len()],
-        };
-        match self.store.get(&name) {
+        let Some(base) = self.folder.catalog.of(Kind::Base).next_back() else { return Ok(false) };
+        let log = self.folder.catalog.log_from(base.after).filter(|log| log.upto > base.after);
+        let lot = getrandom::u64().unwrap_or(0) as usize;
+        let names =
+            if lot.is_multiple_of(2) { base.all_images() } else { log.chain([base]).copied().collect() };
+        names.get(lot / 2 % names.len().max(1)).map_or(Ok(false), |name| self.is_damaged(name))
+    }
+
+    fn is_damaged(&self, name: &Name) -> Result<bool> {
+        match self.folder.store.get(name) {
             Err(error @ ArchiveError::Damaged { .. }) => {
                 tracing::error!(%error, "making a new base backup; redoubt ctl backup verify tells what else is damaged");
                 self.worker.status.lock().damaged_count += 1;
@@ -264,20 +346,6 @@ impl<'a> Shift<'a> {
     fn name(&self, kind: Kind) -> Name {
         let serial = self.worker.serial.replace(self.worker.serial.get() + 1);
         let (Moment { lsn, time }, epoch) = (self.end, self.worker.volume.volume_epoch());
-        Name { kind, after: lsn, upto: lsn, epoch, serial, part: 0, time }
-    }
-
-    fn put(&mut self, name: Name, content: &[u8]) -> Result<()> {
-        self.catalog.extend([(name, self.store.put(&name, content)?)]);
-        Ok(())
-    }
-
-    fn put_json(&mut self, name: Name, content: &impl Serialize) -> Result<()> {
-        self.catalog.extend([(name, self.store.put_json(&name, content)?)]);
-        Ok(())
-    }
-
-    fn delete(&mut self, names: &[Name]) -> Result<()> {
-        self.store.delete(names).map(|()| names.iter().for_each(|name| self.catalog.remove(name)))
+        Name { kind, after: lsn, upto: lsn, epoch, serial, part: 0, time, parent: None }
     }
 }

@@ -1,0 +1,47 @@
+//! Incremental base backups.
+
+use crate::{Home, ask_cloned, ask_restored, count, folder, list, redoubt, start, verify, wait_until};
+use std::fs;
+
+#[test]
+fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
+    let home = Home::new("incremental");
+    let server = start(&home.0, &["autovacuum=off"]);
+    server.psql(
+        "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT n, 0 v, string_agg(sha512((n * 99 + m)::text::bytea), '')
+         FROM generate_series(1, 3000) n, generate_series(1, 25) m GROUP BY n",
+    );
+    let create = |options: &[&str]| {
+        redoubt(&[&["ctl", "backup", "create"], options].concat(), &home.0).expect("a base backup");
+        let newest =
+            list(&home.0)["base_backups"].as_array().and_then(|all| all.last().cloned()).expect("one");
+        (newest["incremental"] == true, newest["bytes"].as_u64().expect("a size"))
+    };
+    let (full, sum) = (create(&[]), "SELECT count(*), sum(v) FROM t");
+    for remainder in [0, 250] {
+        server.psql(&format!("UPDATE t SET v = 1 WHERE n % 500 = {remainder}"));
+        let next = create(&[]);
+        assert!(!full.0 && next.0 && next.1 < full.1 / 10, "{full:?} {next:?}");
+    }
+    server.psql("SELECT redoubt_snapshot('s'); UPDATE t SET v = 7 WHERE n % 100 = 1");
+    redoubt(&["backtrack", "--snapshot", "s"], &home.0).expect("backtracked");
+    assert_eq!(server.psql(sum), "3000|12");
+    assert!(create(&[]).0);
+    let set_retention = |retention: &str| {
+        server.psql(&format!("ALTER SYSTEM SET redoubt.archive_retention = '{retention}'"));
+        server.psql("SELECT pg_reload_conf()");
+    };
+    set_retention("1s");
+    wait_until("the others expire", || count(&home.0, "base_backups") == 1);
+    set_retention("1d");
+    verify(&home.0).expect("a sound archive");
+    assert_eq!(ask_cloned(&home.0, &[], sum), "3000|12");
+    assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], sum), "3000|12");
+
+    let images = fs::read_dir(folder(&home.0).join("images")).expect("a folder").flatten();
+    let second_parts = images.filter(|file| file.file_name().to_string_lossy().ends_with("-1-0"));
+    second_parts.for_each(|file| fs::write(file.path(), "rotten").expect("written"));
+    assert!(!create(&[]).0, "nothing builds on damage");
+    assert_eq!(ask_restored(&home.0, &[], sum), "3000|12");
+    assert!(!create(&["--full"]).0);
+}

@@ -1,0 +1,173 @@
+//! An archive has one owner, and its standbys say only what it shows.
+
+use crate::regions::{catch_up, standby_of};
+use crate::{
+    Home, archived_at, ask_restored, copy, count, folder, redoubt, restore, start, verify, wait_until,
+};
+use redoubt_conformance::members::status;
+use redoubt_conformance::{Server, metrics, redoubt_binary, say_skipped, unused_port};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// One life of a server, with a clean stop.
+pub(crate) fn run(dir: &Path, archive: &Path, sql: &str) {
+    let server = start(dir, &[&archived_at(archive)]);
+    server.psql(&format!("SELECT pg_switch_wal(); {sql}"));
+    assert_eq!(server.stop(), Some(0));
+}
+
+/// A stopped primary with an empty table, and its archive.
+fn primary(name: &str) -> (Home, PathBuf) {
+    let home = Home::new(name);
+    let archive = home.0.with_file_name("disk").join("archive");
+    fs::create_dir_all(&archive).expect("made");
+    run(&home.0, &archive, "CREATE TABLE t (who text)");
+    (home, archive)
+}
+
+fn promote(standby: &Home) -> Result<String, String> {
+    redoubt(&["ctl", "promote"], &standby.0)
+}
+
+#[test]
+fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
+    let (home, archive) = primary("cold-copy");
+    let (there, standby) = standby_of(&home.0, &[]);
+    let [copied, renamed] = ["copy", "renamed"].map(|name| home.0.with_file_name(name));
+    copy(&home.0, &copied);
+    run(&copied, &archive, "INSERT INTO t VALUES ('staging')");
+    // So far it looks the same as a move to another disk.
+    assert!(promote(&there).expect_err("in doubt").contains("has gone on without this archive"));
+    fs::rename(&home.0, &renamed).expect("renamed");
+    run(&renamed, &archive, "INSERT INTO t VALUES ('production')");
+    assert!(promote(&there).expect("promoted").contains("nothing is lost"));
+    assert_eq!(standby.psql("TABLE t"), "production");
+}
+
+#[test]
+fn a_copy_keeps_the_archive_that_came_with_it() {
+    let home = Home::new("inside");
+    let copied = home.0.with_file_name("copy");
+    run(&home.0, "archive".as_ref(), "SELECT pg_create_restore_point('p')");
+    copy(&home.0, &copied);
+    run(&copied, "archive".as_ref(), "");
+    assert_eq!(count(&copied, "restore_points"), 1);
+}
+
+/// Snapshots of a disk cannot be told apart by where they are. Here two volumes take turns in one directory.
+#[test]
+fn standbys_stop_when_two_snapshots_claim_an_archive() {
+    let (home, archive) = primary("twins");
+    let (there, standby) = standby_of(&home.0, &[]);
+    let [volume, other, spare] = ["data/volume", "other", "spare"].map(|name| home.0.with_file_name(name));
+    copy(&volume, &other);
+    for who in ["first", "second"] {
+        run(&home.0, &archive, &format!("INSERT INTO t VALUES ('{who}')"));
+        assert_eq!(ask_restored(&home.0, &[], "TABLE t"), who);
+        for (from, to) in [(&volume, &spare), (&other, &volume), (&spare, &other)] {
+            fs::rename(from, to).expect("renamed");
+        }
+    }
+    let first = start(&home.0, &[&archived_at(&archive)]);
+    first.psql("INSERT INTO t VALUES ('again'); COMMIT; SELECT pg_switch_wal()");
+    assert!(promote(&there).expect_err("in doubt").contains("two copies of the primary"));
+    redoubt(&["ctl", "backup", "claim"], &home.0).expect("claimed");
+    catch_up(&first, &standby);
+    assert_eq!(standby.psql("TABLE t"), "first\nagain");
+}
+
+#[test]
+fn a_primary_that_runs_without_its_archive_does_not_look_stopped() {
+    let (home, archive) = primary("elsewhere");
+    let (there, _standby) = standby_of(&home.0, &[]);
+    let is_failing = || status(&there.0)["standby"]["error"].is_string();
+    for setting in ["archive_mode=off", "redoubt.archive_location=elsewhere"] {
+        let server = start(&home.0, &[setting]);
+        wait_until("the standby is told", is_failing);
+        assert_eq!(server.stop(), Some(0));
+        assert!(promote(&there).expect_err(setting).contains("has gone on without this archive"));
+        run(&home.0, &archive, "");
+        wait_until("it follows again", || !is_failing());
+    }
+}
+
+#[test]
+fn a_store_that_goes_back_in_time_is_filled_again() {
+    let (home, archive) = primary("rollback");
+    let [earlier, lost] = ["earlier", "lost"].map(|name| home.0.with_file_name(name));
+    copy(&archive, &earlier);
+    let server = start(&home.0, &[&archived_at(&archive)]);
+    server.psql("INSERT INTO t VALUES ('forgotten'); COMMIT; SELECT pg_switch_wal()");
+    for (from, to) in [(&archive, &lost), (&earlier, &archive)] {
+        fs::rename(from, to).expect("renamed");
+    }
+    server.psql("INSERT INTO t VALUES ('later'); COMMIT; SELECT pg_switch_wal()");
+    server.kill();
+    fs::write(folder(&archive).join("owner"), "rotten").expect("written");
+    assert!(verify(&archive).expect_err("damage").contains("\"owner\" is damaged"));
+    assert_eq!(ask_restored(&archive, &[], "TABLE t"), "forgotten\nlater");
+    run(&home.0, &archive, "");
+    verify(&archive).expect("sound again");
+}
+
+/// The primary reaches its archive by a link, which is cut. The standby goes on reading it.
+#[test]
+fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
+    let ((home, archive), port) = (primary("cut-off"), unused_port());
+    let (there, standby) = standby_of(&home.0, &[]);
+    let link = home.0.with_file_name("link");
+    let connect = || std::os::unix::fs::symlink(home.0.with_file_name("disk"), &link).expect("linked");
+    connect();
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let settings = [&*archived_at(&link.join("archive")), "redoubt.log_lazy_size=16MB", &address];
+    let server = start(&home.0, &settings);
+    server.psql("CREATE TABLE noise (bytes bytea)");
+    catch_up(&server, &standby);
+    fs::remove_file(&link).expect("removed");
+    // Six copies of what cannot be packed: more than the nodes keep by themselves.
+    wait_until("the log is long", || {
+        server.psql(
+            "INSERT INTO noise SELECT string_agg(sha512(random()::text::bytea), '')
+             FROM generate_series(1, 600) n, generate_series(1, 25) GROUP BY n",
+        );
+        metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 12e6
+    });
+    wait_until("the lag shows it", || {
+        std::thread::park_timeout(std::time::Duration::from_millis(200));
+        status(&there.0)["standby"]["lag_ms"].as_u64() > Some(10_000)
+    });
+    assert_eq!(server.stop(), Some(0));
+    connect();
+    let said = restore(&home.0, &[], &home.0.with_file_name("new")).expect("restored");
+    assert!(said.contains("beyond the archive's end"), "{said}");
+    let (server, rows) = (start(&home.0, &settings), "SELECT count(*) FROM noise");
+    server.psql("SELECT pg_switch_wal()");
+    assert_eq!(count(&archive, "windows"), 1);
+    catch_up(&server, &standby);
+    assert_eq!(standby.psql(rows), server.psql(rows));
+}
+
+#[test]
+fn commands_of_root_leave_nothing_that_the_server_cannot_use() {
+    const NOBODY: u32 = 65_534;
+    let (home, port) = (Home::new("sudo"), unused_port());
+    let (scratch, binary) = (home.0.parent().expect("a directory"), home.0.with_file_name("redoubt"));
+    let is_open = |dir: &Path| dir.metadata().is_ok_and(|dir| dir.mode() & 1 == 1);
+    if !scratch.ancestors().skip(1).all(is_open) || chown(scratch, Some(NOBODY), Some(NOBODY)).is_err() {
+        return say_skipped("commands of root", "it needs root, and a TMPDIR that other users can enter");
+    }
+    fs::copy(redoubt_binary(), &binary).expect("copied");
+    let mut command = Command::new(binary);
+    command.args(Server::command(&home.0, port, &["-carchive_mode=on"]).get_args());
+    command.uid(NOBODY).gid(NOBODY).current_dir(scratch);
+    let server = Server::start_by(command, &home.0, port);
+    for words in ["ctl snapshot create one", "backtrack --snapshot one", "ctl access-key create postgres"] {
+        redoubt(&words.split(' ').collect::<Vec<_>>(), &home.0).expect(words);
+    }
+    server.psql("SELECT redoubt_snapshot('two')");
+    let found = Command::new("find").arg(&home.0).args(["-uid", "0"]).output().expect("find runs");
+    assert_eq!(String::from_utf8_lossy(&found.stdout), "");
+}

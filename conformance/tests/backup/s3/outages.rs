@@ -1,0 +1,75 @@
+//! A store that throttles, refuses a part of the work, or delivers a write late.
+
+use super::store::{Link, Store};
+use super::{ROWS, listener};
+use crate::ownership::run;
+use crate::{Home, archived_at, ask_restored, copy, count, folder, list, redoubt, start, verify, wait_until};
+use redoubt_conformance::Server;
+use redoubt_conformance::members::status;
+use std::fs;
+
+pub(super) fn refused_deletes_stop_no_log(store: &Store) {
+    let (home, (url, link)) = (Home::new("undeletable"), store.location("undeletable"));
+    link(Link::RefusingSome("?delete", "403 Access Denied"));
+    let server = start(&home.0, &[&archived_at(&url), "redoubt.archive_retention=2s", "autovacuum=off"]);
+    server.psql("SELECT pg_switch_wal(); CREATE TABLE t ()");
+    let is_failing = || status(&home.0)["writer"]["archiver"]["error"].is_string();
+    wait_until("something should expire", is_failing);
+    server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
+    assert_eq!(ask_restored(&url, &[], ROWS), "1");
+    link(Link::Sound);
+    wait_until("it expires", || !is_failing() && count(&url, "base_backups") == 1);
+}
+
+pub(super) fn a_base_backup_resumes(store: &Store) {
+    let (home, (url, link)) = (Home::new("throttled"), store.location("throttled"));
+    let server = start(&home.0, &["archive_mode=off"]);
+    server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 6000) n");
+    let throttle_part = |ending| link(Link::RefusingSome(ending, "503 Slow Down"));
+    let resumes_at = |part| {
+        let line = format!("resuming a base backup parts_done={part}");
+        wait_until(&line, || Server::log(&home.0).contains(&line));
+    };
+    throttle_part("-2-0 ");
+    let server = start(&server.kill(), &[&archived_at(&url)]);
+    resumes_at(2);
+    server.psql("DELETE FROM t WHERE n % 2 = 0");
+    server.kill();
+    // The next writer gets nowhere if it begins anew.
+    throttle_part("-0-0 ");
+    let server = start(&home.0, &[&archived_at(&url)]);
+    wait_until("it is done", || count(&url, "windows") == 1);
+    assert_eq!(server.psql(ROWS), "3000");
+    throttle_part("-1-0 ");
+    std::thread::scope(|scope| {
+        scope.spawn(|| redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("it outlasts that"));
+        resumes_at(1);
+        link(Link::Sound);
+    });
+    verify(&url).expect("a sound archive");
+    let first = list(&url)["windows"][0]["from"]["lsn"].clone();
+    assert_eq!(ask_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROWS), "3000");
+}
+
+/// A copy reads the owner's object, and writes it after the original has been started again.
+pub(super) fn a_late_conditional_write_fails(store: &Store) {
+    let (home, (url, link)) = (Home::new("late"), store.watched_location(listener(), "late"));
+    let (state, other) = (|| link.lock().expect("no panic"), home.0.with_file_name("copy"));
+    run(&home.0, &url, "CREATE TABLE t ()");
+    let volume = folder(&home.0).display().to_string();
+    let key = format!("{}/owner", &volume["s3://backups/".len()..volume.find('?').expect("options")]);
+    let owner = || {
+        let object = store.read(&key).expect("an object");
+        serde_json::from_slice::<serde_json::Value>(&object[9..]).expect("JSON")["owner"].clone()
+    };
+    copy(&home.0, &other);
+    *state() = Link::AboutToHold;
+    let copied = start(&other, &[&archived_at(&url)]);
+    wait_until("its write is under way", || *state() == Link::Holding);
+    run(&home.0, &url, "INSERT INTO t DEFAULT VALUES");
+    let before = owner();
+    *state() = Link::Sound;
+    wait_until("the copy archives", || copied.try_psql("SELECT pg_switch_wal()").is_ok());
+    assert_eq!(owner(), before);
+    fs::remove_dir_all(copied.kill()).expect("removed");
+}

@@ -1,0 +1,134 @@
+//! Where a cluster was last archived, whichever way its writer was told. The metadata say so to every machine, and a file in
+//! the directory to commands that find the metadata closed or lost.
+
+use crate::datadir::directory;
+use crate::datadir::joining::Machine;
+use crate::datadir::members::Cluster;
+use crate::error::{Error, Result};
+use redoubt_archive::{Location, note_departure};
+use redoubt_client::{MetadataError, MetadataStore, Volume};
+use redoubt_protocol::ClusterHome;
+use serde::{Deserialize, Serialize};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, thread};
+
+const FILE: &str = "archive_location";
+const KEY: &str = "archive-location";
+/// A former archive is tried so often, twice as late each time: for about an hour.
+const ATTEMPTS: u32 = 12;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Noted {
+    /// The volume's folder. A relative path is within the data directory.
+    folder: Option<String>,
+    /// A writer has run without it since.
+    is_left: bool,
+    /// Folders that do not say yet that they were left.
+    former: Vec<String>,
+}
+
+/// The folder of a directory's cluster.
+pub(crate) fn last_folder(dir: &Path) -> Option<String> {
+    let shared = || in_metadata(&*Cluster::read(dir).ok()?.metadata().ok()?);
+    matches!(Machine::read(dir), Ok(Some(_))).then(shared).flatten().or_else(|| in_file(dir))
+}
+
+pub(crate) fn in_metadata(metadata: &dyn MetadataStore) -> Option<String> {
+    update(metadata, |_| ()).ok()?.folder
+}
+
+/// The writer archives in this folder.
+pub(super) fn note(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
+    write_file(dir, folder);
+    let change = |noted: &mut Noted| {
+        (noted.folder, noted.is_left) = (Some(folder.into()), false);
+        noted.former.retain(|former| former != folder);
+    };
+    update_of(volume, change).map(drop)
+}
+
+pub(crate) fn write_file(dir: &Path, folder: &str) {
+    if in_file(dir).as_deref() != Some(folder)
+        && let Err(error) = directory::write_durably(&dir.join(FILE), &format!("{folder}\n"))
+    {
+        tracing::warn!(%error, "the archive's location was not noted in \"{FILE}\"");
+    }
+}
+
+/// For a writer that starts. Unless it archives where the last one did, it says so there, or that archive would go on
+/// telling its standbys that the cluster has stopped.
+pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Location>) -> Result<()> {
+    let noted = update_of(volume, |noted| {
+        let is_other =
+            |folder: &String| Location::parse(folder, dir).is_ok_and(|at| Some(&at.parent()) != location);
+        if let Some(folder) = noted.folder.clone().or_else(|| in_file(dir)).filter(is_other)
+            && !std::mem::replace(&mut noted.is_left, true)
+        {
+            noted.former.push(folder);
+        }
+    })?;
+    for folder in noted.former {
+        let (volume, place) = (volume.clone(), Location::parse(&folder, dir)?);
+        let tell = move || {
+            for attempt in 0..ATTEMPTS {
+                let Err(error) = note_departure(&place, volume.volume_epoch()) else { break };
+                tracing::warn!(%error, "standbys of the former archive do not know that it is no longer written");
+                thread::park_timeout(Duration::from_secs(1 << attempt));
+            }
+            let _left_to_the_next_writer =
+                update_of(&volume, |noted| noted.former.retain(|former| *former != folder));
+        };
+        thread::Builder::new().name("redoubt-archive".into()).spawn(tell).map_err(Error::Threads)?;
+    }
+    Ok(())
+}
+
+/// What tells the cluster in this directory from its copies. An archive within the directory is copied with it, and then
+/// each copy has its own.
+pub(super) fn home(dir: &Path, location: &Location) -> Result<ClusterHome> {
+    if let Some(machine) = Machine::read(dir)? {
+        return Ok(ClusterHome { id: machine.cluster, ..ClusterHome::default() });
+    }
+    let (path, inode) = (dir.canonicalize()?, dir.metadata()?);
+    let is_within = |archive: &Path| match archive.metadata() {
+        Ok(found) => {
+            found.dev() == inode.dev() && archive.canonicalize().is_ok_and(|at| at.starts_with(&path))
+        }
+        // It is still to be made, unless it is a link to a disk that is away.
+        Err(_) => !archive.is_symlink(),
+    };
+    let is_child =
+        |archive: &&Path| archive.parent().is_some_and(|at| at.canonicalize().is_ok_and(|at| at == path));
+    if location.directory().filter(is_child).is_some_and(is_within) {
+        return Ok(ClusterHome::default());
+    }
+    // No program can set a time of birth. Some file systems have none, and some renumber their inodes.
+    let born = inode
+        .created()
+        .ok()
+        .and_then(|time| time.duration_since(UNIX_EPOCH).ok())
+        .filter(|born| !born.is_zero());
+    Ok(ClusterHome {
+        id: born.map_or(inode.ino(), |born| born.as_nanos() as u64),
+        path: crc32c::crc32c(path.as_os_str().as_encoded_bytes()).into(),
+        device: inode.dev(),
+    })
+}
+
+fn in_file(dir: &Path) -> Option<String> {
+    fs::read_to_string(dir.join(FILE)).ok().map(|text| text.trim_end().into())
+}
+
+/// The follower ends at once, since appends copy their records while there is one.
+fn update_of(volume: &Volume, change: impl Fn(&mut Noted)) -> Result<Noted, MetadataError> {
+    update(volume.follow(0, || ()).metadata(), change)
+}
+
+fn update(metadata: &dyn MetadataStore, change: impl Fn(&mut Noted)) -> Result<Noted, MetadataError> {
+    super::update_json(metadata, KEY, |noted| {
+        change(noted);
+        Ok(())
+    })
+}

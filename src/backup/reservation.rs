@@ -1,0 +1,138 @@
+//! On several machines, a restore or a backtrack reserves the volume in the metadata. Instances stop, and start when it is
+//! free. A command that is killed leaves it reserved, and the next run takes the reservation over.
+
+use crate::backup::offline::{self, NewVolume};
+use crate::backup::update_json;
+use crate::datadir::directory::Mode;
+use crate::datadir::members::Cluster;
+use crate::datadir::registry::Registry;
+use crate::error::{Error, Result};
+use redoubt_archive::Position;
+use redoubt_client::{MetadataStore, Placement, Volume};
+use redoubt_page::Lsn;
+use redoubt_session::settings::Settings;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::time::Duration;
+
+const KEY: &str = "reservation";
+/// How often each machine reads it.
+pub(crate) const POLL: Duration = Duration::from_millis(500);
+
+/// See the module.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Reservation {
+    /// Counts reservations, so that a machine notices one that it has slept through.
+    pub(crate) serial: u64,
+    pub(crate) purpose: Option<Purpose>,
+    /// The archive's folder and the LSN that the volume is filled from.
+    source: Option<(String, u64)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Purpose {
+    Restore,
+    Backtrack,
+}
+
+impl std::fmt::Display for Purpose {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Restore => "redoubt restore or a standby's promotion",
+            Self::Backtrack => "redoubt backtrack",
+        })
+    }
+}
+
+impl Reservation {
+    pub(crate) fn read(metadata: &dyn MetadataStore) -> Result<Self> {
+        update_json(metadata, KEY, |_| Ok(()))
+    }
+
+    /// Whether the cluster has a volume that no restore may write to.
+    pub(crate) fn has_data(&self, metadata: &dyn MetadataStore) -> Result<bool> {
+        Ok((self.purpose != Some(Purpose::Restore) || self.source.is_none()) && Placement::exists(metadata)?)
+    }
+
+    pub(crate) fn take(metadata: &dyn MetadataStore, purpose: Purpose) -> Result<Self> {
+        update_json(metadata, KEY, |found: &mut Self| {
+            match (purpose, found.has_data(metadata)?) {
+                (Purpose::Restore, true) => return Err(has_a_volume()),
+                (Purpose::Backtrack, false) => return Err("the cluster has no complete volume yet".into()),
+                _ => (found.serial, found.purpose) = (found.serial + 1, Some(purpose)),
+            }
+            Ok(())
+        })
+    }
+
+    /// Unless another command has taken it over.
+    pub(crate) fn release(&self, metadata: &dyn MetadataStore) -> Result<()> {
+        let release = |found: &mut Self| {
+            found.purpose.take_if(|_| found.serial == self.serial);
+            Ok(())
+        };
+        update_json(metadata, KEY, release).map(drop)
+    }
+}
+
+pub(super) fn has_a_volume() -> Error {
+    "the cluster of this token has a volume already; restore into a new cluster before any of its instances starts, \
+     or without --join and REDOUBT_JOIN"
+        .into()
+}
+
+/// For an instance that is about to open the volume, and would fence the command.
+pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
+    match cluster.machine.as_ref().map(|_| Reservation::read(&*cluster.metadata()?)).transpose()? {
+        Some(Reservation { purpose: Some(purpose), .. }) => {
+            Err(Error::Unavailable(format!("the volume is reserved for {purpose}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Has `fill` write the volume that was reserved for the instance in `dir`, and frees it. It can be repeated for the same
+/// moment of the same `archive`.
+pub(crate) fn fill_cluster(
+    dir: &Path,
+    archive: &str,
+    new: NewVolume,
+    fill: impl FnOnce(&Volume) -> Result<()>,
+) -> Result<()> {
+    let (cluster, source) = (Cluster::read(dir)?, (archive.to_owned(), new.base_lsn.get()));
+    let metadata = cluster.metadata()?;
+    if !Registry::read(&*metadata)?.has_all_zones() {
+        tracing::info!("waiting for two storage nodes in each of the zones a, b and c");
+    }
+    while !Registry::read(&*metadata)?.has_all_zones() {
+        std::thread::park_timeout(POLL);
+    }
+    let reservation = update_json(&*metadata, KEY, |found: &mut Reservation| {
+        match (&found.source, Placement::exists(&*metadata)?) {
+            (_, false) => found.source = Some(source.clone()),
+            (Some((archive, lsn)), true) if found.source.as_ref() != Some(&source) => {
+                let lsn = Position(Lsn::new(*lsn));
+                return Err(Error::Refused(format!(
+                    "the cluster holds pages of \"{archive}\" at LSN {lsn}; restore that, or make a new cluster"
+                )));
+            }
+            (Some(_), true) => {}
+            // An instance was faster than the reservation.
+            (None, true) => found.purpose = None,
+        }
+        Ok(())
+    })?;
+    reservation.source.as_ref().ok_or_else(has_a_volume)?;
+    if reservation.purpose != Some(Purpose::Restore) {
+        return Ok(());
+    }
+    let segment_pages = Registry::read(&*metadata)?.segment_pages.unwrap_or(new.segment_pages);
+    offline::with_volume(
+        dir,
+        Mode::Processes,
+        Some(NewVolume { segment_pages, ..new }),
+        &Settings::default(),
+        fill,
+    )?;
+    reservation.release(&*metadata)
+}

@@ -1,0 +1,52 @@
+//! Keeps a machine's instance stopped while a restore or a backtrack has reserved the volume.
+
+use crate::backup::location;
+use crate::backup::reservation::{POLL, Reservation};
+use crate::datadir::members::Cluster;
+use crate::datadir::owner::{self, Request};
+use crate::error::{Error, Result};
+use redoubt_client::MetadataStore;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+
+/// Waits until the volume is free. From then on, this process starts again when it is reserved.
+pub(super) fn wait_and_watch(dir: &Path) -> Result<()> {
+    let mut watch = Watch { dir: dir.into(), metadata: None };
+    let mut seen = watch.read();
+    if let Some(purpose) = seen.as_ref().and_then(|seen| seen.purpose) {
+        tracing::info!("waiting for {purpose} to end; if it was interrupted, run it again");
+    }
+    while seen.as_ref().is_some_and(|seen| seen.purpose.is_some()) {
+        thread::park_timeout(POLL);
+        seen = watch.read().or(seen);
+    }
+    let run = move || {
+        loop {
+            thread::park_timeout(POLL);
+            if let Some(now) = watch.read()
+                && (now.serial > seen.get_or_insert(now.clone()).serial || now.purpose.is_some())
+            {
+                let _tried_again = owner::ask::<()>(&watch.dir, &Request::Suspend);
+            }
+        }
+    };
+    thread::Builder::new().name("redoubt-reserved".into()).spawn(run).map(drop).map_err(Error::Threads)
+}
+
+struct Watch {
+    dir: PathBuf,
+    metadata: Option<Arc<dyn MetadataStore>>,
+}
+
+impl Watch {
+    /// Nothing while the store fails, which the router reports. The directory also learns where the archive is, for a restore
+    /// after the metadata are lost.
+    fn read(&mut self) -> Option<Reservation> {
+        self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
+        let metadata = self.metadata.as_deref()?;
+        let reservation = Reservation::read(metadata).ok()?;
+        location::in_metadata(metadata).inspect(|folder| location::write_file(&self.dir, folder));
+        Some(reservation)
+    }
+}

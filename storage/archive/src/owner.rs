@@ -1,0 +1,123 @@
+//! A folder's object `owner`, the only one that is ever replaced. It holds no secret and is not encrypted.
+
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{ArchiveWriter, ClusterHome, Departure, OwnerRecord};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::name::{Kind, Name};
+use crate::store::{Store, Version};
+
+const OBJECT: &str = "owner";
+
+/// The object as it was read. The default stands for none.
+#[derive(Clone, Default)]
+pub(crate) struct Owner {
+    pub(crate) record: OwnerRecord,
+    pub(crate) heartbeat: Heartbeat,
+    /// A damaged object reads as none, so that it bars no restore. The next writer replaces it.
+    pub(crate) is_damaged: bool,
+    version: Option<Version>,
+}
+
+/// What tells standbys a primary that is idle from one that cannot archive.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    /// Every commit before `time_us` is archived at or below this.
+    pub(crate) lsn: u64,
+    pub(crate) time_us: i64,
+    /// The writer has stopped or paused there, and none takes over.
+    pub(crate) is_last: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    /// Random. A version is derived from the content, which must therefore never repeat.
+    nonce: u64,
+    /// Token, epoch and home.
+    owner: Option<(u64, u64, [u64; 3])>,
+    sealed_by: Option<u64>,
+    fences: Vec<(u64, u64)>,
+    departure: Option<StoredDeparture>,
+    heartbeat: Heartbeat,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoredDeparture(#[serde(with = "DepartureName")] pub(crate) Departure);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Departure", rename_all = "lowercase")]
+enum DepartureName {
+    Moved,
+    Rival,
+}
+
+impl Owner {
+    pub(crate) fn read(store: &Store) -> Result<Self> {
+        let Some((object, version)) = store.read_versioned(OBJECT)? else { return Ok(Self::default()) };
+        let (version, framed) = (Some(version), object.split_at_checked(checksum_line(&[]).len()));
+        let sound = framed.filter(|(line, json)| *line == checksum_line(json).as_bytes());
+        let Some(stored) = sound.and_then(|(_, json)| serde_json::from_slice::<Stored>(json).ok()) else {
+            return Ok(Self { is_damaged: true, version, ..Self::default() });
+        };
+        let record = OwnerRecord {
+            owner: stored.owner.map(|(token, epoch, [id, path, device])| ArchiveWriter {
+                token,
+                epoch: VolumeEpoch::new(epoch),
+                home: ClusterHome { id, path, device },
+            }),
+            sealed_by: stored.sealed_by,
+            fences: stored
+                .fences
+                .iter()
+                .map(|(epoch, end)| (VolumeEpoch::new(*epoch), Lsn::new(*end)))
+                .collect(),
+            departure: stored.departure.map(|departure| departure.0),
+        };
+        Ok(Self { record, heartbeat: stored.heartbeat, is_damaged: false, version })
+    }
+
+    /// Fails with `Conflict` if the object has changed since it was read.
+    pub(crate) fn write(&mut self, store: &Store) -> Result<()> {
+        let record = &self.record;
+        let stored = Stored {
+            nonce: getrandom::u64().map_err(|error| store.location.failed(error))?,
+            owner: record.owner.map(|ArchiveWriter { token, epoch, home }| {
+                (token, epoch.get(), [home.id, home.path, home.device])
+            }),
+            sealed_by: record.sealed_by,
+            fences: record.fences.iter().map(|(epoch, end)| (epoch.get(), end.get())).collect(),
+            departure: record.departure.map(StoredDeparture),
+            heartbeat: self.heartbeat,
+        };
+        let json = serde_json::to_vec(&stored).expect("numbers are JSON");
+        let object = [checksum_line(&json).into_bytes(), json].concat();
+        self.version = Some(store.replace(OBJECT, self.version.as_ref(), object)?);
+        Ok(())
+    }
+
+    /// Takes the void objects out of a listing, and returns them. Other kinds than these hold only what their writer had
+    /// confirmed as archived.
+    pub(crate) fn remove_void(&self, catalog: &mut Catalog) -> Vec<Name> {
+        let log = catalog.of(Kind::Log).chain(catalog.of(Kind::Gap));
+        let void: Vec<_> = log.filter(|name| self.record.voids(name.epoch, name.upto)).copied().collect();
+        void.iter().for_each(|name| catalog.remove(name));
+        void
+    }
+
+    /// Why the primary may have commits that will never come here.
+    pub(crate) fn departure(&self) -> Option<&'static str> {
+        self.record.departure.map(|departure| match departure {
+            Departure::Moved => "the primary, or a copy of it, has gone on without this archive",
+            Departure::Rival => {
+                "two copies of the primary have claimed this archive, and one has gone on in another folder \
+                 (if the right one archives here, run redoubt ctl backup claim there)"
+            }
+        })
+    }
+}
+
+fn checksum_line(json: &[u8]) -> String {
+    format!("{:08x}\n", crc32c::crc32c(json))
+}

@@ -1,0 +1,101 @@
+//! Compare-and-set on an object: by `If-Match` in a bucket, and under a lock in a directory.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write};
+use std::path::Path;
+
+use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
+
+use super::Store;
+use crate::error::{ArchiveError, Result};
+
+/// The object's ETag in a bucket, its content in a directory.
+#[derive(Clone)]
+pub(crate) struct Version(Vec<u8>);
+
+impl Store {
+    pub(crate) fn read_versioned(&self, name: &str) -> Result<Option<(Vec<u8>, Version)>> {
+        if let Some(root) = self.location.directory() {
+            let content = read_file(&root.join(name)).map_err(|error| self.location.failed(error))?;
+            return Ok(content.map(|content| (content.clone(), Version(content))));
+        }
+        self.ask(async {
+            let object = match self.objects.get(&self.path(name)).await {
+                Err(Error::NotFound { .. }) => return Ok(None),
+                object => object?,
+            };
+            let version = Version(object.meta.e_tag.clone().unwrap_or_default().into());
+            Ok(Some((object.bytes().await?.into(), version)))
+        })
+    }
+
+    /// Writes an object that is still at this version, or absent.
+    pub(crate) fn replace(
+        &self,
+        name: &str,
+        expected: Option<&Version>,
+        content: Vec<u8>,
+    ) -> Result<Version> {
+        let conflict = || ArchiveError::Conflict(self.location.to_string());
+        if let Some(root) = self.location.directory() {
+            let is_done =
+                replace_file(root, name, expected, &content).map_err(|error| self.location.failed(error))?;
+            return is_done.then_some(Version(content)).ok_or_else(conflict);
+        }
+        let mode = expected.map_or(PutMode::Create, |Version(tag)| {
+            PutMode::Update(UpdateVersion { e_tag: Some(String::from_utf8_lossy(tag).into()), version: None })
+        });
+        match self.wait(self.objects.put_opts(&self.path(name), content.into(), mode.into())) {
+            Ok(put) => Ok(Version(put.e_tag.unwrap_or_default().into())),
+            Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => Err(conflict()),
+            Err(error) => Err(self.location.failed(error)),
+        }
+    }
+}
+
+fn read_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[u8]) -> io::Result<bool> {
+    let path = root.join(name);
+    // Flushed before the lock is taken: a writer that stands still in a flush must not keep its successor out.
+    let mut staged = tempfile::NamedTempFile::new_in(super::incoming(root)?)?;
+    staged.write_all(content)?;
+    super::give_to_owner_of(root, staged.path())?;
+    // Whoever may read the folder, as a standby under another user does, may read this.
+    staged.as_file().set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
+    staged.as_file().sync_all()?;
+    let lock = File::options().append(true).create(true).open(path.with_extension("lock"))?;
+    super::give_to_owner_of(root, &path.with_extension("lock"))?;
+    match lock.try_lock() {
+        Err(TryLockError::WouldBlock) => return Ok(false),
+        locked => locked?,
+    }
+    if read_file(&path)?.as_ref() != expected.map(|version| &version.0) {
+        return Ok(false);
+    }
+    staged.persist(&path)?;
+    drop(lock);
+    File::open(root)?.sync_all().map(|()| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_expected_version_is_replaced() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path().to_owned().into()).expect("a store");
+        let first = store.replace("key", None, b"1".into()).expect("it is absent");
+        store.replace("key", Some(&first), b"2".into()).expect("it is unchanged");
+        for stale in [None, Some(&first)] {
+            assert!(matches!(store.replace("key", stale, b"3".into()), Err(ArchiveError::Conflict(_))));
+        }
+        assert_eq!(store.read_versioned("key").expect("read").expect("an object").0, b"2");
+    }
+}
