@@ -1,6 +1,6 @@
 //! Which master keys a directory needs.
 
-use crate::backup::{archiving, cloning};
+use crate::backup::{cloning, location};
 use crate::datadir::encryption;
 use crate::datadir::shared_config::{Scope, SharedConfig};
 use crate::datadir::topology::Topology;
@@ -27,9 +27,9 @@ impl KeyStatus {
         let read = |folder: &Path| {
             folder.is_dir().then(|| master_keys_in(folder)).transpose().context(folder.display())
         };
-        let archive = match std::fs::read_to_string(dir.join(archiving::LOCATION_FILE)) {
-            Ok(location) => read(&dir.join(location.trim_end()))?,
-            Err(_) => Some(BTreeSet::new()),
+        let archive = match location::last_folder(dir) {
+            Some(folder) => read(&dir.join(folder))?,
+            None => Some(BTreeSet::new()),
         };
         Ok(Self { own, origin: read(&dir.join(cloning::ORIGIN))?.unwrap_or_default(), archive, is_standby })
     }

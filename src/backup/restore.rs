@@ -156,7 +156,8 @@ pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
     Some((kinds::TRANSACTION_STATUS, Time(time_us.saturating_add(ENGINE_EPOCH.0))))
 }
 
-pub(crate) fn write_files(dir: &Path, files: &Files) -> std::io::Result<()> {
+pub(crate) fn write_files(dir: &Path, files: &Files) -> Result<()> {
     let mut known = files.iter().filter(|(name, _)| archiving::FILES.contains(&name.as_str()));
-    known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))
+    known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))?;
+    Machine::read(dir)?.map_or(Ok(()), |_| crate::datadir::shared_config::publish_unchecked(dir))
 }

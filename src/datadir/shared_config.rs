@@ -125,8 +125,13 @@ pub(crate) fn publish(dir: &Path) -> Result<()> {
         return Err("only an instance of a cluster on several machines has files to publish".into());
     }
     settings::load_rules(dir, &settings::load_settings(&shared.start, true)?, None, true)?;
+    publish_unchecked(dir)
+}
+
+/// The same for restored files, which may name certificates that are still to be copied.
+pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
     let files = SharedFile::read_all(dir)?;
-    shared.change(|record, author| {
+    SharedConfig::of(dir)?.change(|record, author| {
         for file in &files {
             let values = file.values();
             keys_of(file, &values, record)

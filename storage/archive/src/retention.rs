@@ -8,7 +8,7 @@ use crate::name::{FullBase, Kind, Name};
 
 /// A full base backup is made when the changes since the last one take this part of its size,
 const CHANGES_PER_FULL: u64 = 4;
-/// or after so many retention times, so that deleted rows and old keys leave the archive.
+/// or after so many retention times, so that deleted rows leave the archive.
 const RETENTIONS_PER_FULL: u32 = 7;
 
 /// The settings that may change while a server runs.

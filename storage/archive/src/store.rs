@@ -18,7 +18,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
-use redoubt_crypto::MasterKeys;
+use redoubt_crypto::{KeyId, MasterKeys};
 use redoubt_page::Lsn;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -228,6 +228,13 @@ impl Store {
 
     pub(crate) fn is_encrypted(&self, name: &Name) -> Result<bool> {
         Ok(self.read(name)?.starts_with(ENCRYPTED_MAGIC))
+    }
+
+    /// Whether an object is encrypted as a new one would be.
+    pub(crate) fn has_current_key(&self, name: &Name) -> Result<bool> {
+        let object = self.read(name)?;
+        let used = KeyId::named_in(checked(name, &object)?).filter(|_| object.starts_with(ENCRYPTED_MAGIC));
+        Ok(used == redoubt_crypto::is_on().then(|| self.keys()).transpose()?.map(|keys| keys.current()))
     }
 
     fn keys(&self) -> Result<Arc<MasterKeys>> {

@@ -223,9 +223,11 @@ impl<'a> Shift<'a> {
             return Ok(());
         }
         let name = Name { parent: limits.parent(&self.folder.catalog, Time::now()), ..self.name(Kind::Base) };
-        // Its key may have been given up.
-        let is_readable = name.parent_images(0).is_some_and(|images| self.folder.store.get(&images).is_ok());
-        if is_readable { self.copy_from(name) } else { self.begin_full_base() }
+        // After a rotation, the old key must not be needed for longer than the retention time.
+        let is_usable = name
+            .parent_images(0)
+            .is_some_and(|images| self.folder.store.has_current_key(&images).unwrap_or(false));
+        if is_usable { self.copy_from(name) } else { self.begin_full_base() }
     }
 
     /// Gives up an incremental one that is under way.
