@@ -209,8 +209,10 @@ fn spawn(
     let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
     let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
     let pinned = PINNED.lock().expect("nothing panics under it").take();
-    let (pin, home) =
-        (pinned.map_or_else(|| new_pin(volume, &settings()), Ok)?, location::home(directory, &location)?);
+    let (pin, home) = (
+        pinned.map_or_else(|| new_pin(volume, &settings()), Ok)?,
+        location::home(volume, directory, &location)?,
+    );
     let server =
         Server { settings: Box::new(settings), directory: directory.into(), volume: volume.clone(), home };
     Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::Threads)

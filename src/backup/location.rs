@@ -5,7 +5,7 @@ use crate::datadir::directory;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::error::{Error, Result};
-use redoubt_archive::{Location, note_departure};
+use redoubt_archive::{Location, claimed_home, note_departure};
 use redoubt_client::{MetadataError, MetadataStore, Volume};
 use redoubt_protocol::ClusterHome;
 use serde::{Deserialize, Serialize};
@@ -86,8 +86,8 @@ pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Locati
 }
 
 /// What tells the cluster in this directory from its copies. An archive within the directory is copied with it, and then
-/// each copy has its own.
-pub(super) fn home(dir: &Path, location: &Location) -> Result<ClusterHome> {
+/// the copy passes for the original.
+pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterHome> {
     if let Some(machine) = Machine::read(dir)? {
         return Ok(ClusterHome { id: machine.cluster, ..ClusterHome::default() });
     }
@@ -101,8 +101,10 @@ pub(super) fn home(dir: &Path, location: &Location) -> Result<ClusterHome> {
     };
     let is_child =
         |archive: &&Path| archive.parent().is_some_and(|at| at.canonicalize().is_ok_and(|at| at == path));
-    if location.directory().filter(is_child).is_some_and(is_within) {
-        return Ok(ClusterHome::default());
+    if location.directory().filter(is_child).is_some_and(is_within)
+        && let Some(home) = claimed_home(volume.follow(0, || ()).metadata())
+    {
+        return Ok(home);
     }
     // No program can set a time of birth. Some file systems have none, and some renumber their inodes.
     let born = inode

@@ -119,8 +119,9 @@ impl Drop for RouterHandle {
 
 impl BoundRouter {
     pub(crate) fn new(start: &Start, settings: &Settings) -> Result<Self> {
-        let scaler =
-            settings::is_scaling(settings).then(|| Scaler::new(start.readers, settings)).transpose()?;
+        let scaler = settings::is_scaling(settings)
+            .then(|| Scaler::new(&start.directory, start.readers, settings))
+            .transpose()?;
         Ok(Self { addresses: Address::bind_all(start, settings)?, scaler })
     }
 

@@ -1,6 +1,6 @@
 //! Taking a folder of the archive and keeping it: the driver of [`OwnershipCore`].
 
-use redoubt_client::{Follower, MetadataError, VolumeError};
+use redoubt_client::{Follower, MetadataError, MetadataStore, VolumeError};
 use redoubt_page::{RecordRef, VolumeEpoch, records};
 use redoubt_protocol::{
     ArchiveClaim, ArchiveWriter, ClusterHome, Departure, FolderListing, Lineage, OwnerRecord, OwnershipCore,
@@ -152,6 +152,11 @@ impl OwnedFolder {
             false => Err(ArchiveError::Conflict(self.store.location.to_string())),
         }
     }
+}
+
+/// Where the last writer that archived has run.
+pub fn claimed_home(metadata: &dyn MetadataStore) -> Option<ClusterHome> {
+    decode(&metadata.read(KEY).ok()??.value).ok()?.home
 }
 
 /// Tells the standbys of a folder that the writer of this epoch archives elsewhere, or not at all.

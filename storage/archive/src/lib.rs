@@ -27,7 +27,7 @@ mod writing;
 pub use archiver::{Archiver, Host, LogPin, Request, Status, Stop};
 pub use base::Manifest;
 pub use catalog::{Catalog, Window};
-pub use claim::note_departure;
+pub use claim::{claimed_home, note_departure};
 pub use error::ArchiveError;
 pub use keys::master_keys_in;
 pub use location::Location;

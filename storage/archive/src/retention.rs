@@ -34,12 +34,13 @@ impl Limits {
         log_bytes >= catalog.base_bytes(&base.full()).max(self.size_bytes / 6) || (is_old && log_bytes > 0)
     }
 
-    /// What the next base backup builds on, unless it should be a full one.
-    pub(crate) fn parent(&self, catalog: &Catalog, now: Time) -> Option<FullBase> {
+    /// What a base backup of so many parts builds on, unless it should be a full one.
+    pub(crate) fn parent(&self, catalog: &Catalog, parts: u64, now: Time) -> Option<FullBase> {
         let base = catalog.of(Kind::Base).next_back()?;
         let changed_bytes =
             base.parent.map_or(0, |_| catalog.base_bytes(base)) + log_bytes_since(catalog, base);
-        let is_near = changed_bytes < catalog.base_bytes(&base.full()) / CHANGES_PER_FULL;
+        let is_near = changed_bytes < catalog.base_bytes(&base.full()) / CHANGES_PER_FULL
+            && parts <= base.full().part + base.full().part / CHANGES_PER_FULL;
         (is_near && now.since(base.full().time) < self.retention * RETENTIONS_PER_FULL)
             .then(|| base.as_parent())
     }

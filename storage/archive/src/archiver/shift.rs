@@ -222,7 +222,9 @@ impl<'a> Shift<'a> {
         if self.copying.is_some() {
             return Ok(());
         }
-        let name = Name { parent: limits.parent(&self.folder.catalog, Time::now()), ..self.name(Kind::Base) };
+        let parts = self.pages_in_use()?.div_ceil(PART_PAGES);
+        let name =
+            Name { parent: limits.parent(&self.folder.catalog, parts, Time::now()), ..self.name(Kind::Base) };
         // After a rotation, the old key must not be needed for longer than the retention time.
         let is_usable = name
             .parent_images(0)
@@ -240,10 +242,13 @@ impl<'a> Shift<'a> {
 
     /// Goes on with a base backup at `name.part`.
     fn copy_from(&mut self, name: Name) -> Result<()> {
-        let first = self.worker.follower.read_pages(&[PageId::new(0)])?;
-        let pages = name.part * PART_PAGES..self.worker.host.pages_in_use(&first[0]);
+        let pages = name.part * PART_PAGES..self.pages_in_use()?;
         self.copying = Some(Copying { name, pages });
         Ok(())
+    }
+
+    fn pages_in_use(&self) -> Result<u64> {
+        Ok(self.worker.host.pages_in_use(&self.worker.follower.read_pages(&[PageId::new(0)])?[0]))
     }
 
     fn copy_part(&mut self, limits: &Limits) -> Result<()> {
