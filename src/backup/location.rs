@@ -32,7 +32,9 @@ struct Noted {
 /// The folder of a directory's cluster.
 pub(crate) fn last_folder(dir: &Path) -> Option<String> {
     let shared = || in_metadata(&*Cluster::read(dir).ok()?.metadata().ok()?);
-    matches!(Machine::read(dir), Ok(Some(_))).then(shared).flatten().or_else(|| in_file(dir))
+    // A read may write the member's copy of the metadata, which root must not do in another user's directory.
+    let is_own = dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
+    (is_own && matches!(Machine::read(dir), Ok(Some(_)))).then(shared).flatten().or_else(|| in_file(dir))
 }
 
 pub(crate) fn in_metadata(metadata: &dyn MetadataStore) -> Option<String> {
