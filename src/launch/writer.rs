@@ -130,7 +130,7 @@ fn serve(
     });
     if let Some(((listeners, _socket_files), sessions)) = kept {
         tracing::info!(sessions_kept = sessions.len(), "starting again");
-        archiving::stop(false);
+        archiving::stop(redoubt_archive::Stop::Handover);
         writing.stop()?;
         return restart::start_again_with(&listeners, sessions);
     }

@@ -4,6 +4,7 @@
 mod joining;
 mod loopback;
 mod metadata;
+mod restoring;
 
 use crate::histories::{History, SCHEMA, rounds};
 use crate::network::{self, CLIENTS, MACHINES, address, host, ip, namespace, output};

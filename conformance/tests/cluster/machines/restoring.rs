@@ -1,0 +1,106 @@
+//! Restores, standbys, snapshots, clones and backtracks of a cluster on several machines.
+
+use super::loopback::{NODES, Site, refused};
+use crate::wait;
+use redoubt_conformance::{Server, redoubt_binary};
+use std::fs;
+
+const ROWS: &str = "SELECT count(*) FROM t";
+
+/// A server on one machine whose files have it archive, with a table of several protection groups.
+fn one_machine(site: &Site) -> Server {
+    let server = Server::start(&site.home.join("old"));
+    server.psql("ALTER SYSTEM SET archive_mode = on");
+    server.psql("ALTER SYSTEM SET archive_timeout = '1h'");
+    server.psql(&format!("ALTER SYSTEM SET redoubt.archive_location = '{}/archive'", site.home.display()));
+    server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 5000) n");
+    let server = Server::start(&server.kill());
+    server.psql("SELECT pg_create_restore_point('p')");
+    server
+}
+
+/// The directory of the instance that is the reader, once there is one.
+fn reader(site: &Site) -> &'static str {
+    let sql = "SELECT aurora_db_instance_identifier() FROM pg_stat_replication WHERE state = 'streaming'";
+    let mut writer = String::new();
+    wait("a reader follows", || {
+        writer = site.sql(sql);
+        !writer.is_empty()
+    });
+    if site.home.join("i1").join(writer).exists() { "i2" } else { "i1" }
+}
+
+#[test]
+fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
+    let mut site = Site::initialised();
+    let old = one_machine(&site);
+    old.psql("DELETE FROM t WHERE n > 4000");
+    assert_eq!(old.stop(), Some(0));
+    site.start(NODES);
+    // It is killed once the volume has grown, unless it ends first.
+    let mut killed = std::process::Command::new(redoubt_binary());
+    killed.args(["restore", "--from", "old", "-D", "lost"]).envs(&site.environment).current_dir(&site.home);
+    let mut killed = killed.spawn().expect("the binary starts");
+    let all_keys = r#"{"key": "AA==", "range_end": "AA==", "keys_only": true}"#;
+    wait("a second group is made", || {
+        let keys = site.ask_etcd("kv/range", all_keys).expect("etcd answers");
+        let decode = format!("echo '{keys}' | grep -o 'key\":\"[^\"]*' | cut -c7- | base64 -d");
+        site.shell(&decode).is_ok_and(|keys| keys.contains("group-00000001"))
+    });
+    killed.kill().and_then(|()| killed.wait()).expect("it ends");
+    site.start("i2");
+    let other = site.run("restore --from old -D i1 --name p");
+    if !other.as_ref().is_err_and(|error| error.contains("has a volume already")) {
+        refused(other, "restore that, or make a new cluster");
+        wait("the instance waits", || site.log("i2").contains("waiting for redoubt restore"));
+        site.run("restore --from old -D i1").expect("restored");
+    }
+    site.start("i1");
+    assert_eq!(site.sql(ROWS), "4000");
+    refused(site.run("restore --from old -D again"), "has a volume already");
+
+    let far = reader(&site);
+    let run = |words: &str| site.run(&words.replace("FAR", far)).expect(words);
+    run("ctl backup create -D FAR");
+    run("ctl snapshot create s -D FAR");
+    site.sql("DELETE FROM t WHERE n > 10");
+    run("ctl clone clone -D FAR");
+    run("restore --from FAR -D local --snapshot s");
+    for (name, rows) in [("clone", "10"), ("local", "4000")] {
+        assert_eq!(Server::start(&site.home.join(name)).psql(ROWS), rows);
+    }
+    run("backtrack -D FAR --snapshot s");
+    reader(&site);
+    for instance in [1, 2] {
+        crate::Client::connect(site.port(instance) + 2).check(ROWS, "4000");
+    }
+    run("ctl backup verify -D FAR");
+}
+
+#[test]
+fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
+    let mut site = Site::initialised();
+    let old = one_machine(&site);
+    site.run("restore --standby --from old -D i1").expect("a standby");
+    site.start(&format!("i1 i2 {NODES}"));
+    assert_eq!(site.sql(ROWS), "5000");
+    old.psql("DELETE FROM t WHERE n > 4000");
+    assert_eq!(old.stop(), Some(0));
+    assert!(site.run("ctl promote -D i1").expect("promoted").contains("nothing is lost"));
+    assert!(!fs::exists(site.home.join("i1/origin")).expect("a directory"));
+    assert_eq!(site.sql(ROWS), "4000");
+
+    let (far, _) = (reader(&site), site.sql("SELECT pg_switch_wal()"));
+    site.run(&format!("restore --standby --from {far} -D back")).expect("a standby");
+    let back = Server::start(&site.home.join("back"));
+    site.stop(if far == "i1" { "i2" } else { "i1" });
+    refused(site.run("ctl promote -D back"), "not been stopped");
+    let id = if far == "i1" { 1 } else { 2 };
+    wait("the other takes over", || site.attempt(id, "DELETE FROM t WHERE n > 10").is_ok());
+    wait("it is alone", || {
+        site.attempt(id, "SELECT count(*) FROM aurora_replica_status()") == Ok("1".into())
+    });
+    site.stop(far);
+    assert!(site.run("ctl promote -D back").expect("promoted").contains("nothing is lost"));
+    assert_eq!(back.psql(ROWS), "10");
+}
