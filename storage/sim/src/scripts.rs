@@ -26,6 +26,8 @@ pub enum Script {
     FullSegmentsAway,
     /// A writer paces its batches, peers cannot help each other, and one node after the other falls silent.
     LeadersFallSilent,
+    /// Another opener takes an epoch while the writer makes a new segment, and no segment hears of it.
+    DeposedWhileReplacing,
     /// A zone and one more node lose their disks, perhaps during a replacement, while two survivors lag and writers change.
     ZonePlusOneLost,
     /// Three nodes are given up and return, perhaps with the old writer, to a store that has forgotten the repair.
@@ -45,6 +47,7 @@ impl Script {
         Script::ReplacedWhileOnePauses,
         Script::FullSegmentsAway,
         Script::LeadersFallSilent,
+        Script::DeposedWhileReplacing,
         Script::ZonePlusOneLost,
         Script::GivenUpComeBack,
         Script::TooManyGivenUp,
@@ -64,6 +67,7 @@ impl Script {
             Script::ReplacedWhileOnePauses => "replaced-while-one-pauses",
             Script::FullSegmentsAway => "full-segments-away",
             Script::LeadersFallSilent => "leaders-fall-silent",
+            Script::DeposedWhileReplacing => "deposed-while-replacing",
             Script::ZonePlusOneLost => "zone-plus-one-lost",
             Script::GivenUpComeBack => "given-up-come-back",
             Script::TooManyGivenUp => "too-many-given-up",
@@ -97,6 +101,7 @@ impl World {
             Script::ReplacedWhileOnePauses => self.replaced_while_one_pauses(),
             Script::FullSegmentsAway => self.full_segments_away(),
             Script::LeadersFallSilent => self.leaders_fall_silent(),
+            Script::DeposedWhileReplacing => self.deposed_while_replacing(),
             Script::ZonePlusOneLost => self.zone_plus_one_lost(),
             Script::GivenUpComeBack => self.given_up_come_back(),
             Script::TooManyGivenUp => self.too_many_given_up(),

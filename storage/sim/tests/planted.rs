@@ -58,7 +58,7 @@ fn wrong_repairs_are_caught() {
     for (planted, script) in [
         (Planted::RepairedVoteAtOnce, Script::ZonePlusOneLost),
         (Planted::TimeoutTakenForNamed, Script::ZonePlusOneLost),
-        (Planted::DeposedNames, Script::ZonePlusOneLost),
+        (Planted::DeposedNames, Script::DeposedWhileReplacing),
         (Planted::RepairFromTooFew, Script::TooManyGivenUp),
         (Planted::SilenceTakenForLoss, Script::GivenUpComeBack),
         (Planted::StoreBelieved, Script::GivenUpComeBack),

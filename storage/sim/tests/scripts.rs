@@ -66,6 +66,11 @@ fn given_up_come_back() {
 }
 
 #[test]
+fn deposed_while_replacing() {
+    assert_eq!(first_failure(Script::DeposedWhileReplacing, 0..6), None);
+}
+
+#[test]
 fn too_many_given_up() {
     assert_eq!(first_failure(Script::TooManyGivenUp, 0..4), None);
 }

@@ -191,6 +191,18 @@ impl World {
         self.go_on_for(200_000);
     }
 
+    pub(super) fn deposed_while_replacing(&mut self) {
+        self.lose_disk(0);
+        self.go_on_to(ChangeStep::Creating);
+        self.go_on_for_up_to(20_000);
+        let (hidden, next) = (self.network.new_block(), Party::Compute(self.metadata.epoch.next()));
+        self.part(hidden, &Vec::from_iter(0..FOUNDERS), [next]);
+        self.start_compute();
+        self.go_on_for(100_000);
+        self.network.unblock(hidden);
+        self.expect_commit(LIMIT_US);
+    }
+
     pub(super) fn too_many_given_up(&mut self) {
         let (away, [fourth, left @ ..]) = self.zone_plus_one();
         let lag = self.let_lag(&left);
