@@ -7,6 +7,7 @@ pub(crate) mod location;
 pub(crate) mod offline;
 pub(crate) mod reservation;
 pub(crate) mod restore;
+pub(crate) mod salvage;
 
 use redoubt_client::{MetadataError, MetadataStore};
 

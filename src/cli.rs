@@ -11,6 +11,7 @@ mod nodes;
 mod output;
 mod reference;
 mod restore;
+mod salvage;
 mod start;
 mod status;
 
@@ -51,6 +52,8 @@ enum Command {
     Ctl(ctl::Command),
     /// Makes a new data directory from an archive, as of any moment in it.
     Restore(restore::Arguments),
+    /// Makes a new data directory from too few storage nodes, and says what may be missing.
+    Salvage(salvage::Arguments),
     /// Takes a cluster back to a moment of its archive, in place, or forward again.
     Backtrack(restore::BacktrackArguments),
     /// Prints the script that completes these commands in a shell.
@@ -95,6 +98,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Ctl(command) => ctl::run(command),
         Command::Restore(arguments) => restore::run(arguments),
+        Command::Salvage(arguments) => salvage::run(arguments),
         Command::Backtrack(arguments) => restore::backtrack(arguments),
         Command::Completions { shell } => {
             output::print(&reference::completions(shell, &Arguments::command()))

@@ -81,23 +81,36 @@ pub(crate) fn make_directory<T>(
     joining: Option<&Joining>,
     make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
 ) -> Result<T> {
-    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(format!("directory \"{}\" is not empty", dir.display()).into());
-    }
+    check_empty(dir)?;
     let (archive, plan) = target.plan(from)?;
     if let Some(metadata) = joining.map(metadata_of).transpose()?
         && Reservation::read(&*metadata)?.has_data(&*metadata)?
     {
         return Err(reservation::has_a_volume());
     }
+    make_whole(dir, mode, joining, |unfinished| make(&archive, &plan, unfinished, mode))
+}
+
+pub(crate) fn check_empty(dir: &Path) -> Result<()> {
+    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(format!("directory \"{}\" is not empty", dir.display()).into());
+    }
+    Ok(())
+}
+
+/// Has `fill` work in a folder of an empty directory, and moves the result up.
+pub(crate) fn make_whole<T>(
+    dir: &Path,
+    mode: Mode,
+    joining: Option<&Joining>,
+    fill: impl FnOnce(&Path) -> Result<T>,
+) -> Result<T> {
     let unfinished = dir.join(UNFINISHED);
     let failed = format!("could not make directory \"{}\"", dir.display());
     crate::datadir::permissions::create(dir).and_then(|()| fs::create_dir(&unfinished)).context(&failed)?;
-    let report = begin(&unfinished, joining)
-        .and_then(|()| make(&archive, &plan, &unfinished, mode))
-        .inspect_err(|_| {
-            let _in_vain = fs::remove_dir_all(&unfinished);
-        })?;
+    let report = begin(&unfinished, joining).and_then(|()| fill(&unfinished)).inspect_err(|_| {
+        let _in_vain = fs::remove_dir_all(&unfinished);
+    })?;
     if joining.is_none() {
         directory::finish(&unfinished, mode).context(&failed)?;
     }

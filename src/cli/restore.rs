@@ -161,7 +161,7 @@ pub(super) fn promote(arguments: PromoteArguments) -> Result<()> {
     output::either(arguments.json, &report, &format!("{}\n", report.message))
 }
 
-fn how_to_start(dir: &Path, processes: bool) -> String {
+pub(super) fn how_to_start(dir: &Path, processes: bool) -> String {
     format!(
         "start it with: redoubt start -D {}{}\n",
         dir.display(),

@@ -104,11 +104,15 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
 }
 
 /// On several machines nodes are drained, and a writer may reach etcd but not them.
-fn watch_nodes(state: &State, volume: &Volume) -> Result<()> {
+fn watch_nodes(
+    state: &State,
+    volume: &Volume,
+    follow_placement: impl Fn(&Volume) -> Result<()>,
+) -> Result<()> {
     let mut begun = std::time::Instant::now();
     while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF || state.status().members.len() < 2 {
         // Without the metadata store no other instance could take over, and this one could not start again.
-        if volume.follow_placement().is_err() {
+        if follow_placement(volume).is_err() {
             begun = std::time::Instant::now();
         }
         std::thread::park_timeout(CUT_OFF / 20);
@@ -166,7 +170,8 @@ impl Run {
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
             volume.ask_for_confirmation();
-            self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume));
+            let follower = self.nodes.placement_follower(settings);
+            self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume, follower));
         }
         self.state.complete_takeover(storage.volume.volume_epoch())?;
         Ok((storage, log))

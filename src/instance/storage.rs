@@ -72,6 +72,21 @@ impl Nodes {
         Ok(Self { cluster: cluster.clone(), metadata, transport, receiver })
     }
 
+    /// For a writer on several machines: each call tells its volume which nodes are active, and which are spares.
+    pub(crate) fn placement_follower(&self, settings: &Settings) -> impl Fn(&Volume) -> Result<()> + use<> {
+        let (metadata, after_s) = (self.metadata.clone(), settings.int(Parameter::ReplaceAfter) as u64);
+        move |volume| {
+            volume.follow_placement()?;
+            let joined = Registry::read(&*metadata)?
+                .nodes
+                .iter()
+                .map(|node| (node.node(), node.protocol_zone()))
+                .collect();
+            volume.set_spares(joined, (after_s > 0).then(|| Duration::from_secs(after_s)));
+            Ok(())
+        }
+    }
+
     pub(crate) fn read_only(&self) -> Result<Arc<ReadOnlyVolume>> {
         ReadOnlyVolume::open(self.metadata.clone(), self.transport.clone(), &self.receiver)
             .map_err(Error::from)

@@ -4,6 +4,7 @@
 mod joining;
 mod loopback;
 mod metadata;
+mod repair;
 mod restoring;
 
 use crate::histories::{History, SCHEMA, rounds};

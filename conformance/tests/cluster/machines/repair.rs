@@ -1,0 +1,171 @@
+//! Storage nodes that are lost for good: repair from three segments, spares, added nodes, and salvage from fewer.
+
+use super::loopback::{NODES, Site, refused};
+use crate::{Client, Cluster, wait};
+use redoubt_conformance::{Server, members};
+use serde_json::Value;
+use std::path::Path;
+
+/// Rows in several protection groups of 1,024 pages.
+const FILL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor = 10);
+    INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 1500) i";
+const SUM: &str = "SELECT sum(i) FROM t";
+const FILLED: &str = "1125750";
+/// The first is for a new directory only.
+const PROCESSES: [&str; 4] =
+    ["--segment-pages=1024", "--processes", "-credoubt.shards=1", "-crestart_after_crash=off"];
+
+fn filled_site() -> Site {
+    let mut site = Site::initialised();
+    site.start(NODES);
+    site.start("i1");
+    site.sql(FILL);
+    site
+}
+
+fn wait_for_six_copies(dir: &Path) {
+    wait("six copies", || {
+        let status = members::status(dir);
+        members::groups(&status).len() > 1 && (1..=6).all(|node| members::is_complete(&status, node))
+    });
+}
+
+/// Waits until each group has six complete segments, and their nodes and whether they are full satisfy `is_so`.
+fn wait_for_layout(site: &Site, is_so: impl Fn(&[(u64, bool)]) -> bool) {
+    wait("the layout", || {
+        let (status, mut layout) = (members::status(&site.home.join("i1")), Vec::new());
+        for group in members::groups(&status).iter().filter(|group| group["change"].is_null()) {
+            let is_complete = |s: &&Value| s["ready"] == true && s["scl"].as_u64() >= group["tail"].as_u64();
+            let complete = group["segments"].as_array().into_iter().flatten().filter(is_complete);
+            layout.extend(complete.map(|s| (s["node"].as_u64().expect("a number"), s["full"] == true)));
+        }
+        layout.len() == 6 * members::groups(&status).len().max(1) && is_so(&layout)
+    });
+}
+
+#[test]
+fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
+    let site = Site::new();
+    let dir = site.home.join("data");
+    let server = Server::start_with(&dir, site.port(1), &PROCESSES);
+    server.psql(FILL);
+    server.stop();
+    site.shell("rm -r data/node-{1,2,3}").expect("removed");
+    let server = Server::start_with(&dir, site.port(1), &PROCESSES[1..]);
+    assert_eq!(server.psql(SUM), FILLED);
+    wait_for_six_copies(&dir);
+
+    // Only the new segments are left.
+    let mut client = Client::connect(server.port);
+    (4..=6).for_each(|node| members::kill_9(&dir, &format!("node-{node}")));
+    site.shell("rm -r data/node-{4,5,6}").expect("removed");
+    client.send("INSERT INTO t VALUES (1)");
+    let nodes = ["4", "5", "6"].map(|node| members::Member::start(&dir, &["--node", node]));
+    client.answer().expect("the commit that waited");
+    wait_for_six_copies(&dir);
+    drop((client, server.stop(), nodes));
+    let server = Server::start_with(&dir, site.port(1), &PROCESSES[1..]);
+    assert_eq!(server.psql(SUM), "1125751");
+    server.stop();
+}
+
+#[test]
+fn an_opening_replaces_three_drained_nodes_which_then_come_back() {
+    let mut site = filled_site();
+    site.stop("i1 n1 n2 n3");
+    site.start("i1 n7 n8 n9");
+    for step in ["add 7", "add 8", "add 9", "drain 1", "drain 2", "drain 3"] {
+        site.run(&format!("ctl node {step} -D i1")).expect(step);
+    }
+    site.sql("INSERT INTO t VALUES (1)");
+    wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
+    site.stop("i1 n5 n6");
+    site.start("n1 n2 n3 i1");
+    assert_eq!(site.sql(SUM), "1125751");
+    wait("a node that was given up learns of it", || {
+        let status = members::status(&site.home.join("n1"));
+        let own = status["nodes"].as_array().into_iter().flatten().find(|node| node["node"] == 1);
+        own.is_some_and(|node| node["segments"][0]["membership_epoch"].as_u64() > Some(1))
+    });
+}
+
+#[test]
+fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
+    let mut site = filled_site();
+    site.sql("ALTER SYSTEM SET redoubt.replace_after_s = 3");
+    site.stop("i1");
+    site.start("i1");
+    wait_for_layout(&site, |_| true);
+    let mut client = Client::connect(site.port(1));
+    site.stop("n1 n2 n3");
+    client.check(SUM, FILLED);
+    site.start("n7 n8 n9");
+    client.run("INSERT INTO t VALUES (1)");
+    wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
+    wait("the nodes that stay away are spares", || site.run("ctl node remove 2 -D i1").is_ok());
+
+    site.start("n1");
+    // It is a spare again if the writer is slow to reach it.
+    wait_for_layout(&site, |layout| {
+        site.run("ctl node add 1 -D i1").expect("added");
+        layout.contains(&(1, true)) && layout.contains(&(1, false))
+    });
+    site.stop("i1 n5 n9");
+    site.start("i1");
+    assert_eq!(site.sql(SUM), "1125751");
+}
+
+#[test]
+fn reads_go_on_while_maintenance_waits_for_a_write_quorum() {
+    let cluster = Cluster::start(0, &["autovacuum=off"]);
+    let mut client = cluster
+        .writer()
+        .after(FILL)
+        .after("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
+    client.run("DELETE FROM emptied");
+    let paused = ["node-4", "node-5", "node-6"].map(|node| cluster.pause(node));
+    let waiting = ["VACUUM emptied", "ANALYZE t", "CREATE INDEX ON indexed (i)"].map(|sql| {
+        let mut other = cluster.writer();
+        other.send(sql);
+        let waits = format!(
+            "SELECT wait_event = 'QuorumCommit' OR state = 'idle' FROM pg_stat_activity WHERE query = '{sql}'"
+        );
+        wait(sql, || client.run(&waits) == "t");
+        other
+    });
+    cluster.writer().check(SUM, FILLED);
+    client.check("SELECT (SELECT count(*) FROM emptied), count(*) FROM indexed", "0|1500");
+    drop(paused);
+    for mut other in waiting {
+        other.answer().expect("it ends");
+    }
+}
+
+#[test]
+fn two_nodes_or_one_are_salvaged() {
+    let site = Site::new();
+    let dir = site.home.join("data");
+    let server = Server::start_with(&dir, site.port(1), &PROCESSES);
+    server.psql(FILL);
+    wait_for_six_copies(&dir);
+    refused(site.run("salvage --from data -D new"), "stop the storage nodes first");
+    // The full segments on node 1 miss a commit that the tails on node 2 have.
+    ["node-1", "node-4"].into_iter().for_each(|node| members::kill_9(&dir, node));
+    server.psql("UPDATE t SET i = 0 WHERE i IN (1, 1500)");
+    server.stop();
+    for (lost, new, expect) in [("{3,4,5,6}", "two", "1124249"), ("2", "one", FILLED)] {
+        site.shell(&format!("rm -r data/node-{lost}")).expect("removed");
+        let said = site.run(&format!("salvage --from data -D {new}")).expect("salvaged");
+        for words in ["the last transaction committed at", "missing", "the copy is consistent"] {
+            assert!(said.contains(words), "{said}");
+        }
+        let server = Server::start(&site.home.join(new));
+        server.psql("INSERT INTO t VALUES (0)");
+        assert_eq!(server.psql(SUM), expect);
+        server.stop();
+    }
+    refused(site.run("salvage --from data -D one"), "is not empty");
+    refused(site.run("salvage --from data one -D new"), "different volumes");
+    site.shell("rm -r data/node-1").expect("removed");
+    refused(site.run("salvage --from data -D new"), "hold no segment");
+}

@@ -1,0 +1,138 @@
+//! `redoubt salvage`: a new data directory from the storage nodes that are left, when they are too few to open the volume.
+//!
+//! The result is another volume, so the old one can still be opened if more nodes turn up.
+
+use crate::backup::archiving::{ENGINE_EPOCH, FILES};
+use crate::backup::cloning::ORIGIN;
+use crate::backup::offline::{self, NewVolume};
+use crate::backup::restore::{self, AsOf};
+use crate::datadir::directory::{self, Mode};
+use crate::datadir::encryption;
+use crate::error::{Context, Error, Result};
+use crate::progress;
+use redoubt_archive::{Manifest, Position, Time, fill_volume};
+use redoubt_buffer::pages_in_use;
+use redoubt_io::portable::{PortableOptions, PortableStorage};
+use redoubt_io::{DirectoryLock, Within, block_on};
+use redoubt_node::{Remains, Salvage, ShardError};
+use redoubt_page::{Page, PageId, PgId};
+use redoubt_session::settings::Settings;
+use serde::Serialize;
+use std::cell::{Cell, RefCell};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+type Files = Within<PortableStorage>;
+
+/// What was salvaged. Whatever committed after `as_of` is missing.
+#[derive(Serialize)]
+pub(crate) struct Report {
+    #[serde(flatten)]
+    pub(crate) as_of: AsOf,
+    /// Whether every page is there, and as of that moment.
+    pub(crate) consistent: bool,
+    /// A later position that the nodes know to have been durable.
+    pub(crate) known_durable: Option<String>,
+    pub(crate) groups: Vec<GroupReport>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct GroupReport {
+    pub(crate) pg: u32,
+    pub(crate) nodes: Vec<u16>,
+    /// Changes after this position may be missing, if it is before the others'.
+    pub(crate) behind_at: Option<String>,
+    pub(crate) missing_pages: u64,
+    /// Pages that hold changes from after the report's moment.
+    pub(crate) newer_pages: u64,
+}
+
+/// Makes `directory` from the nodes in the `sources`, none of which may run.
+pub(crate) fn run(sources: &[PathBuf], directory: &Path, mode: Mode) -> Result<Report> {
+    restore::check_empty(directory)?;
+    let (mut locks, mut shards) = (Vec::new(), Vec::new());
+    for source in sources {
+        shards.extend(open_nodes(source, &mut locks)?);
+    }
+    let salvage = block_on(Salvage::survey(&shards)).map_err(|error| error.to_string())?;
+    let control = block_on(salvage.page(PageId::new(0))).filter(|page| page.is_initialised()).ok_or(
+        "none of these nodes has the volume's first page; it takes a full segment of protection group 0",
+    )?;
+    let segment_pages = salvage.geometry.segment_pages();
+    restore::check(&Manifest { format_version: directory::FORMAT_VERSION, segment_pages }, &control)?;
+    restore::make_whole(directory, mode, None, |dir| {
+        let read =
+            |name: &str| Some((name.to_owned(), fs::read_to_string(sources.first()?.join(name)).ok()?));
+        restore::write_files(dir, &FILES.into_iter().filter_map(read).collect())?;
+        write_volume(&salvage, pages_in_use(&control), dir, mode)
+    })
+}
+
+/// The shards of all nodes in a directory. Those that cannot be read are left out.
+fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remains<Files>>> {
+    let mode = Mode::of(source).ok_or_else(|| Error::NoCluster(source.into()))?;
+    directory::examine(source, mode)?;
+    if source.join(ORIGIN).exists() {
+        return Err(format!("\"{}\" is a clone whose nodes lack its origin's pages", source.display()).into());
+    }
+    let mut homes = vec![(directory::volume_dir(source), directory::volume_dir(source))];
+    for entry in fs::read_dir(source)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with("node-") {
+            homes.push((entry.path(), entry.path().join("data")));
+        }
+    }
+    let (cipher, mut shards) = (encryption::cipher_of(source)?, Vec::new());
+    for (home, files) in homes.into_iter().filter(|(_, files)| files.is_dir()) {
+        locks.push(DirectoryLock::acquire(&home).context("stop the storage nodes first")?);
+        let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
+        for storage in redoubt_embedded::shard_storages(&PortableStorage::open(&files, options)?, 1)? {
+            match block_on(Remains::open(Rc::new(storage), cipher)) {
+                Ok(shard) => shards.push(shard),
+                Err(ShardError::Absent) => {}
+                Err(error) => tracing::warn!(%error, "a shard in \"{}\" is left out", files.display()),
+            }
+        }
+    }
+    Ok(shards)
+}
+
+fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &Path, mode: Mode) -> Result<Report> {
+    let (point, last_page) = (salvage.point, PageId::new(page_count.saturating_sub(1)));
+    let describe = |pg: PgId| GroupReport {
+        pg: pg.get(),
+        nodes: salvage.nodes_of(pg).iter().map(|node| node.get()).collect(),
+        behind_at: salvage.complete_to(pg).filter(|lsn| *lsn < point).map(|lsn| Position(lsn).to_string()),
+        missing_pages: 0,
+        newer_pages: 0,
+    };
+    let groups = (0..=salvage.geometry.pg_of(last_page).get()).map(PgId::new).map(describe);
+    let (groups, last_commit_us) = (RefCell::new(Vec::from_iter(groups)), Cell::new(None));
+    let page = |id| {
+        let group = &mut groups.borrow_mut()[salvage.geometry.pg_of(id).get() as usize];
+        let found = block_on(salvage.page(id));
+        group.missing_pages += u64::from(found.is_none());
+        let page = found.unwrap_or_else(|| Page::absent(id));
+        group.newer_pages += u64::from(page.lsn() > point);
+        last_commit_us.set(last_commit_us.get().max(redoubt_txn::last_commit_time_us(&page)));
+        Ok(page)
+    };
+    let new = NewVolume {
+        segment_pages: salvage.geometry.segment_pages(),
+        base_lsn: point.max(salvage.known_durable),
+    };
+    offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
+        progress::show("writing", |progress| fill_volume(volume, page_count, page, progress))?;
+        Ok(volume.reserve_pages(last_page)?)
+    })?;
+    let groups = groups.into_inner();
+    Ok(Report {
+        as_of: AsOf::new(point, last_commit_us.get().map(|us: i64| Time(us.saturating_add(ENGINE_EPOCH.0)))),
+        consistent: groups
+            .iter()
+            .all(|group| group.behind_at.is_none() && group.missing_pages + group.newer_pages == 0),
+        known_durable: (salvage.known_durable > point).then(|| Position(salvage.known_durable).to_string()),
+        groups,
+    })
+}

@@ -1,0 +1,50 @@
+//! `redoubt salvage`.
+
+use crate::backup::salvage::{self, GroupReport, Report};
+use crate::cli::{output, restore};
+use crate::error::Result;
+use std::path::PathBuf;
+
+/// Arguments of `redoubt salvage`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// The directories of the storage nodes that are left, or that of a cluster on one machine. None may run.
+    #[arg(long, value_name = "DIR", required = true, num_args = 1..)]
+    from: Vec<PathBuf>,
+    /// The data directory to make; missing or empty.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// Makes a directory for `redoubt start --processes`.
+    #[arg(long)]
+    processes: bool,
+    /// One JSON document instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(Arguments { from, directory, processes, json }: Arguments) -> Result<()> {
+    let report = salvage::run(&from, &directory, super::mode(processes))?;
+    output::either(json, &report, &(describe(&report) + &restore::how_to_start(&directory, processes)))
+}
+
+fn describe(report: &Report) -> String {
+    let mut lines = vec![format!("salvaged to {}", report.as_of)];
+    lines.push(match &report.known_durable {
+        Some(lsn) => format!("later commits are missing: the volume had reached at least LSN {lsn}"),
+        None => "later commits may be missing: these nodes cannot tell whether there were any".into(),
+    });
+    for GroupReport { pg, behind_at, missing_pages, newer_pages, .. } in &report.groups {
+        lines.extend(
+            behind_at.iter().map(|lsn| format!("group {pg}: changes after LSN {lsn} may be missing")),
+        );
+        lines.extend((*missing_pages > 0).then(|| format!("group {pg}: {missing_pages} pages are missing")));
+        lines.extend(
+            (*newer_pages > 0).then(|| format!("group {pg}: {newer_pages} pages are of a later moment")),
+        );
+    }
+    lines.push(match report.consistent {
+        true => "the copy is consistent, and has every commit up to there\n".into(),
+        false => "the copy is NOT consistent: dump what can be read, and check it\n".into(),
+    });
+    lines.join("\n")
+}
