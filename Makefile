@@ -33,7 +33,7 @@ help:
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
-	@echo "make faults         twenty minutes of kills, pauses, partitions, full disks and damage under load; needs root  (FAULT_MINUTES=, SEED=)"
+	@echo "make faults         thirty minutes of accidents under load on one machine, thirty of pairs on three; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
 	@echo "make build          the binary alone: $(BIN)"
@@ -141,11 +141,12 @@ soak:
 	@tools/install-client
 	SOAK_MINUTES=$(MINUTES) cargo test --release --package redoubt-conformance --test server soak:: -- --nocapture
 
-FAULT_MINUTES ?= 20
+FAULT_MINUTES ?= 30
 faults: build
 	@tools/install-client
 	@tools/install-test-tools
-	FAULT_MINUTES=$(FAULT_MINUTES) FAULT_SEED=$(or $(SEED),1) cargo test --release --package redoubt-conformance --test faults accidents
+	FAULT_MINUTES=$(FAULT_MINUTES) FAULT_SEED=$(or $(SEED),1) cargo test --release --package redoubt-conformance --test faults -- \
+	    --test-threads=1 $(or $(ONLY),accidents)
 
 FAILOVERS ?= 100
 failover: build

@@ -2,6 +2,9 @@
 
 mod accidents;
 mod full_disk;
+#[path = "../cluster/network.rs"]
+mod network;
+mod pairs;
 
 use redoubt_conformance::{say_skipped, scratch_dir};
 use std::fs::{self, File};

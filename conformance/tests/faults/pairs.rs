@@ -1,0 +1,300 @@
+//! Accidents in pairs on three machines, while something else is under way. The operator has only the manual's commands.
+//! After each pair, six copies must return, and the cluster and a restore must have every acknowledged row. In the end all
+//! machines are lost, and new ones are filled from the archive.
+//!
+//! One round runs; with `FAULT_MINUTES` (`make faults`), rounds go on for so long. Each has a seed, from `FAULT_SEED` up.
+
+mod manual;
+mod rows;
+mod site;
+
+use crate::network::{self, CLIENTS, MACHINES, address, output};
+use crate::{Disk, NOISE, PATIENCE};
+use redoubt_conformance::{Dice, etcd, members};
+use rows::{Acknowledged, Rows};
+use site::{Site, instance};
+use std::fs::{self, File};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// Draws the loss of a machine and of a disk on another, which is what six copies are for.
+const DEFAULT_SEED: u64 = 62;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Accident {
+    /// A node comes back without its data.
+    DiskEmptied,
+    NodeLost,
+    MachineLost,
+    PowerCut,
+    PowerCutEverywhere,
+    Partition,
+    EtcdDown,
+    EtcdFromBackup,
+    EtcdLost,
+    StoreAway,
+    StoreFull,
+}
+
+/// No two different ones destroy more than a zone and one more node.
+const ACCIDENTS: [Accident; 11] = {
+    use Accident::*;
+    [
+        DiskEmptied,
+        NodeLost,
+        MachineLost,
+        PowerCut,
+        PowerCutEverywhere,
+        Partition,
+        EtcdDown,
+        EtcdFromBackup,
+        EtcdLost,
+        StoreAway,
+        StoreFull,
+    ]
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    Failover,
+    Growth,
+    Restore,
+    Upgrade,
+}
+
+/// What a seed stands for. The machines are counted from the writer's.
+#[derive(Debug)]
+struct Round {
+    activity: Activity,
+    accidents: [(Accident, usize); 2],
+}
+
+impl Round {
+    fn draw(dice: &mut Dice) -> Self {
+        let mut left = ACCIDENTS.to_vec();
+        let accidents = [(); 2].map(|()| (left.remove(dice.roll(left.len())), dice.roll(3)));
+        let activities = [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Upgrade];
+        Self { accidents, activity: *dice.pick(&activities) }
+    }
+
+    fn has(&self, accident: Accident) -> bool {
+        self.accidents.iter().any(|(drawn, _)| *drawn == accident)
+    }
+}
+
+struct Campaign {
+    site: Site,
+    store: Disk,
+    rows: Arc<Rows>,
+    /// What the archive is known to have.
+    archived: Acknowledged,
+    lost_nodes: Vec<u64>,
+    filling: Option<File>,
+}
+
+/// Repeats an attempt until it succeeds.
+#[track_caller]
+fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let begun = Instant::now();
+    loop {
+        match attempt() {
+            Ok(found) => return found,
+            Err(error) => assert!(begun.elapsed() < PATIENCE, "never: {what}: {error}"),
+        }
+        thread::park_timeout(Duration::from_millis(100));
+    }
+}
+
+fn sql(text: &str) -> String {
+    wait_for(text, || rows::ask(address(1, 5432), text))
+}
+
+fn archive_in(store: &Disk) -> String {
+    store.0.join("store/archive").display().to_string()
+}
+
+impl Campaign {
+    fn run(&mut self, seed: u64) {
+        let (mut dice, begun) = (Dice::new(seed), Instant::now());
+        let (round, directory) = (Round::draw(&mut dice), sql("SHOW data_directory"));
+        let writer = MACHINES.iter().position(|at| directory.ends_with(&instance(*at))).expect(&directory);
+        eprintln!("seed {seed}: {round:?}, with the writer in {directory}");
+        if dice.in_hundred(20) {
+            self.site.back_up_etcd();
+        }
+        let activity = self.begin(round.activity, *dice.pick(&MACHINES));
+        // These times are a part of the accidents: nothing that is checked depends on them.
+        for (accident, from_writer) in round.accidents {
+            thread::park_timeout(Duration::from_millis(1 << dice.roll(11)));
+            self.strike(accident, MACHINES[(writer + from_writer) % 3], &mut dice);
+        }
+        thread::park_timeout(Duration::from_millis(100 << dice.roll(8)));
+        self.mend(&round);
+        // An accident may interrupt it. What it claims to have done must hold.
+        let outcome = activity.join().expect("no panic");
+        if round.activity == Activity::Restore && outcome.is_ok() {
+            self.site.check_restored("meanwhile", self.archived);
+        }
+        self.check_cluster(*dice.pick(&MACHINES));
+        self.flush_archive();
+        output(&mut self.site.redoubt(CLIENTS, &self.restore_to("restored"))).expect("a restore");
+        self.site.check_restored("restored", self.archived);
+        let (rows, groups) =
+            (self.archived, members::groups(&wait_for("status", || self.site.status(1))).len());
+        eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
+    }
+
+    fn begin(&self, activity: Activity, machine: usize) -> JoinHandle<Result<String, String>> {
+        let ctl = |name| self.site.redoubt(machine, &manual::command(name, &[("-D", &instance(machine))]));
+        let mut command = match activity {
+            Activity::Failover => ctl("ctl failover"),
+            Activity::Upgrade => ctl("ctl upgrade"),
+            Activity::Restore => {
+                self.site.shell("rm -rf meanwhile");
+                self.site.redoubt(CLIENTS, &self.restore_to("meanwhile"))
+            }
+            Activity::Growth => {
+                // A row to a page, and so one protection group.
+                let grow = "INSERT INTO sparse SELECT substr(bytes, 1, 900) FROM (TABLE noise LIMIT 512) n, generate_series(1, 4)";
+                return thread::spawn(move || rows::ask(address(machine, 5432), grow));
+            }
+        };
+        thread::spawn(move || output(&mut command))
+    }
+
+    fn strike(&mut self, accident: Accident, machine: usize, dice: &mut Dice) {
+        let site = &mut self.site;
+        match accident {
+            Accident::DiskEmptied | Accident::NodeLost => {
+                // One of that machine's, unless the machine has just been lost.
+                let drawn = site.nodes.iter().min_by_key(|(_, at)| (**at != machine, dice.roll(100)));
+                let id = *drawn.expect("a node").0;
+                let name = site.node(id);
+                site.kill(&name);
+                site.shell(&format!("rm -rf {name}/node-{id}/data; sync -f {name}"));
+                if accident == Accident::NodeLost {
+                    site.nodes.remove(&id);
+                    self.lost_nodes.push(id);
+                }
+            }
+            Accident::MachineLost => self.lost_nodes.extend(site.replace_machine(machine)),
+            Accident::PowerCut => site.cut_power(&[machine]),
+            Accident::PowerCutEverywhere => {
+                site.kill("etcd");
+                site.cut_power(&MACHINES);
+            }
+            Accident::Partition => network::set_cut_off(machine, true),
+            Accident::EtcdDown => site.kill("etcd"),
+            Accident::EtcdFromBackup | Accident::EtcdLost => {
+                site.kill("etcd");
+                site.shell("rm -rf etcd");
+                if accident == Accident::EtcdFromBackup {
+                    site.shell("cp -a etcd.backup etcd");
+                }
+                site.start_etcd();
+            }
+            Accident::StoreAway => self.rename_store("store", "away"),
+            Accident::StoreFull => self.filling = Some(self.store.fill(0)),
+        }
+    }
+
+    /// Brings back what can come back, and then does what the manual says.
+    fn mend(&mut self, round: &Round) {
+        MACHINES.into_iter().for_each(|machine| network::set_cut_off(machine, false));
+        self.filling = None;
+        if round.has(Accident::StoreAway) {
+            self.rename_store("away", "store");
+        }
+        let site = &mut self.site;
+        let survivor = MACHINES.into_iter().find(|at| site.home.join(instance(*at)).exists()).expect("one");
+        let directory = instance(survivor);
+        site.start_etcd();
+        if round.has(Accident::EtcdLost) {
+            site.insist(survivor, &manual::command("cluster rebuild", &[("-D", &directory)]));
+        }
+        site.insist(survivor, &manual::command("ctl node list", &[("-D", &directory)]));
+        site.start_all();
+        let (new, lost) = (site.join_missing_nodes(), std::mem::take(&mut self.lost_nodes));
+        for (name, subject) in manual::steps("A machine is gone for good") {
+            for id in if subject == "new node" { &new } else { &lost } {
+                site.insist(survivor, &manual::command(&name, &[("N", &id.to_string()), ("-D", &directory)]));
+            }
+        }
+    }
+
+    fn check_cluster(&self, asked: usize) {
+        self.rows.wait_for_commits_everywhere();
+        self.site.wait_until_whole(asked);
+        let (id, at) = self.site.nodes.last_key_value().expect("a node");
+        let members = MACHINES.map(|at| (at, instance(at))).into_iter().chain([(*at, self.site.node(*id))]);
+        for (at, directory) in members {
+            wait_for("every member's status shows the whole cluster", || {
+                let status = self.site.status_from(at, &directory)?;
+                let is_whole = status["writer"].is_object() && status["instances"][2].is_object();
+                is_whole.then_some(()).ok_or(format!("{directory}: {status}"))
+            });
+        }
+        self.check_instances(self.rows.acknowledged());
+    }
+
+    fn check_instances(&self, acknowledged: Acknowledged) {
+        MACHINES.into_iter().for_each(|at| rows::check(address(at, 5434), acknowledged, &instance(at)));
+    }
+
+    fn flush_archive(&mut self) {
+        self.archived = self.rows.acknowledged();
+        sql("SELECT pg_switch_wal()");
+    }
+
+    fn restore_to(&self, directory: &str) -> String {
+        manual::command("restore", &[("--from", &archive_in(&self.store)), ("-D", directory)])
+    }
+
+    fn rename_store(&self, from: &str, to: &str) {
+        fs::rename(self.store.0.join(from), self.store.0.join(to)).expect("renamed");
+    }
+
+    fn lose_all_machines(&mut self) {
+        self.flush_archive();
+        self.site.insist(2, &manual::command("ctl backup verify", &[("-D", &instance(2))]));
+        self.site.kill("etcd");
+        self.site.shell("rm -r etcd");
+        MACHINES.into_iter().for_each(|machine| drop(self.site.replace_machine(machine)));
+        self.site.make_cluster();
+        output(&mut self.site.redoubt(1, &self.restore_to(&instance(1)))).expect("a restore");
+        self.site.start_all();
+        self.site.wait_until_whole(3);
+        self.check_instances(self.archived);
+    }
+}
+
+#[test]
+fn three_machines_survive_accidents_in_pairs() {
+    // Fetched while the process still has the real network.
+    etcd();
+    let Some(store) = Disk::of_size("4G") else { return };
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES").unwrap_or(0));
+    fs::create_dir(store.0.join("store")).expect("a folder");
+    let site = Site::start(store.0.parent().expect("a scratch directory"), &archive_in(&store));
+    site.wait_until_whole(1);
+    site.back_up_etcd();
+    sql(&format!("{}; {NOISE}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)", rows::TABLE));
+    let rows = Arc::new(Rows::default());
+    let clients = MACHINES.map(|machine| {
+        let rows = rows.clone();
+        thread::spawn(move || rows.insert_through(machine))
+    });
+    rows.wait_for_commits_everywhere();
+    let mut campaign =
+        Campaign { site, store, rows, archived: [0; 3], lost_nodes: Vec::new(), filling: None };
+    campaign.flush_archive();
+    let first = number("FAULT_SEED").unwrap_or(DEFAULT_SEED);
+    (first..).take_while(|seed| *seed == first || Instant::now() < end).for_each(|seed| campaign.run(seed));
+    campaign.rows.is_over.store(true, SeqCst);
+    clients.into_iter().for_each(|client| client.join().expect("no panic"));
+    campaign.lose_all_machines();
+    campaign.site.shell("if grep -A3 panicked ./*.log >&2; then exit 1; fi; rm ./*.image");
+}

@@ -1,0 +1,48 @@
+//! The operator's commands, as the manual gives them.
+
+const PAGES: [&str; 2] = ["cluster.md", "backup.md"];
+
+/// The manual's line for a command, with our values in the place of its examples. The line must begin with `name` and have
+/// exactly the options of `values`, apart from those in brackets. The option `N` stands for a number.
+pub fn command(name: &str, values: &[(&str, &str)]) -> String {
+    let found = lines(&text()).find_map(|line| fill(line, name, values));
+    found.unwrap_or_else(|| panic!("the manual has no line for redoubt {name} with {values:?}"))
+}
+
+/// The commands under a heading that are to be run for each of something, in their order: the name and that something.
+pub fn steps(heading: &str) -> Vec<(String, String)> {
+    let text = text();
+    let (_, section) = text.split_once(&format!("# {heading}\n")).expect(heading);
+    let (mut steps, mut subject) = (Vec::new(), "");
+    for line in section.split("```").nth(1).expect("a block of commands").lines() {
+        subject = line
+            .split_once("  each ")
+            .map_or(subject, |(_, rest)| rest.split([';', ',']).next().unwrap_or(rest));
+        let name = line.split(' ').skip(1).take_while(|word| word.starts_with(char::is_lowercase));
+        steps.extend((!subject.is_empty()).then(|| (Vec::from_iter(name).join(" "), subject.to_owned())));
+    }
+    steps
+}
+
+fn text() -> String {
+    let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    PAGES.map(|page| std::fs::read_to_string(docs.join(page)).expect(page)).concat()
+}
+
+/// What follows `redoubt` in blocks and between backquotes, without the remark beside it.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split(['`', '\n']).filter_map(|part| part.strip_prefix("redoubt ")?.split("  ").next())
+}
+
+fn fill(line: &str, name: &str, values: &[(&str, &str)]) -> Option<String> {
+    let required: String = line.strip_prefix(name)?.split(['[', ']']).step_by(2).collect();
+    let value = |option: &str| values.iter().find(|(known, _)| *known == option).map(|(_, value)| *value);
+    let (mut words, mut filled) = (required.split_whitespace(), vec![name.to_owned()]);
+    while let Some(word) = words.next() {
+        filled.push(match word.parse::<u16>() {
+            Ok(_) => value("N")?.to_owned(),
+            Err(_) => format!("{word} {}", words.next().and(value(word))?),
+        });
+    }
+    (filled.len() == values.len() + 1).then(|| filled.join(" "))
+}

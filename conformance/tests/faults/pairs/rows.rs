@@ -1,0 +1,92 @@
+//! A client at each machine, which inserts numbered rows and notes how far they were acknowledged.
+
+use super::wait_for;
+use crate::network::{MACHINES, address};
+use redoubt_conformance::raw_client::{Message, RawClient, startup};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+pub const TABLE: &str = "CREATE TABLE noted (client int, n bigint, digest text, PRIMARY KEY (client, n))";
+/// The load leaves the processors to the repairs.
+const PACE: Duration = Duration::from_millis(25);
+
+/// Each client's last acknowledged number.
+pub type Acknowledged = [u64; 3];
+
+#[derive(Default)]
+pub struct Rows {
+    acknowledged: [AtomicU64; 3],
+    pub is_over: AtomicBool,
+}
+
+impl Rows {
+    pub fn acknowledged(&self) -> Acknowledged {
+        self.acknowledged.each_ref().map(|n| n.load(SeqCst))
+    }
+
+    /// A row without an answer is sent again. One with an answer never is, so its loss stays visible.
+    pub fn insert_through(&self, machine: usize) {
+        let (last, mut session) = (&self.acknowledged[machine - 1], None);
+        while !self.is_over.load(SeqCst) {
+            let n = last.load(SeqCst) + 1;
+            let sql = format!("INSERT INTO noted VALUES ({machine}, {n}, md5('{n}')) ON CONFLICT DO NOTHING");
+            session = session.or_else(|| connect(address(machine, 5432)).ok());
+            match session.as_mut().map(|session| query(session, &sql)) {
+                Some(Ok(_)) => last.store(n, SeqCst),
+                _ => session = None,
+            }
+            std::thread::park_timeout(PACE);
+        }
+    }
+
+    pub fn wait_for_commits_everywhere(&self) {
+        let before = self.acknowledged();
+        wait_for("every machine takes commits", || {
+            let now = self.acknowledged();
+            let go_on = now.iter().zip(before).all(|(now, before)| *now > before + 2);
+            go_on.then_some(()).ok_or(format!("{now:?} after {before:?}"))
+        });
+    }
+}
+
+/// Looks for every row, in the heap and through the index.
+pub fn check(server: SocketAddr, acknowledged: Acknowledged, place: &str) {
+    for (client, last) in MACHINES.into_iter().zip(acknowledged) {
+        for unused in ["seqscan", "indexscan"] {
+            let sql = format!(
+                "BEGIN; SET redoubt.read_consistency = session; SET enable_bitmapscan = off; SET enable_{unused} = off; COMMIT;
+                 SELECT count(*) FROM noted WHERE client = {client} AND n <= {last} AND digest = md5(n::text)"
+            );
+            let found = wait_for("rows can be read", || ask(server, &sql));
+            assert_eq!(found, last.to_string(), "rows of client {client} in {place}, without {unused}");
+        }
+    }
+}
+
+/// The first value of the answer, in a session of its own.
+pub fn ask(server: SocketAddr, sql: &str) -> Result<String, String> {
+    query(&mut connect(server)?, sql)
+}
+
+fn connect(server: SocketAddr) -> Result<RawClient, String> {
+    let mut session = RawClient::over(TcpStream::connect(server).map_err(|error| error.to_string())?);
+    session.send_bytes(&startup(b"user\0postgres\0database\0postgres\0\0"));
+    let first = session.receive().ok_or("closed")?;
+    if (first.kind, &first.body[..]) != (b'R', &[0; 4][..]) {
+        return Err(format!("not let in without a password: {}", first.error()));
+    }
+    first_value(&session.until_ready()).map(|_| session)
+}
+
+fn query(session: &mut RawClient, sql: &str) -> Result<String, String> {
+    session.send(b'Q', &[sql.as_bytes(), b"\0"].concat());
+    first_value(&session.until_ready())
+}
+
+fn first_value(messages: &[Message]) -> Result<String, String> {
+    let first = |kind| messages.iter().find(|message| message.kind == kind);
+    first(b'E').map_or(Ok(()), |error| Err(error.error()))?;
+    first(b'Z').ok_or("closed")?;
+    Ok(String::from_utf8_lossy(first(b'D').and_then(|row| row.values()[0]).unwrap_or_default()).into())
+}
