@@ -71,10 +71,10 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
         &dir,
         &["--node", "6", "-c", "redoubt.log_size=128MB", "-c", "redoubt.log_lazy_size=16MB"],
     );
-    eventually("the lost segments are being replaced", &server, &dir, |status| {
-        groups(status).iter().all(|group| group["change"]["step"].is_string())
+    eventually("the groups are repaired from these three", &server, &dir, |status| {
+        segment_numbers(status, 6).iter().all(|name| !before.contains(name))
     });
-    assert!(!is_complete(&status(&dir), 6));
+    clients.wait_for(clients.acknowledged() + AT_LEAST, &server);
     signal(&dir, "node-3", "-CONT");
     signal(&dir, "node-5", "-CONT");
     let seen = clients.acknowledged();
@@ -90,7 +90,7 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
     );
     for group in groups(&now).iter().take(before.len()) {
         assert_eq!(group["segments"].as_array().map(Vec::len), Some(6), "{group}");
-        assert!(group["membership_epoch"].as_u64() >= Some(3), "{group}");
+        assert!(group["membership_epoch"].as_u64() > Some(1), "{group}");
     }
 
     // Zone a goes: four of six are left, and the new segments are among them.

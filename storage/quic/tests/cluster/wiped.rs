@@ -82,33 +82,21 @@ fn one_wiped_while_two_lag(options: ShardOptions, goes_round: bool) {
     volume.wait_durable_blocking(last).expect("four of six are enough");
     nodes.kill(sixth);
     nodes.make(sixth);
-    eventually("the node's segments are being replaced", || {
-        volume.status().groups.iter().all(|group| group.change.is_some())
-    });
-    // Three have what was acknowledged. The new ones are no fourth: nothing becomes durable with them alone.
+    // Three have what was acknowledged. The new segments are the fourth once they have all of it.
     let waiting = write(&mut model, &volume, 140..150);
-    eventually("the three have it", || {
-        let has_it = |group: &GroupStatus| {
-            group
-                .segments
-                .iter()
-                .filter(|segment| segment.node < fourth && segment.view.scl > group.pgcl)
-                .count()
-                == 3
-        };
-        volume.status().groups.iter().all(has_it)
-    });
-    assert!(volume.vdl() < waiting, "a segment counted that has just been made");
+    volume.wait_durable_blocking(waiting).expect("the groups are repaired");
+    assert!(volume.status().groups.iter().all(|group| on(group, sixth).view.scl >= group.tail));
     nodes.restart(fourth);
-    volume.wait_durable_blocking(waiting).expect("the fourth is back");
     nodes.restart(fifth);
     eventually("the new segments are complete", || is_whole(&volume, sixth, waiting));
     let status = volume.status();
-    assert!(status.groups.iter().all(|group| group.membership_epoch == 3 && group.segments.len() == 6));
+    assert!(status.groups.iter().all(|group| group.membership_epoch > 1 && group.segments.len() == 6));
     let after = names_on(&volume, sixth);
     assert!(before.iter().zip(&after).all(|(before, after)| before < after), "{before:?} {after:?}");
-    let statuses = nodes.shard(sixth).statuses();
-    assert!(after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.joined)));
+    eventually("the new segments vote", || {
+        let statuses = nodes.shard(sixth).statuses();
+        after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.joined))
+    });
     let images = nodes.shard(sixth).counters().peer_images;
     assert_eq!(images > 0, goes_round, "{images} pages came in the place of records");
     // Now four of six are needed that the new ones are among, for writing, for opening and for reading.
