@@ -3,10 +3,11 @@
 pub(crate) mod nodes;
 
 use crate::datadir::members::Cluster;
+use crate::datadir::options::Start;
 use crate::datadir::owner::{self, Description, Request};
 use crate::datadir::requests::Call;
 use crate::datadir::topology::Topology;
-use crate::datadir::{control, directory};
+use crate::datadir::{control, directory, settings};
 use crate::error::{Context, Error, Result};
 use crate::instance::reports::{GroupStatus, WriterStatus};
 use crate::{cluster, program};
@@ -35,8 +36,14 @@ pub(crate) fn formats() -> String {
 }
 
 /// Whether this process could start again from its binary and stay in its cluster. Returns that binary's version.
-pub(crate) fn check_binary() -> Result<String> {
+fn check_binary() -> Result<String> {
     check(&program::binary()?, &formats())
+}
+
+/// The same for a server, which also has to be able to read its configuration.
+pub(crate) fn check_server(start: &Start) -> Result<String> {
+    settings::load_again(start).context("it could not start again")?;
+    check_binary()
 }
 
 /// Nodes, then readers, then the writer. It stops at the first member that does not come back.
@@ -52,6 +59,7 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<S
     }
     let owner = owner::ask::<Description>(dir, &Request::Describe)?;
     let version = check(&owner.binary, &owner.formats)?;
+    owner::ask::<String>(dir, &Request::CheckBinary)?;
     if matches!(topology, Topology::Embedded) {
         return upgrade_server(dir).map(|()| version);
     }

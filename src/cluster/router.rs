@@ -82,6 +82,8 @@ struct Router {
     election: Election,
     store: mpsc::Sender<store::Job>,
     is_store_down: bool,
+    /// Its last failure, until the log has said that it works again.
+    store_failed_ms: Option<u64>,
     /// Readers that this machine's writer was told to expect.
     inherited: Vec<u64>,
     /// The last readers that it has given up.
@@ -154,6 +156,7 @@ impl BoundRouter {
             election: Election::new(id, admission.lease_ms),
             store: store::spawn(metadata, cluster.machine.clone(), inbox.sender()).map_err(Error::Threads)?,
             is_store_down: false,
+            store_failed_ms: None,
             inherited: Vec::new(),
             evicted: VecDeque::new(),
             admission,

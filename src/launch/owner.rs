@@ -24,9 +24,10 @@ impl Owner {
         let (pid, formats) = (std::process::id(), upgrade::formats());
         let description =
             Description { pid, binary: program::binary()?, formats, settings: start.settings.clone() };
+        let checked = start.clone();
         let handle = move |request, call: Call| match request {
             Request::Describe => call.answer(Ok(&description)),
-            Request::CheckBinary => call.answer(upgrade::check_binary()),
+            Request::CheckBinary => call.answer(upgrade::check_server(&checked)),
             Request::Suspend => {
                 *SUSPENDER.lock() = Some(call);
                 signals::stop();

@@ -66,10 +66,10 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
 }
 
 /// What is returned is notified when `redoubt ctl upgrade` wants this server to start again.
-fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
+fn serve_upgrades(start: Start, home: &Path, epoch: u64) -> Arc<Notify> {
     let upgrades = Arc::new(Notify::new());
     let wanted = upgrades.clone();
-    let handle = move |(), call: Call| match upgrade::check_binary() {
+    let handle = move |(), call: Call| match upgrade::check_server(&start) {
         Ok(_) => {
             call.answer(Ok(epoch));
             wanted.notify_one();
@@ -105,7 +105,8 @@ fn serve(
     let durability = Box::new(GroupCommit::new(volume.clone()));
     let server = front.assemble(start, &start.directory, &engine, Catalog::new(), durability)?;
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
-    let (host, upgrades) = (server.host.clone(), serve_upgrades(home, volume.volume_epoch().get()));
+    let (host, upgrades) =
+        (server.host.clone(), serve_upgrades(start.clone(), home, volume.volume_epoch().get()));
     for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err()) {
         tracing::warn!(%error, "a session of the program before could not be continued");
     }

@@ -52,11 +52,15 @@ fn a_server_without_readers_is_upgraded_under_load() {
         command.args(Server::command(&dir, port, mode).get_args()).arg("-credoubt.switchover_wait_ms=60s");
         let server = Server::start_by(command, &dir, port);
         install(&redoubt_binary(), &binary);
-        upgrade_under_load(port, port, || {
+        let upgrade = || {
             let mut upgrade = Command::new(&binary);
             crate::network::output(upgrade.args(["ctl", "upgrade", "-D"]).arg(&dir))
                 .unwrap_or_else(|error| error)
-        });
+        };
+        fs::write(dir.join("postgresql.conf"), "work_mem = plenty").expect("written");
+        assert!(upgrade().contains("it could not start again"));
+        fs::write(dir.join("postgresql.conf"), "").expect("written");
+        upgrade_under_load(port, port, upgrade);
         assert!(runs_from(&members::status(&dir)["writer"]["pid"].to_string(), &binary));
         std::os::unix::net::UnixStream::connect(home.join(format!(".s.PGSQL.{port}")))
             .expect("it still listens");

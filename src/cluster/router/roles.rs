@@ -15,6 +15,8 @@ use std::sync::atomic::Ordering;
 
 /// So many evicted readers are remembered for routers that are cut off.
 const EVICTIONS_KEPT: usize = 256;
+/// The store works again when it has not failed for so long. One that is full fails every write, and no read.
+const RECOVERY_MS: u64 = 1000;
 
 /// What an operator may ask for.
 #[derive(Clone, Copy)]
@@ -52,10 +54,13 @@ impl Router {
     pub(super) fn on_stored(&mut self, answer: Result<Option<(u64, ElectionRecord)>>) {
         let failure =
             answer.as_ref().err().filter(|error| !matches!(error, Error::Metadata(MetadataError::Conflict)));
-        match (failure, std::mem::replace(&mut self.is_store_down, failure.is_some())) {
-            (Some(error), false) => tracing::warn!(%error, "roles cannot change"),
-            (None, true) => tracing::info!("roles can change again"),
-            _ => {}
+        self.is_store_down = failure.is_some();
+        if let Some(error) = failure {
+            if self.store_failed_ms.replace(self.now_ms).is_none() {
+                tracing::warn!(%error, "roles cannot change");
+            }
+        } else if self.store_failed_ms.take_if(|at_ms| self.now_ms > *at_ms + RECOVERY_MS).is_some() {
+            tracing::info!("roles can change again");
         }
         match answer {
             Ok(stored) => self.election.on_stored(stored, self.now_ms),
