@@ -106,8 +106,7 @@ fn a_damaged_origin_gives_no_wrong_answer() {
     fs::rename(&origin, &away).expect("moved");
     assert!(Server::start_that_fails(&child.0, unused_port(), &[]).stderr.contains("without its origin"));
     fs::rename(&away, &origin).expect("moved");
-    let part =
-        |path: &PathBuf| path.to_string_lossy().rsplit('-').nth(1).and_then(|part| part.parse::<u32>().ok());
+    let part = |path: &PathBuf| path.file_name()?.to_str()?.split('-').nth(4)?.parse::<u32>().ok();
     let mut objects = images(&origin);
     objects.sort_by_key(part);
     let object = &objects[objects.len() - 2];
