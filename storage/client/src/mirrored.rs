@@ -12,7 +12,7 @@ use crate::metadata::{MetadataStore, Revised};
 
 /// The keys that are copied. The layout is rebuilt from the segments; roles and addresses are announced again.
 pub const MIRRORED_KEYS: &[&str] =
-    &["registry", "credentials", "configuration", "origin", "archive", "archive-location"];
+    &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
 
 const MARK: &str = "\n#version ";
 const TRAILER_BYTES: usize = MARK.len() + 16 + 1 + 16;
