@@ -44,7 +44,7 @@ help:
 
 build:
 	@started=$$(date +%s); \
-	cargo build --release --package redoubt; \
+	tools/reuse-build cargo build --release --package redoubt; \
 	echo "built $(BIN) in $$(( $$(date +%s) - started )) s"
 
 run:
@@ -72,7 +72,7 @@ package: $(if $(REDOUBT_BIN),,build)
 test-install:
 	@tools/install-client
 	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
-	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $$root/target redoubt; \
+	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --release --package redoubt-conformance --test server package::
 
 advisories:
@@ -88,7 +88,7 @@ check:
 test:
 	@tools/install-client
 	@tools/install-test-tools
-	@tools/run-tests
+	@tools/reuse-build tools/run-tests
 
 conformance: build
 	@tools/install-client

@@ -4,7 +4,7 @@ use crate::figures::percentile;
 use crate::measurement::Run;
 use crate::peer::{Peer, output_of};
 use redoubt_conformance::Suite;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// Tables, and rows of each. They are made anew before every round, since some loads leave them larger or empty.
@@ -23,7 +23,7 @@ impl Sysbench {
     /// # Errors
     /// What is missing, such as a network.
     pub fn fetch(suite: &Suite) -> Result<Sysbench, String> {
-        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fetch-postgresql");
+        let tool = redoubt_conformance::project_path("tools/fetch-postgresql");
         let root = PathBuf::from(output_of(Command::new(tool).arg("sysbench"))?);
         let mut places: Vec<PathBuf> = Vec::new();
         for libraries in [root.join("usr/lib"), suite.root.join("usr/lib")] {

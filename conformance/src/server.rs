@@ -53,7 +53,7 @@ pub fn etcd() -> PathBuf {
 }
 
 fn fetched(what: &str) -> PathBuf {
-    let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fetch-postgresql");
+    let tool = crate::project_path("tools/fetch-postgresql");
     let output = Command::new(tool).arg(what).output().expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).trim().into()

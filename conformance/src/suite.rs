@@ -104,7 +104,7 @@ impl Suite {
 
 /// Where `tools/fetch-postgresql` has what it fetches under this name.
 pub(crate) fn fetched(what: &str) -> Result<PathBuf, String> {
-    let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fetch-postgresql");
+    let tool = crate::project_path("tools/fetch-postgresql");
     let output = Command::new(tool).arg(what).output().map_err(|error| format!("bash: {error}"))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);

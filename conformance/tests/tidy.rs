@@ -53,7 +53,7 @@ const MAX_LINES: usize = 600;
 const MAX_FUNCTION_LINES: usize = 80;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace root").to_path_buf()
+    redoubt_conformance::project_path("")
 }
 
 fn tracked(pattern: &str) -> Vec<PathBuf> {

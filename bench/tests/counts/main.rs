@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use std::alloc::System;
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use tracer::{Calls, Tracer};
 
@@ -221,7 +221,7 @@ impl Counted {
 }
 
 fn ceilings_path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("ceilings.json")
+    redoubt_conformance::project_path("bench/ceilings.json")
 }
 
 /// What is too much of a cost.

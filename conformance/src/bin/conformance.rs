@@ -56,7 +56,7 @@ fn progress(text: &str) {
 }
 
 fn crate_path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
+    redoubt_conformance::project_path("conformance").join(name)
 }
 
 fn write(name: &str, content: &str) -> Result<(), String> {

@@ -4,7 +4,6 @@
 //! half of what PostgreSQL runs. All seeds together are in `sqlsmith.json`.
 
 use redoubt_conformance::{Smith, SmithScore, Suite};
-use std::path::Path;
 use std::process::ExitCode;
 
 const SEEDS: [u32; 3] = [1, 2, 3];
@@ -46,7 +45,7 @@ fn run() -> Result<bool, String> {
     let mut json = all.json();
     json["seeds"] = seeds.into();
     let text = serde_json::to_string_pretty(&json).map_err(|error| error.to_string())?;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("sqlsmith.json");
+    let path = redoubt_conformance::project_path("conformance/sqlsmith.json");
     std::fs::write(&path, text + "\n").map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(all.holds())
 }

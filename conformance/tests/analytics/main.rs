@@ -12,10 +12,10 @@ mod subqueries;
 
 use redoubt_conformance::{Server, metrics, plain_number, scratch_dir, unused_port};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("analytics").join(name)
+    redoubt_conformance::project_path("conformance/analytics").join(name)
 }
 
 fn text(name: &str) -> String {

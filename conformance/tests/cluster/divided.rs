@@ -2,7 +2,6 @@
 
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::Server;
-use std::path::Path;
 
 const DIVIDE: &str = "SET redoubt.max_readers_per_query = 3; SET min_parallel_table_scan_size = '1MB'";
 /// What the log says when readers have failed a query.
@@ -171,7 +170,7 @@ fn readers_know_enums_and_policies_but_not_the_session() {
 #[test]
 fn readers_give_postgresqls_answers_over_a_million_rows() {
     let (cluster, scripts) =
-        (Cluster::start(3, &[]), Path::new(env!("CARGO_MANIFEST_DIR")).join("analytics"));
+        (Cluster::start(3, &[]), redoubt_conformance::project_path("conformance/analytics"));
     let run = |settings: &str, name: &str| {
         let mut psql = cluster.server.psql_command();
         let output =

@@ -3,7 +3,7 @@
 use redoubt_conformance::{redoubt_binary, scratch_dir, unused_ports};
 use std::fs;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const TUTORIAL_PORT: u16 = 6700;
@@ -115,7 +115,7 @@ fn run_in_empty_directory(script: &str) -> String {
 }
 
 fn checkout(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+    redoubt_conformance::project_path(path)
 }
 
 fn read(path: &str) -> String {

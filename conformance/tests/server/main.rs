@@ -15,6 +15,7 @@ mod package;
 mod pgbench;
 mod processes_wiped;
 mod readme;
+mod reuse_build;
 mod small_log;
 mod soak;
 mod starting;

@@ -2,7 +2,7 @@
 
 use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
@@ -122,7 +122,7 @@ fn the_dockerfile_copies_files_that_lie_beside_it() {
 }
 
 fn checkout(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+    redoubt_conformance::project_path(path)
 }
 
 fn package(extension: &str) -> PathBuf {

@@ -2,11 +2,11 @@
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade").join(name)
+    redoubt_conformance::project_path("conformance/upgrade").join(name)
 }
 
 fn unpack(name: &str) -> PathBuf {

@@ -5,13 +5,12 @@
 use redoubt_conformance::{
     Contrib, FileRun, Run, Suite, Target, redoubt_binary, say_skipped, scratch_dir, unused_port,
 };
-use std::path::Path;
 
 /// They make tables and types that listed files use, and are run whether they pass or not.
 const PREREQUISITES: [&str; 2] = ["create_index", "vacuum"];
 
 fn listed(name: &str) -> Vec<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("passing").join(name);
+    let path = redoubt_conformance::project_path("conformance/passing").join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.lines().map(str::to_string).collect()
 }

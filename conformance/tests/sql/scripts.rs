@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 fn scripts() -> Vec<PathBuf> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts");
+    let dir = redoubt_conformance::project_path("conformance/scripts");
     let selected = std::env::var("SCRIPT").ok();
     let mut scripts: Vec<PathBuf> = fs::read_dir(dir)
         .expect("conformance/scripts exists")

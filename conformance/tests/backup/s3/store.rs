@@ -5,7 +5,7 @@ use redoubt_conformance::say_skipped;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -51,7 +51,7 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn start() -> Option<Self> {
-        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fetch-seaweedfs");
+        let tool = redoubt_conformance::project_path("tools/fetch-seaweedfs");
         let fetched = Command::new(tool).output().expect("bash runs");
         if !fetched.status.success() {
             say_skipped(

@@ -25,7 +25,7 @@ pub fn steps(heading: &str) -> Vec<(String, String)> {
 }
 
 fn text() -> String {
-    let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let docs = redoubt_conformance::project_path("docs");
     PAGES.map(|page| std::fs::read_to_string(docs.join(page)).expect(page)).concat()
 }
 

@@ -1,0 +1,28 @@
+//! `tools/reuse-build` spares a fresh clone the compiling, and never leaves a stale program.
+
+use redoubt_conformance::{project_path, scratch_dir};
+use std::process::Command;
+
+#[test]
+fn only_what_has_changed_is_compiled() {
+    let dir = scratch_dir("reuse-build");
+    let check = |script: &str, expect: (bool, &str)| {
+        let mut shell = Command::new("bash");
+        shell.args(["-ec", script]).current_dir(&dir).env("CARGO_TARGET_DIR", dir.join("target"));
+        let output = shell.env("TOOL", project_path("tools/reuse-build")).output().expect("bash runs");
+        let [printed, log] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        assert_eq!((log.contains("Compiling"), printed.trim()), expect, "{script}: {log}");
+    };
+    check(
+        r#"mkdir -p a/src a/tools; cd a; cp "$TOOL" tools; echo 'fn main() { print!("old") }' >src/main.rs
+           printf '[package]\nname = "redoubt"\nedition = "2024"\n[workspace]\n' >Cargo.toml
+           git init -q; git add .; tools/reuse-build cargo run"#,
+        (true, "old"),
+    );
+    check("cp -r a b; b/tools/reuse-build cargo run", (false, "old"));
+    check("sed -i s/old/new/ b/src/main.rs; b/tools/reuse-build cargo run", (true, "new"));
+    // Cargo alone would take this older file for built.
+    check("a/tools/reuse-build cargo run", (true, "old"));
+    check("cd a; sed -i s/old/other/ src/main.rs; cargo run", (true, "other"));
+    check("sed -i s/other/old/ a/src/main.rs; a/tools/reuse-build cargo run", (true, "old"));
+}
