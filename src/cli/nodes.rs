@@ -36,7 +36,7 @@ pub(super) fn run(Arguments { action, node, directory }: Arguments) -> Result<()
     let nodes = Nodes::of(&directory)?;
     if let Some(id) = node {
         match action {
-            Action::List => drop(nodes.find(id)?),
+            Action::List => _ = nodes.find(id)?,
             Action::Add => nodes.add(id)?,
             Action::Drain => nodes.drain(id, |left| eprintln!("node {id}: segments left: {left}"))?,
             Action::Remove => nodes.remove(id)?,

@@ -24,7 +24,7 @@ pub enum ArchiveError {
     #[error("archived object \"{name}\" is damaged: {reason}")]
     Damaged {
         /// The object.
-        name: Name,
+        name: Box<Name>,
         /// What is wrong with it.
         reason: String,
     },
@@ -45,5 +45,5 @@ pub enum ArchiveError {
 pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
 
 pub(crate) fn damaged(name: &Name, reason: impl Display) -> ArchiveError {
-    ArchiveError::Damaged { name: *name, reason: reason.to_string() }
+    ArchiveError::Damaged { name: Box::new(*name), reason: reason.to_string() }
 }
