@@ -176,7 +176,7 @@ impl Archive {
             let base = bases.pop().expect("a plan has a base backup");
             let begun = Restored::begin(self, base, scratch);
             match begun.and_then(|mut past| past.replay(plan, commit_time, progress).map(|()| past)) {
-                Err(error @ ArchiveError::Damaged { name, .. })
+                Err(ref error @ ArchiveError::Damaged { ref name, .. })
                     if name.kind != Kind::Log && !bases.is_empty() =>
                 {
                     tracing::warn!("{error}; trying an older base backup");
