@@ -111,7 +111,18 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
             |type_oid| scope.catalog().base_type(type_oid, -1).map(|(base, _)| base == types::INT4);
         let changes_tag = is_integer(desc.attrs[attnum as usize - 1].type_oid)? != is_integer(new.type_oid)?;
         // A domain's constraints are checked as the values are computed.
-        if !is_same_bytes(&value, attnum) || changes_tag || has_constraints(&scope, new.type_oid)? {
+        let mut cast_to = vec![new.type_oid];
+        redoubt_analyze::visit::visit(&value, 0, &mut |node, _| {
+            if let Analyzed::Relabel { ty, .. } = node {
+                cast_to.push(ty.type_oid);
+            }
+            true
+        });
+        let mut is_computed = changes_tag || !is_same_bytes(&value, attnum);
+        for type_oid in cast_to {
+            is_computed |= has_constraints(&scope, type_oid)?;
+        }
+        if is_computed {
             values.push((attnum, value));
         }
         desc = with_type(&desc, attnum, &new);
