@@ -5,6 +5,7 @@ mod neighbours;
 mod newer_dumps;
 mod origins;
 mod protocol;
+mod released_sql;
 mod replication;
 mod serializable;
 mod two_phase;

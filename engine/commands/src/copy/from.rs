@@ -175,13 +175,9 @@ fn check_condition(condition: &Expr, target: &Target) -> PgResult<()> {
         let Expr::Var(var) = node else { return true };
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
-        } else {
-            let mut read = (1..)
-                .zip(target.relation.desc.attrs.iter())
-                .filter(|(attno, _)| [0, *attno].contains(&var.attno));
-            if let Some((_, attribute)) =
-                read.find(|(_, attribute)| attribute.generated != 0 && !attribute.dropped)
-            {
+        } else if var.attno > 0 {
+            let attribute = target.attribute(var.attno as usize - 1);
+            if attribute.generated != 0 {
                 let message = "generated columns are not supported in COPY FROM WHERE conditions";
                 result = Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message)
                     .detail(format!("Column \"{}\" is a generated column.", attribute.name)));

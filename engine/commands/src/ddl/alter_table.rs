@@ -136,7 +136,7 @@ fn alter_one(
         C::SetNotNull { name } => set_not_null_in_tree(tx, oid, name, only),
         C::DropNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, false)),
         C::DropExpression { name, if_exists } => {
-            drop_expression_in_tree(tx, relation, name, *if_exists, only)
+            in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
         }
         C::SetStatistics { name, number, target } => {
             in_tree(tx, oid, only, |oid| set_statistics_target(tx, oid, name.as_ref(), *number, *target))
@@ -199,30 +199,6 @@ fn in_tree(
     change: impl Fn(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
     locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| change(*oid))
-}
-
-/// DROP EXPRESSION. A column that is generated in a parent stays so in its children.
-fn drop_expression_in_tree(
-    tx: Transaction<'_>,
-    table: &Relation,
-    name: &Ident,
-    if_exists: bool,
-    only: bool,
-) -> PgResult<()> {
-    for parent in table.parents.iter() {
-        if current(tx, *parent)?
-            .desc
-            .attrs
-            .iter()
-            .any(|column| column.name == name.name && column.generated != 0)
-        {
-            return Err(PgError::new(
-                code::INVALID_TABLE_DEFINITION,
-                "cannot drop generation expression from inherited column",
-            ));
-        }
-    }
-    in_tree(tx, table.oid, only, |oid| drop_expression(tx, oid, name, if_exists))
 }
 
 /// SET NOT NULL. With ONLY, a table's partitions must have it already.

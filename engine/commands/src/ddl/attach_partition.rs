@@ -1,7 +1,7 @@
 //! ATTACH PARTITION and DETACH PARTITION (PostgreSQL's `ATExecAttachPartition` and `ATExecDetachPartition`).
 
 use super::alter_table::current;
-use super::inheritance::{adopt_checks, adopt_columns, check_no_row_transitions};
+use super::inheritance::{adopt_checks, adopt_columns};
 use super::lookup::{check_owner, lock_existing};
 use super::partition::{
     check_default, note_partition, partitions, refuse_foreign_rows, set_default_partition,
@@ -35,7 +35,6 @@ pub(super) fn attach_partition(
     let resolved = resolve_bound(&scope, &others.key, bound)?;
     check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
     let parent = scope.relation(parent.oid)?;
-    check_no_row_transitions(&table, "a partition", "on partitions")?;
     adopt_columns(&scope, &table, &parent)?;
     adopt_checks(&scope, &table, &parent)?;
     note_partition(&scope, table.oid, &parent, &others, &resolved)?;

@@ -60,7 +60,6 @@ pub(super) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     if child.parents.contains(&parent.oid) {
         return Err(named_twice(&parent));
     }
-    check_no_row_transitions(&child, "an inheritance child", "in inheritance hierarchies")?;
     adopt_columns(&scope, &child, &parent)?;
     adopt_checks(&scope, &child, &parent)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -92,14 +91,6 @@ pub(super) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
         }
         if row.attgenerated != '\0' && own.attgenerated == '\0' {
             return mismatch(format!("column \"{name}\" in child table must be a generated column"));
-        }
-        if row.attgenerated != '\0'
-            && let (Some(ours), Some(theirs)) = (child.default_of(own.attnum), parent.default_of(row.attnum))
-            && comparable(scope, &ours.expression, child)? != comparable(scope, &theirs.expression, parent)?
-        {
-            return mismatch(format!(
-                "column \"{name}\" in child table has a conflicting generation expression"
-            ));
         }
         ddl.change_column(child.oid, own.attnum, |own| own.attinhcount += 1)?;
     }
@@ -181,17 +172,4 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
         () => return Ok(()),
     };
     Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")))
-}
-
-/// A statement on the parent collects no transition tables for the child's row triggers.
-pub(super) fn check_no_row_transitions(child: &Relation, role: &str, place: &str) -> PgResult<()> {
-    let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row());
-    let Some(trigger) = of_rows.find(|trigger| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some())
-    else {
-        return Ok(());
-    };
-    let message =
-        format!("trigger \"{}\" prevents table \"{}\" from becoming {role}", trigger.tgname, child.name);
-    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
-        .detail(format!("ROW triggers with transition tables are not supported {place}.")))
 }

@@ -422,10 +422,6 @@ fn condition(
     if let Some(error) = error {
         return Err(error);
     }
-    if create.timing == TriggerTiming::Before {
-        let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
-        check_no_new_generated(&expr, table).map_err(|error| error.at(written))?;
-    }
     Ok((store_expression(scope, &expr)?, condition_references(&expr, table.oid)))
 }
 
@@ -462,20 +458,6 @@ fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) 
         super::inheritance::locked_children(tx, table.oid)?
             .iter()
             .try_for_each(|partition| drop_replaced(tx, create, partition))?;
-    }
-    Ok(())
-}
-
-/// Generated columns are computed after the BEFORE triggers, so a condition on one would never hold.
-fn check_no_new_generated(condition: &Expr, table: &Relation) -> PgResult<()> {
-    for (attnum, column) in (1..).zip(table.desc.attrs.iter()).filter(|(_, column)| column.generated != 0) {
-        if visit::any(condition, &mut |node, _| {
-            let Expr::FieldSelect { arg, field, .. } = node else { return false };
-            *field == attnum && matches!(**arg, Expr::Param { number: 2, .. })
-        }) {
-            return Err(invalid("BEFORE trigger's WHEN condition cannot reference NEW generated columns")
-                .detail(format!("Column \"{}\" is a generated column.", column.name)));
-        }
     }
     Ok(())
 }
