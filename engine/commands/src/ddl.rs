@@ -136,7 +136,7 @@ pub use operator::{alter_operator, create_operator};
 pub use operator_class::define_ordering;
 pub use owned::{drop_owned, reassign_owned};
 pub use policy::{alter_policy, create_policy};
-pub use reindex::{ReindexOptions, rebuild_padded_keys, reindex};
+pub use reindex::{ReindexOptions, indexes_with_padded_keys, rebuild_padded_keys, reindex};
 pub use rename::rename;
 pub use role::{alter_role, create_role, drop_roles};
 pub use schema::create_schema;

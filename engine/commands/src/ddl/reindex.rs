@@ -222,11 +222,13 @@ impl ReindexOptions {
     }
 }
 
-/// Up to format 3, keys kept the trailing blanks of `bpchar` domains inside arrays and rows. Builds such indexes again.
+/// Up to format 3, keys kept the trailing blanks of `bpchar` domains inside arrays and rows. Gives such indexes, each
+/// after its table.
 ///
 /// # Errors
-/// `23505` if that has let duplicates in.
-pub fn rebuild_padded_keys(tx: Transaction<'_>) -> PgResult<()> {
+/// Those of reading pages.
+pub fn indexes_with_padded_keys(tx: Transaction<'_>) -> PgResult<Vec<(Oid, Oid)>> {
+    let mut found = Vec::new();
     let classes = StatementScope::current(tx)?.catalog().scan::<PgClass>()?;
     for class in classes
         .iter()
@@ -239,9 +241,17 @@ pub fn rebuild_padded_keys(tx: Transaction<'_>) -> PgResult<()> {
             is_padded |= redoubt_functions::collation::nests_bpchar_domain(&scope.env(), column.type_oid)?;
         }
         if is_padded && index.row.indisready {
-            tx.lock_relation(&scope, index.table, LockMode::AccessExclusive)?;
-            rebuild_index(tx, index.table, index.oid)?;
+            found.push((index.table, index.oid));
         }
     }
-    Ok(())
+    Ok(found)
+}
+
+/// Builds one of [`indexes_with_padded_keys`] again.
+///
+/// # Errors
+/// `23505` if its old keys have let duplicates in.
+pub fn rebuild_padded_keys(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
+    rebuild_index(tx, table, index)
 }

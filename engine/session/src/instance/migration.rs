@@ -62,19 +62,28 @@ impl Instance {
         let mut session = Session::start(self, SessionStart { parameters, ..SessionStart::default() })?;
         session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
         session.tx().ensure_transaction()?;
-        let is_complete = redoubt_commands::ddl::bind_texts(session.tx(), FIRST_NORMAL_OID)?;
+        let mut is_complete = redoubt_commands::ddl::bind_texts(session.tx(), FIRST_NORMAL_OID)?;
         session.commit()?;
         session.tx().ensure_transaction()?;
-        if let Err(error) = redoubt_commands::ddl::rebuild_padded_keys(session.tx()) {
-            let detail = error.fields().detail.as_deref();
-            tracing::warn!(
-                database,
-                error = error.message(),
-                detail,
-                "an index keeps its old keys until the next start"
-            );
-            return Ok(false);
+        let indexes = redoubt_commands::ddl::indexes_with_padded_keys(session.tx())?;
+        session.commit()?;
+        // A transaction for each: duplicates in one must not leave the others with keys that no search finds.
+        for (table, index) in indexes {
+            session.tx().ensure_transaction()?;
+            if let Err(error) = redoubt_commands::ddl::rebuild_padded_keys(session.tx(), table, index) {
+                let detail = error.fields().detail.as_deref();
+                tracing::warn!(
+                    database,
+                    error = error.message(),
+                    detail,
+                    "an index keeps its old keys until REINDEX or the next start"
+                );
+                session.abort();
+                is_complete = false;
+            } else {
+                session.commit()?;
+            }
         }
-        session.commit().map(|_| is_complete)
+        Ok(is_complete)
     }
 }
