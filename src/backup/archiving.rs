@@ -39,7 +39,7 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// A process has one writer at most, which it may become long after it began to answer `ctl` and `/metrics`.
 static RUNNING: Mutex<Option<(Archiver, Volume, PathBuf)>> = Mutex::new(None);
-/// From the opening of the volume until the archiver starts.
+/// From the opening of the volume until the process ends: a writer that stops still tells the nodes its read floor.
 static PINNED: Mutex<Option<LogPin>> = Mutex::new(None);
 
 /// The archive that a user means: that of a data directory, or one by its own path.
@@ -208,7 +208,7 @@ fn spawn(
 ) -> Result<Archiver> {
     let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
     let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
-    let pinned = PINNED.lock().expect("nothing panics under it").take();
+    let pinned = PINNED.lock().expect("nothing panics under it").clone();
     let (pin, home) = (
         pinned.map_or_else(|| new_pin(volume, &settings()), Ok)?,
         location::home(volume, directory, &location)?,

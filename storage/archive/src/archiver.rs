@@ -142,8 +142,6 @@ enum Call {
 pub struct Archiver {
     calls: Sender<Call>,
     status: Arc<Mutex<Status>>,
-    /// It outlives the thread: a writer that stops still tells the nodes its read floor.
-    _pin: LogPin,
 }
 
 impl Archiver {
@@ -168,7 +166,7 @@ impl Archiver {
         let identity = ArchiveWriter { token, epoch: volume.volume_epoch(), home: host.home() };
         let worker = Worker {
             identity,
-            pin: pin.clone(),
+            pin,
             is_copying: Cell::new(false),
             volume,
             follower,
@@ -178,7 +176,7 @@ impl Archiver {
             serial,
         };
         std::thread::Builder::new().name("redoubt-archive".into()).spawn(move || worker.run(&called))?;
-        Ok(Self { calls, status, _pin: pin })
+        Ok(Self { calls, status })
     }
 
     /// How it is doing.

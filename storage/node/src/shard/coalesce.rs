@@ -298,9 +298,10 @@ impl<S: Storage> Shard<S> {
         let persisted = core.persisted_positions().vdl;
         // Under a recovery nobody's read points are left: reads of older epochs are refused, and the next writer
         // begins at a VDL not below this one. Waiting for it to raise the floor would be for ever when its copies are
-        // what the space is wanted for.
+        // what the space is wanted for. While there is room, the floor holds: it also keeps log that is not archived.
+        let is_short = || self.starved.get() || self.log.chunks_left() <= self.log.full_chunks().len();
         let is_recovering = core.control().volume_epoch > core.control().history.epoch();
-        Some(if is_recovering { persisted } else { persisted.min(floor) })
+        Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
     }
 
     /// The pages with records in the chunk, and what will be contained in the images once they all are up to
