@@ -253,6 +253,10 @@ impl OwnershipCore {
             Lineage::Diverged => false,
             Lineage::Plausible if is_known || self.bugs.has(Planted::ArchiveLsnTrusted) => true,
             Lineage::Plausible => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
+            // A writer of format 3 that has started since this claim may still run, and heeds no record.
+            Lineage::Proven if claim.home.is_none() && record.owner.is_none() => {
+                listing.newest_epoch <= Some(claim.epoch)
+            }
             Lineage::Proven => listing.newest_epoch <= Some(me.epoch),
         };
         match self.listing {
@@ -326,4 +330,32 @@ impl OwnershipCore {
 
 fn last<T: Clone>(items: &[T]) -> Vec<T> {
     items[items.len().saturating_sub(REMEMBERED)..].to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_leaves_a_folder_that_format_3_has_written_to_since() {
+        let folder_after = |newest_epoch| {
+            let writer = ArchiveWriter { token: 7, epoch: VolumeEpoch::new(3), home: ClusterHome::default() };
+            let mut core = OwnershipCore::new(writer, 2);
+            core.on_claim(Some(ArchiveClaim {
+                folder: 1,
+                epoch: VolumeEpoch::new(2),
+                ..ArchiveClaim::default()
+            }));
+            core.on_record(1, OwnerRecord::default());
+            core.on_listing(FolderListing {
+                newest_epoch: Some(VolumeEpoch::new(newest_epoch)),
+                end: Lsn::new(9),
+                lineage: Lineage::Proven,
+                has_void: false,
+            });
+            let OwnershipStep::WriteClaim(claim) = core.next_step() else { panic!("a claim comes first") };
+            claim.folder
+        };
+        assert_eq!((folder_after(2), folder_after(3)), (1, 2));
+    }
 }
