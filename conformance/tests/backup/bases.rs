@@ -44,4 +44,10 @@ fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
     assert!(!create(&[]).0, "nothing builds on damage");
     assert_eq!(ask_restored(&home.0, &[], sum), "3000|12");
     assert!(!create(&["--full"]).0);
+
+    let images = fs::read_dir(folder(&home.0).join("images")).expect("a folder").flatten();
+    for path in images.map(|file| file.path()).filter(|path| path.to_string_lossy().ends_with("-1-0")) {
+        fs::remove_file(&path).and_then(|()| fs::create_dir(&path)).expect("replaced");
+    }
+    assert!(!create(&[]).0, "nor on a file that cannot be read");
 }

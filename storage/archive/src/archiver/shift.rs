@@ -258,8 +258,15 @@ impl<'a> Shift<'a> {
         }
         let (name, content, highest) = copying.next_part(&self.worker.follower)?;
         // A new base backup is the cure for damage, so it builds on nothing unchecked.
-        if name.parent_images(name.part).map_or(Ok(false), |images| self.is_damaged(&images))? {
-            return self.begin_full_base();
+        match name.parent_images(name.part).map_or(Ok(false), |images| self.is_damaged(&images)) {
+            Ok(false) => {}
+            Ok(true) => return self.begin_full_base(),
+            // A bucket may be throttling, but a file on a bad block stays unreadable.
+            Err(error) if self.folder.store.location.directory().is_none() => return Err(error),
+            Err(error) => {
+                tracing::error!(%error, "the last full base backup cannot be read; making a new one");
+                return self.begin_full_base();
+            }
         }
         // Log first: whoever resumes this backup has that log in its history, and so these pages.
         if highest > self.end.lsn {
