@@ -35,6 +35,7 @@ fn with_seaweedfs() {
             a_region_takes_over,
             outages::refused_deletes_stop_no_log,
             outages::a_base_backup_resumes,
+            outages::conditional_writes_may_be_missing,
             outages::a_late_conditional_write_fails,
         ] {
             scope.spawn(move || test(store));

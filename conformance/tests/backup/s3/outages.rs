@@ -21,6 +21,18 @@ pub(super) fn refused_deletes_stop_no_log(store: &Store) {
     wait_until("it expires", || !is_failing() && count(&url, "base_backups") == 1);
 }
 
+pub(super) fn conditional_writes_may_be_missing(store: &Store) {
+    let (home, (url, link)) = (Home::new("unconditional"), store.location("unconditional"));
+    link(Link::Unconditional);
+    for statement in ["CREATE TABLE t ()", "INSERT INTO t DEFAULT VALUES"] {
+        let server = start(&home.0, &[&archived_at(&url)]);
+        server.psql(&format!("{statement}; COMMIT; SELECT pg_switch_wal()"));
+        assert!(Server::log(&home.0).contains("the store has no conditional writes"));
+        server.kill();
+    }
+    assert_eq!(ask_restored(&url, &[], ROWS), "1");
+}
+
 pub(super) fn a_base_backup_resumes(store: &Store) {
     let (home, (url, link)) = (Home::new("throttled"), store.location("throttled"));
     let server = start(&home.0, &["archive_mode=off"]);

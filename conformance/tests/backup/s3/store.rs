@@ -37,6 +37,8 @@ pub(super) enum Link {
     Unanswered,
     /// Requests whose first line has this text get this status.
     RefusingSome(&'static str, &'static str),
+    /// Conditional writes are not implemented.
+    Unconditional,
     /// The next upload of the owner's object waits, and the link is `Holding` until it is set again.
     AboutToHold,
     Holding,
@@ -194,6 +196,9 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
         }
         Link::RefusingSome(text, status) if request.contains(text) => {
             return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
+        }
+        Link::Unconditional if head.contains("\nif-match:") || head.contains("\nif-none-match:") => {
+            return write!(client, "HTTP/1.1 501 Not Implemented\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
         Link::Tearing if is_upload => body.truncate(body.len() / 2),
         _ => {}

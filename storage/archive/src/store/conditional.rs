@@ -1,16 +1,24 @@
 //! Compare-and-set on an object: by `If-Match` in a bucket, and under a lock in a directory.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::Path;
 
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
+use parking_lot::Mutex;
 
 use super::Store;
 use crate::error::{ArchiveError, Result};
 
+/// How a store refuses conditional writes. Its client gives the status only as text.
+const NOT_IMPLEMENTED: &str = "501 Not Implemented";
+
+/// The folders whose store has done so. The client would repeat each such request for seconds.
+static UNCONDITIONAL: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
 /// The object's ETag in a bucket, its content in a directory.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Version(Vec<u8>);
 
 impl Store {
@@ -42,12 +50,30 @@ impl Store {
                 replace_file(root, name, expected, &content).map_err(|error| self.location.failed(error))?;
             return is_done.then_some(Version(content)).ok_or_else(conflict);
         }
-        let mode = expected.map_or(PutMode::Create, |Version(tag)| {
-            PutMode::Update(UpdateVersion { e_tag: Some(String::from_utf8_lossy(tag).into()), version: None })
-        });
-        match self.wait(self.objects.put_opts(&self.path(name), content.into(), mode.into())) {
+        let is_conditional = !UNCONDITIONAL.lock().contains(&self.location.to_string());
+        let mode = if is_conditional {
+            expected.map_or(PutMode::Create, |Version(tag)| {
+                PutMode::Update(UpdateVersion {
+                    e_tag: Some(String::from_utf8_lossy(tag).into()),
+                    version: None,
+                })
+            })
+        } else if self.read_versioned(name)?.as_ref().map(|(_, version)| version) == expected {
+            PutMode::Overwrite
+        } else {
+            return Err(conflict());
+        };
+        match self.wait(self.objects.put_opts(&self.path(name), content.clone().into(), mode.into())) {
             Ok(put) => Ok(Version(put.e_tag.unwrap_or_default().into())),
             Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => Err(conflict()),
+            Err(error) if is_conditional && error.to_string().contains(NOT_IMPLEMENTED) => {
+                tracing::warn!(
+                    archive = %self.location,
+                    "the store has no conditional writes; writers that claim the archive at the same moment are not kept apart"
+                );
+                UNCONDITIONAL.lock().insert(self.location.to_string());
+                self.replace(name, expected, content)
+            }
             Err(error) => Err(self.location.failed(error)),
         }
     }
