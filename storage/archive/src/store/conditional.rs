@@ -88,12 +88,12 @@ fn read_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[u8]) -> io::Result<bool> {
     let path = root.join(name);
+    // The umask decides who may read it, as for the other objects.
+    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
     // Flushed before the lock is taken: a writer that stands still in a flush must not keep its successor out.
-    let mut staged = tempfile::NamedTempFile::new_in(super::incoming(root)?)?;
+    let mut staged = tempfile::Builder::new().permissions(mode).tempfile_in(super::incoming(root)?)?;
     staged.write_all(content)?;
     super::give_to_owner_of(root, staged.path())?;
-    // Whoever may read the folder, as a standby under another user does, may read this.
-    staged.as_file().set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
     staged.as_file().sync_all()?;
     let lock = File::options().append(true).create(true).open(path.with_extension("lock"))?;
     super::give_to_owner_of(root, &path.with_extension("lock"))?;
