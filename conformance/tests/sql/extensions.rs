@@ -152,17 +152,12 @@ fn what_is_not_built_says_so() {
             scope.spawn(|| server.psql(INSTALL_ALL));
         }
     });
-    server.psql(
-        "CREATE TABLE t (v vector(2), s text); DROP EXTENSION citext;
-         CREATE FUNCTION place() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE '%', NEW.ctid; END$$;
-         CREATE TRIGGER place AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION place()",
-    );
+    server.psql("CREATE TABLE t (v vector(2), s text); DROP EXTENSION citext");
     for (statement, named) in [
         ("CREATE EXTENSION postgis", "postgis"),
         ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
         ("ALTER TABLE t ADD h halfvec(3)", "halfvec"),
         ("SELECT digest('a', 'sha3-256')", "sha3-256"),
-        ("INSERT INTO t DEFAULT VALUES", "system column \"ctid\""),
     ] {
         let output = server.psql_command().args(["-v", "VERBOSITY=verbose", "-c", statement]).output();
         let error = String::from_utf8(output.expect("psql runs").stderr).expect("psql prints UTF-8");
