@@ -99,7 +99,8 @@ fn etcd_with_tls_and_passwords() {
 #[test]
 fn three_machines_of_format_3_open() {
     let mut site = Site::new();
-    let packed = File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/upgrade/format-3-machines.tar.zst"));
+    let packed =
+        File::open(redoubt_conformance::project_path("conformance/upgrade/format-3-machines.tar.zst"));
     let unpacked = File::create(site.home.join("all.tar")).expect("a file");
     zstd::stream::copy_decode(packed.expect("it is committed"), unpacked).expect("it unpacks");
     let here = format!("sed -i s/ETCD_ADDRESS/{}/ */machine.json token.json", local(site.etcd_port()));
