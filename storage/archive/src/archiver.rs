@@ -142,6 +142,8 @@ enum Call {
 pub struct Archiver {
     calls: Sender<Call>,
     status: Arc<Mutex<Status>>,
+    /// It outlives the thread, which may end before all is archived.
+    _pin: LogPin,
 }
 
 impl Archiver {
@@ -166,7 +168,7 @@ impl Archiver {
         let identity = ArchiveWriter { token, epoch: volume.volume_epoch(), home: host.home() };
         let worker = Worker {
             identity,
-            pin,
+            pin: pin.clone(),
             is_copying: Cell::new(false),
             volume,
             follower,
@@ -176,7 +178,7 @@ impl Archiver {
             serial,
         };
         std::thread::Builder::new().name("redoubt-archive".into()).spawn(move || worker.run(&called))?;
-        Ok(Self { calls, status })
+        Ok(Self { calls, status, _pin: pin })
     }
 
     /// How it is doing.
