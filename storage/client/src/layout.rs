@@ -133,7 +133,8 @@ fn run_survey(
         if heard_at.elapsed() >= GIVE_UP_AFTER {
             let silent: Vec<_> = survey.silent().map(|node| node.to_string()).collect();
             return Err(OpenError::Unavailable(format!(
-                "storage nodes {} do not answer; if they are lost for good, restore a backup or see redoubt salvage",
+                "storage nodes {} do not answer; if they are lost for good, remove the spares among them \
+                 (redoubt ctl node remove), or else restore a backup or see redoubt salvage",
                 silent.join(", ")
             )));
         }

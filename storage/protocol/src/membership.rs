@@ -231,6 +231,10 @@ impl MembershipCore {
         }
         let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
         let groups: Vec<Arc<Membership>> = groups().collect();
+        if !groups.iter().any(|group| self.reaches_read_quorum(group)) {
+            // The writer itself is cut off. Its connections return one by one, and the later ones get their full time.
+            self.away_since_ms.values_mut().for_each(|since_ms| *since_ms = self.now_ms);
+        }
         let mut loads = self.loads(&groups);
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
             self.begin_for_writer(writer, pg, membership, &mut loads);
@@ -316,7 +320,8 @@ impl MembershipCore {
         let is_late =
             change.step == ChangeStep::Creating && self.now_ms >= change.begun_ms + self.patience_ms;
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
-        if is_late || is_lost || self.is_away_for(joining.node, self.patience_ms) {
+        let is_drained = change.step == ChangeStep::Filling && self.is_drained(joining.node);
+        if is_late || is_lost || is_drained || self.is_away_for(joining.node, self.patience_ms) {
             self.failed_at_ms.insert(joining.node, self.now_ms);
             core.give_up();
         }
@@ -379,6 +384,11 @@ impl MembershipCore {
 
     fn is_away_for(&self, node: NodeId, for_ms: u64) -> bool {
         self.away_since_ms.get(&node).is_some_and(|since_ms| self.now_ms.saturating_sub(*since_ms) >= for_ms)
+    }
+
+    fn reaches_read_quorum(&self, group: &Membership) -> bool {
+        let is_reachable = |segment| group.member(segment).is_some_and(|m| !self.is_away_for(m.node, 0));
+        group.alternatives().iter().any(|pair| pair.read.is_met(is_reachable))
     }
 
     fn is_there(&self, pg: PgId, member: &Member) -> bool {

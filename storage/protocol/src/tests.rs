@@ -7,6 +7,7 @@ mod codec_tables;
 mod history_tables;
 mod hostile;
 mod image_tables;
+mod membership_tables;
 mod quorum_tables;
 mod recovery_tables;
 mod rng;

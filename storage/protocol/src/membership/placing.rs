@@ -95,8 +95,8 @@ impl MembershipCore {
         let spares = pool.spares.iter().filter(|_| self.stays_away(leaving.node));
         let in_zone = pool.active.iter().chain(spares).filter(|(_, zone)| **zone == leaving.zone);
         in_zone.map(|(node, _)| *node).filter(is_free).min_by_key(|node| {
-            // One spare is enough for one node.
-            let spare = self.is_drained(*node).then_some(*node);
+            // One spare is enough for one node. An older one may have been drained for a fault.
+            let spare = self.is_drained(*node).then_some(core::cmp::Reverse(*node));
             (self.has_failed_lately(*node), *node != leaving.node, spare, loads.total(*node))
         })
     }

@@ -17,7 +17,7 @@ use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, Pace, WriterCore, 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
 
 /// A writer of two groups of a hundred pages, recovered at VDL 9, with 10 to 50 voided.
-fn start() -> WriterStart {
+pub(super) fn start() -> WriterStart {
     let history = History::new(VolumeEpoch::new(1));
     let history = history.extended(EPOCH, lsn(9), lsn(50)).expect("a history");
     let group = |first, tail| GroupStart { membership: six(first), tail: lsn(tail) };
@@ -39,13 +39,13 @@ fn to(segment: u64) -> Address {
 }
 
 /// Connects a segment that has the history and holds everything up to `scl`.
-fn connect(core: &mut WriterCore, segment: u64, scl: u64) {
+pub(super) fn connect(core: &mut WriterCore, segment: u64, scl: u64) {
     core.on_connected(to(segment));
     assert!(matches!(core.poll_send(to(segment)), Some(Message::AskStatus(_))));
     core.on_message(&Message::Status(status(segment, scl, 3, 1)));
 }
 
-fn status(segment: u64, scl: u64, history: u64, membership: u64) -> Status {
+pub(super) fn status(segment: u64, scl: u64, history: u64, membership: u64) -> Status {
     Status {
         from: to(segment),
         request: RequestId::new(1),

@@ -1,0 +1,95 @@
+//! When a writer moves a segment, and where to.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use redoubt_page::PgId;
+
+use super::writer_tables::{connect, start, status};
+use super::{member, six};
+use crate::ids::{NodeId, RequestId, VolumeId};
+use crate::membership::*;
+use crate::message::{Message, Status};
+use crate::replacement::NewSegment;
+use crate::writer::WriterCore;
+
+const PG: PgId = PgId::new(0);
+const REPLACE_AFTER_MS: u64 = 60_000;
+
+/// One group on nodes 1 to 6. Nodes 7 and 10 are in the zone of node 1. New segments never fill.
+struct Cluster {
+    writer: WriterCore,
+    core: MembershipCore,
+}
+
+impl Cluster {
+    fn new(active: &[u64], spares: &[u64]) -> Self {
+        let mut start = start();
+        start.groups.truncate(1);
+        let mut writer = WriterCore::open(start);
+        (1..=6).for_each(|segment| connect(&mut writer, segment, 9));
+        let new =
+            NewSegment { volume: VolumeId::new([1; 16]), segment_pages: 100, request: RequestId::new(1) };
+        let mut cluster = Self { core: MembershipCore::new(writer.volume_epoch(), new, 10_000), writer };
+        cluster.set_pool(active, spares);
+        cluster
+    }
+
+    fn set_pool(&mut self, active: &[u64], spares: &[u64]) {
+        let [active, spares] = [active, spares]
+            .map(|ids| ids.iter().map(|id| member(*id, 0)).map(|m| (m.node, m.zone)).collect());
+        self.core.set_pool(Some(NodePool { active, spares, replace_after_ms: Some(REPLACE_AFTER_MS) }));
+    }
+
+    /// Ticks until nothing more happens, and returns the group's nodes.
+    fn nodes_at(&mut self, now_ms: u64, away: &[u16]) -> Vec<u16> {
+        let newest = |writer: &WriterCore| Arc::clone(writer.newest_membership(PG).expect("a group"));
+        for _ in 0..20 {
+            self.core.observe(now_ms, away.iter().copied().map(NodeId::new));
+            self.core.tick_writer(&mut self.writer);
+            while let Some(request) = self.core.poll_request() {
+                self.core.on_answer(match request {
+                    LayoutRequest::TakeIdentities { count, at_least } => {
+                        LayoutAnswer::Identities(at_least..at_least + count)
+                    }
+                    LayoutRequest::ReadGroup(_) => LayoutAnswer::Group(1, six(1)),
+                    LayoutRequest::ReadEpoch => LayoutAnswer::Epoch(self.writer.volume_epoch()),
+                    _ => LayoutAnswer::Written,
+                });
+            }
+            while let Some(output) = self.core.poll_output() {
+                if let MembershipOutput::Create(_, create) = output {
+                    self.core.on_message(&Message::Status(Status { from: create.to, ..status(1, 0, 3, 1) }));
+                }
+            }
+            let epoch = newest(&self.writer).epoch().get();
+            for node in (1..=6).filter(|node| !away.contains(node)) {
+                _ = self.writer.on_message(&Message::Status(status(node.into(), 9, 3, epoch)));
+            }
+        }
+        newest(&self.writer).members().iter().map(|member| member.node.get()).collect()
+    }
+}
+
+#[test]
+fn the_newest_spare_is_taken() {
+    let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7, 10]);
+    assert_eq!(cluster.nodes_at(0, &[1]), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 10]);
+}
+
+#[test]
+fn the_time_that_a_writer_is_cut_off_does_not_count() {
+    let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
+    cluster.nodes_at(0, &[1, 2, 3, 4, 5, 6, 7]);
+    cluster.nodes_at(REPLACE_AFTER_MS, &[1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS + 100, &[1]), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(cluster.nodes_at(2 * REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 7]);
+}
+
+#[test]
+fn draining_the_destination_takes_a_move_back() {
+    let mut cluster = Cluster::new(&[2, 3, 4, 5, 6, 7], &[]);
+    assert_eq!(cluster.nodes_at(0, &[]), [1, 2, 3, 4, 5, 6, 7]);
+    cluster.set_pool(&[1, 2, 3, 4, 5, 6], &[]);
+    assert_eq!(cluster.nodes_at(100, &[]), [1, 2, 3, 4, 5, 6]);
+}
