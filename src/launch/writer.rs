@@ -51,6 +51,9 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
             "this cluster runs with readers and chooses its writer itself; see redoubt ctl failover".into()
         );
     }
+    // After a crash or in an upgrade it has the command line that made the volume.
+    let is_repeated = found == Found::Cluster && (owned || program::is_restarted());
+    let start = &Start { segment_pages: start.segment_pages.filter(|_| !is_repeated), ..start.clone() };
     let cluster = Cluster::read(&start.directory)?;
     let home = cluster.member_dir(MemberName::Writer);
     let _lock = match exclusive {

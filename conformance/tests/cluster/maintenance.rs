@@ -44,7 +44,9 @@ pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> 
 
 #[test]
 fn a_server_without_readers_is_upgraded_under_load() {
-    for mode in [&[][..], &["--processes"], &["--processes", "-credoubt.pause_after_s=600"]] {
+    for mode in
+        [&[][..], &["--processes", "--segment-pages=1024"], &["--processes", "-credoubt.pause_after_s=600"]]
+    {
         let (home, (port, _reserved)) = (scratch_dir("upgrade"), reserve_ports());
         let (binary, dir) = (home.join("redoubt"), home.join("data"));
         install(&redoubt_binary(), &binary);

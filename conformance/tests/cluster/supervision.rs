@@ -10,7 +10,7 @@ fn wait_for_log(cluster: &Cluster, line: &str) {
 
 #[test]
 fn killed_members_come_back_and_stopped_ones_do_not() {
-    let cluster = Cluster::start(0, &[]);
+    let cluster = Cluster::start_with(0, |_| vec!["--segment-pages=1024".into()]);
     cluster.writer().run("CREATE TABLE t AS SELECT 1 n");
     members::signal(&cluster.server.dir, "node-6", "-TERM");
     wait_for_log(&cluster, "node-6 has ended: exit code 0; it is not started again");
