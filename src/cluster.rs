@@ -58,9 +58,10 @@ pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io:
     if let Ok(link) = Link::connect(directory) {
         let (ours, theirs) = UnixStream::pair()?;
         link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
-        match link.receive()?.0 {
-            Order::Dialed { is_local: false } => return Ok(ours),
-            Order::Refused(reason) => return Err(io::Error::other(reason)),
+        // A router of release 0.2.0 does not know that request. It closes the link, or answers only this one.
+        match link.send(&Request::Status, &[]).and_then(|()| link.receive()) {
+            Ok((Order::Dialed { is_local: false }, _)) => return Ok(ours),
+            Ok((Order::Refused(reason), _)) => return Err(io::Error::other(reason)),
             _ => {}
         }
     }
