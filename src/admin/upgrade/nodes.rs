@@ -2,7 +2,7 @@
 //! its request there, and each node its reply.
 
 use super::{LIMIT, LOOK, check_binary};
-use crate::error::{Error, Result};
+use crate::error::{Context, Error, Result};
 use crate::signals;
 use redoubt_client::{MetadataError, MetadataStore};
 use serde::de::DeserializeOwned;
@@ -46,7 +46,11 @@ fn overwrite(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) ->
 }
 
 /// For a node: replies to upgrades. When it is to start again, the flag is set and the process told to stop.
-pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
+pub(crate) fn attend(
+    metadata: Arc<dyn MetadataStore>,
+    node: u16,
+    check_settings: impl Fn() -> Result<()> + Send + 'static,
+) -> Result<Arc<AtomicBool>> {
     let (run, is_upgraded) = (getrandom::u64()?, Arc::new(AtomicBool::new(false)));
     let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
     let watch = move || {
@@ -58,8 +62,9 @@ pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<
                     return signals::stop();
                 }
                 Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
-                    let reply =
-                        Reply { upgrade, run, version: check_binary().map_err(|error| error.to_string()) };
+                    let version =
+                        check_settings().context("it could not start again").and_then(|()| check_binary());
+                    let reply = Reply { upgrade, run, version: version.map_err(|error| error.to_string()) };
                     answered = overwrite(&*metadata, &reply_key(node), &reply)
                         .ok()
                         .map(|_| (upgrade, Instant::now()));
