@@ -84,9 +84,14 @@ pub fn status(dir: &Path) -> Value {
     serde_json::from_slice(&output.stdout).expect("ctl status --json prints JSON")
 }
 
+/// The writer in a status, on whichever machine it runs.
+pub fn writer(status: &Value) -> &Value {
+    status.get("remote_writer").unwrap_or(&status["writer"])
+}
+
 /// The protection groups in a status.
 pub fn groups(status: &Value) -> &[Value] {
-    status["writer"]["groups"].as_array().map_or(&[], Vec::as_slice)
+    writer(status)["groups"].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The numbers of the segments that the writer has on a node.

@@ -18,6 +18,9 @@ use std::path::Path;
 pub(crate) struct Status {
     pub(crate) mode: Kind,
     pub(crate) writer: Option<WriterStatus>,
+    /// See [`Status::seen_from`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) remote_writer: Option<WriterStatus>,
     /// Left out where there can be only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) instances: Option<Vec<Member>>,
@@ -45,6 +48,19 @@ impl Status {
             status.nodes.iter().filter(|node| node.running == Some(false)).map(|node| node.node).collect();
         status.writer = status.writer.map(|writer| writer.assessed(&down));
         status.instances.iter_mut().flatten().for_each(|member| member.lag_us = member.checked_lag_us());
+        Ok(status)
+    }
+
+    /// The same, but a writer that runs in another directory is `remote_writer`. Scripts tell by `writer` whether it is
+    /// here, and send signals to its process id.
+    pub(crate) fn seen_from(dir: &Path) -> Result<Self> {
+        let mut status = Self::of(dir)?;
+        if status.mode == Kind::Machine {
+            status.remote_writer = status.writer.take_if(|writer| {
+                control::ask::<WriterStatus>(&dir.join(MemberName::Writer.to_string()))
+                    .is_none_or(|own| own.volume_epoch != writer.volume_epoch)
+            });
+        }
         Ok(status)
     }
 

@@ -10,22 +10,25 @@ use redoubt_session::cluster::Member;
 use std::path::Path;
 
 pub(super) fn run(directory: &Path, json: bool) -> Result<()> {
-    let status = Status::of(directory)?;
+    let status = Status::seen_from(directory)?;
     output::either(json, &status, &status.standby.as_ref().map_or_else(|| table(&status), standby_table))
 }
 
 fn table(status: &Status) -> String {
+    let writer = status.writer.as_ref().or(status.remote_writer.as_ref());
     let mut out = match &status.writer {
-        Some(writer) => writer_table(writer),
-        None if status.mode == Kind::Machine => "writer      does not answer\n".into(),
+        Some(writer) => format!("writer      {}\n", writer.pid),
+        None if writer.is_some() => "writer      not here\n".into(),
+        None if status.mode == Kind::Machine => "writer      not here, and does not answer\n".into(),
         None => "writer      not running\n".into(),
     };
-    out.extend(status.writer.iter().filter_map(|writer| Some(survival_row(status.mode, writer.tolerates?))));
+    out.extend(writer.map(writer_table));
+    out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.tolerates?))));
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
         out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";
         out.extend(instances.iter().map(instance_row));
     }
-    for group in status.writer.iter().flat_map(|writer| &writer.groups) {
+    for group in writer.iter().flat_map(|writer| &writer.groups) {
         let GroupStatus { pg, pgcl, tail, membership_epoch, .. } = group;
         out += &format!("\ngroup {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n");
         out += "  node  zone  segment          SCL  state\n";
@@ -50,7 +53,6 @@ fn survival_row(mode: Kind, Tolerance { writes, data }: Tolerance) -> String {
 
 fn writer_table(writer: &WriterStatus) -> String {
     let lines = [
-        ("writer", u64::from(writer.pid)),
         ("port", writer.port.into()),
         ("epoch", writer.volume_epoch),
         ("VDL", writer.vdl),

@@ -176,6 +176,10 @@ fn all_machines_are_upgraded_from_a_reader_s() {
     let all = Machines::start("");
     let binary = all.home.join("redoubt");
     install(&redoubt_binary(), &binary);
+    let settings = all.home.join("n3/postgresql.local.conf");
+    fs::write(&settings, "work_mem = plenty").expect("written");
+    assert!(all.run("ctl upgrade -D i2").is_err_and(|error| error.contains("it could not start again")));
+    fs::remove_file(settings).expect("removed");
     upgrade_under_load(all.port(2), all.port(1) + 1, || {
         all.run("ctl upgrade -D i2").unwrap_or_else(|error| error)
     });
@@ -184,4 +188,10 @@ fn all_machines_are_upgraded_from_a_reader_s() {
         [1, 2].map(|id| members::pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
     nodes.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
     Client::connect(all.port(1)).check(WHO, "instance-2|f");
+    for (dir, is_here) in [("i1", false), ("i2", true), ("n1", false)] {
+        wait("only the writer's directory shows it as its own", || {
+            let status = members::status(&all.home.join(dir));
+            status["writer"].is_object() == is_here && status["remote_writer"].is_object() != is_here
+        });
+    }
 }

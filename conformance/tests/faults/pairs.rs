@@ -232,7 +232,7 @@ impl Campaign {
         for (at, directory) in members {
             wait_for("every member's status shows the whole cluster", || {
                 let status = self.site.status_from(at, &directory)?;
-                let is_whole = status["writer"].is_object() && status["instances"][2].is_object();
+                let is_whole = members::writer(&status).is_object() && status["instances"][2].is_object();
                 is_whole.then_some(()).ok_or(format!("{directory}: {status}"))
             });
         }

@@ -44,7 +44,7 @@ impl Site {
         site.make_cluster();
         site.start_instance(1);
         let rules = home.join(instance(1)).join("pg_hba.conf");
-        wait_for("a writer", || site.status(1)?["writer"]["pid"].as_u64().ok_or("none".into()));
+        wait_for("a writer", || members::writer(&site.status(1)?)["pid"].as_u64().ok_or("none".into()));
         fs::write(rules, format!("host all all {}/128 trust\n", host(CLIENTS))).expect("written");
         site.shell(&format!("kill -HUP {}", site.running[&instance(1)].id()));
         wait_for("clients are let in", || rows::ask(address(1, 5432), "SELECT 1"));
