@@ -127,6 +127,12 @@ impl SharedFile {
     }
 
     pub(super) fn save(&self) -> Result<()> {
+        if self.path.is_symlink() {
+            tracing::warn!(
+                "the cluster's version replaces the link \"{}\"; its target is no longer read",
+                self.path.display()
+            );
+        }
         match &self.text {
             Some(text) => directory::write_durably(&self.path, text),
             None => fs::remove_file(&self.path),
