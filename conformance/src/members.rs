@@ -20,8 +20,20 @@ pub fn pid(dir: &Path, member: &str) -> String {
 /// # Panics
 /// When it does not run.
 pub fn signal(dir: &Path, member: &str, signal: &str) {
-    let sent = Command::new("kill").args([signal, &pid(dir, member)]).status().expect("kill runs");
+    let pid = pid(dir, member);
+    let sent = Command::new("kill").args([signal, &pid]).status().expect("kill runs");
     assert!(sent.success(), "{member} was not running");
+    if signal == "-STOP" {
+        wait_until_stopped(&pid);
+    }
+}
+
+/// SIGSTOP goes to one thread. The others run on, and may answer requests, until that one gets a processor.
+pub fn wait_until_stopped(pid: &str) {
+    let runs = |stat: String| ![") T ", ") t ", ") Z "].iter().any(|state| stat.contains(state));
+    while std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(runs) {
+        std::thread::yield_now();
+    }
 }
 
 /// Kills a member, and waits until it is gone: it may be started again then.

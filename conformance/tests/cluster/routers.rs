@@ -100,6 +100,7 @@ impl Machines {
     fn pause(&self, name: &str) -> Paused {
         let paused = Paused(self.running[name].id().to_string());
         output(Command::new("kill").args(["-STOP", &paused.0])).expect("stopped");
+        members::wait_until_stopped(&paused.0);
         paused
     }
 
