@@ -51,10 +51,9 @@ mod tests {
             formatted("select a, 'B' from t where a = $1;"),
             "SELECT\n  a,\n  'B'\nFROM\n  t\nWHERE\n  a = $1"
         );
+        assert_eq!(formatted("select 'a\nb'"), "SELECT\n  'a\nb'");
         let deep = format!("select {}1{}", "(".repeat(500), ")".repeat(500));
-        for typed in
-            ["", "<insufficient privilege>", "select 'cut o", "select 1 /* job 7 */", "select 'a\nb'", &deep]
-        {
+        for typed in ["", "<insufficient privilege>", "select 'cut o", "select 1 /* job 7 */", &deep] {
             assert_eq!(formatted(typed), typed);
         }
         assert_eq!(formatted(&format!("select 1{}", "+1".repeat(2000))).matches('+').count(), 2000);
