@@ -250,9 +250,10 @@ fn semi_and_anti_joins_stop_at_the_first_match() {
 #[test]
 fn a_semi_join_hashes_its_smaller_side() {
     let server = Server::start(&scratch_dir("analytics-smaller-side").join("data"));
+    // Matches are spread evenly: a filter that passes most of the rows that it sees first is given up.
     server.psql(
         "CREATE TABLE x AS SELECT generate_series(1, 20000) AS id;
-         CREATE TABLE y AS SELECT id / 4 AS id FROM generate_series(1, 400000) id; ANALYZE",
+         CREATE TABLE y AS SELECT id * 4999 % 100000 AS id FROM generate_series(1, 400000) id; ANALYZE",
     );
     let plan = server.psql(
         "SET redoubt.executor = datafusion;
