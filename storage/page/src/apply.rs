@@ -4,12 +4,13 @@
 //! nodes at the same LSN hold identical bytes. The one place where an implementation could be tempted to
 //! differ, the packing of items, happens at a point and in an order that the bytes alone decide.
 
+use crate::delta::decode_delta;
 use crate::ids::{Lsn, PageId};
 use crate::op::{Op, PatchTarget};
 use crate::page::{
     AT_CHECKSUM, AT_FREE_END, AT_FREE_START, AT_GARBAGE, AT_KIND, AT_LSN, AT_PAGE_ID, AT_SLOT_COUNT,
-    AT_SPECIAL_START, AT_UNUSED_SLOTS, AT_VERSION, MAX_SPECIAL_BYTES, PAGE_BYTES, PAGE_HEADER_BYTES,
-    PAGE_VERSION, Page, PageError, SLOT_BYTES,
+    AT_SPECIAL_START, AT_UNUSED_SLOTS, AT_VERSION, BLANK_KIND, MAX_ITEM_BYTES, MAX_SPECIAL_BYTES, PAGE_BYTES,
+    PAGE_HEADER_BYTES, PAGE_VERSION, Page, PageError, SLOT_BYTES,
 };
 use crate::record::RecordRef;
 
@@ -80,6 +81,9 @@ pub enum ApplyError {
         /// The target's length.
         len_bytes: usize,
     },
+    /// A delta that makes no item of the one in this slot.
+    #[error("the delta does not fit the item in slot {0}")]
+    BadDelta(u16),
     /// A special area longer than a page has room for.
     #[error("a special area of {0} bytes")]
     SpecialTooLong(usize),
@@ -101,10 +105,7 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyEr
     if page_lsn >= header.lsn {
         return Ok(Applied::AlreadyIn);
     }
-    // A clone's first record for a page follows nothing on its nodes, and the inherited version everywhere else.
-    let stands_alone =
-        || header.prev_page_lsn == Lsn::ZERO && matches!(record.ops().next(), Some(Op::FullImage { .. }));
-    if page_lsn != header.prev_page_lsn && !stands_alone() {
+    if page_lsn != header.prev_page_lsn && !record.stands_alone() {
         return Err(ApplyError::ChainBroken {
             page: header.page_id,
             page_lsn,
@@ -159,7 +160,18 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
             Ok(())
         }
         Op::FullImage { bytes } => full_image(page, bytes),
+        Op::Discard => initialise(page, BLANK_KIND, &[]),
+        Op::CopyItem { slot, source, delta } => copy_item(page, slot, source, delta),
     }
+}
+
+// Not inlined, so that the other operations do not pay for its stack.
+#[inline(never)]
+fn copy_item(page: &mut Page, slot: u16, source: u16, delta: &[u8]) -> Result<(), ApplyError> {
+    let (offset, len) = Space::load(page)?.item(page, source)?;
+    let mut buffer = [0; MAX_ITEM_BYTES];
+    let item = decode_delta(&page.bytes()[offset..offset + len], delta, &mut buffer);
+    insert_item(page, slot, item.ok_or(ApplyError::BadDelta(source))?, false)
 }
 
 fn initialise(page: &mut Page, kind: u8, special: &[u8]) -> Result<(), ApplyError> {

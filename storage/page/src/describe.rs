@@ -48,6 +48,10 @@ pub fn describe_op(op: &Op<'_>) -> String {
             format!("patch special at {offset} {}", hex(bytes))
         }
         Op::TruncateItems { from_slot } => format!("truncate items from slot {from_slot}"),
+        Op::Discard => String::from("discard"),
+        Op::CopyItem { slot, source, delta } => {
+            format!("copy item slot {source} to {slot} delta {}", hex(delta))
+        }
         Op::Compact => String::from("compact"),
         Op::FullImage { .. } => String::from("full image"),
     }

@@ -13,6 +13,7 @@ extern crate alloc;
 
 mod apply;
 mod checksum;
+mod delta;
 mod describe;
 pub mod filter;
 pub mod fuzz;
@@ -24,6 +25,7 @@ mod varint;
 
 pub use apply::{Applied, ApplyError, apply, apply_op, finish};
 pub use checksum::page_checksum;
+pub use delta::{decode_delta, encode_delta};
 pub use describe::{describe, describe_op, describe_page};
 pub use ids::{Lsn, MembershipEpoch, PageId, PageKind, PgId, VolumeEpoch};
 pub use op::{Op, Ops, OpsBuf, PatchTarget};

@@ -71,6 +71,17 @@ pub enum Op<'a> {
         /// A sound image, see [`crate::Page::validate`].
         bytes: &'a [u8; PAGE_BYTES],
     },
+    /// The page's contents are not needed any more: it becomes [`crate::Page::blank`].
+    Discard,
+    /// Adds an item that is made of another one on the page. No slot shifts.
+    CopyItem {
+        /// An unused slot or the slot count.
+        slot: u16,
+        /// A slot in use.
+        source: u16,
+        /// What [`crate::encode_delta`] gives.
+        delta: &'a [u8],
+    },
 }
 
 const TAG_INITIALISE: u8 = 1;
@@ -81,6 +92,8 @@ const TAG_PATCH: u8 = 5;
 const TAG_TRUNCATE: u8 = 6;
 const TAG_COMPACT: u8 = 7;
 const TAG_FULL_IMAGE: u8 = 8;
+const TAG_DISCARD: u8 = 9;
+const TAG_COPY: u8 = 10;
 /// Added to a tag: `shift` of an insertion or deletion, the special area of a patch.
 const TAG_VARIANT: u8 = 0x10;
 
@@ -123,6 +136,13 @@ impl<'a> Op<'a> {
                 put_varint(out, u64::from(from_slot));
             }
             Op::Compact => out.push(TAG_COMPACT),
+            Op::Discard => out.push(TAG_DISCARD),
+            Op::CopyItem { slot, source, delta } => {
+                out.push(TAG_COPY);
+                put_varint(out, u64::from(slot));
+                put_varint(out, u64::from(source));
+                put_slice(out, delta);
+            }
             Op::FullImage { bytes } => {
                 out.push(TAG_FULL_IMAGE);
                 out.extend_from_slice(bytes);
@@ -161,6 +181,10 @@ impl<'a> Op<'a> {
             },
             TAG_TRUNCATE => Op::TruncateItems { from_slot: reader.u16("slot")? },
             TAG_COMPACT => Op::Compact,
+            TAG_DISCARD => Op::Discard,
+            TAG_COPY => {
+                Op::CopyItem { slot: reader.u16("slot")?, source: reader.u16("slot")?, delta: item(reader)? }
+            }
             TAG_FULL_IMAGE => Op::FullImage {
                 bytes: reader.take(PAGE_BYTES)?.try_into().map_err(|_| DecodeError::Truncated)?,
             },

@@ -22,6 +22,9 @@ pub const MAX_ITEM_BYTES: usize = MAX_SPECIAL_BYTES - SLOT_BYTES;
 /// The layout written by this version; 0 marks a page that was never initialised.
 pub const PAGE_VERSION: u8 = 1;
 
+/// The kind of a discarded page.
+pub(crate) const BLANK_KIND: u8 = 0;
+
 pub(crate) const AT_CHECKSUM: usize = 0;
 pub(crate) const AT_VERSION: usize = 4;
 pub(crate) const AT_KIND: usize = 5;
@@ -78,6 +81,22 @@ impl Page {
         let mut page = Self { bytes: zeroed() };
         page.put_u64(AT_PAGE_ID, page_id.get());
         page
+    }
+
+    /// A page that was discarded at `lsn`. Unlike an absent one it is initialised, and its next record follows that LSN.
+    pub fn blank(page_id: PageId, lsn: Lsn) -> Self {
+        let mut page = Self::absent(page_id);
+        crate::apply_op(&mut page, &crate::Op::Discard).expect("any page can be discarded");
+        page.put_u64(AT_LSN, lsn.get());
+        page
+    }
+
+    /// Whether [`Page::blank`] makes this page of its number and LSN, apart from a seal.
+    pub fn is_blank(&self) -> bool {
+        self.bytes[AT_KIND] == BLANK_KIND
+            && self.slot_count() == 0
+            && usize::from(self.u16_at(AT_FREE_END)) == PAGE_BYTES
+            && self.bytes[PAGE_HEADER_BYTES..] == [0; MAX_SPECIAL_BYTES]
     }
 
     /// Takes bytes as they are; call [`Page::verify`] or [`Page::unseal`] when they come from a disk or a peer.

@@ -13,7 +13,7 @@
 use alloc::vec::Vec;
 
 use crate::ids::{Lsn, PageId, PgId};
-use crate::op::Ops;
+use crate::op::{Op, Ops};
 use crate::varint::{DecodeError, MAX_VARINT_BYTES, Reader, put_varint, varint_len};
 
 /// The longest encoded record, length field included.
@@ -147,6 +147,17 @@ impl<'a> RecordRef<'a> {
     /// Its operations, in order; at least one.
     pub fn ops(&self) -> Ops<'a> {
         Ops::trusted(self.ops)
+    }
+
+    /// Whether it applies to any older version of its page: a discard, or a clone's first record for an inherited page.
+    pub fn stands_alone(&self) -> bool {
+        self.header.prev_page_lsn == Lsn::ZERO
+            && matches!(self.ops().next(), Some(Op::FullImage { .. } | Op::Discard))
+    }
+
+    /// Whether all it does is to discard its page.
+    pub fn is_discard(&self) -> bool {
+        self.ops.len() == 1 && self.stands_alone()
     }
 
     /// Its operations as they are encoded.

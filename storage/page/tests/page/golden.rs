@@ -42,6 +42,10 @@ fn operations() {
     check(Op::PatchBytes { target: PatchTarget::Special, offset: 8, bytes: b"q" }, expect!["15080171"]);
     check(Op::TruncateItems { from_slot: 9 }, expect!["0609"]);
     check(Op::Compact, expect!["07"]);
+    check(Op::Discard, expect!["09"]);
+    let mut delta = Vec::new();
+    redoubt_page::encode_delta(b"a12345678", b"bc12345678", &mut delta);
+    check(Op::CopyItem { slot: 3, source: 1, delta: &delta }, expect!["0a0301050262630108"]);
 }
 
 #[test]

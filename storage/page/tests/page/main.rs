@@ -1,5 +1,6 @@
 //! Tests of the page format and of `apply`, in one binary.
 
+mod copy_and_discard;
 mod filters;
 mod fuzz_smoke;
 mod golden;
