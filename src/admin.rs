@@ -1,4 +1,4 @@
-//! What operators ask of a cluster, by `redoubt ctl` or the console. Answers are typed, and nothing here prints.
+//! What operators ask of a cluster, by `redoubt ctl`, the console or a probe. Answers are typed, and nothing here prints.
 
 pub(crate) mod backups;
 pub(crate) mod clones;
@@ -7,6 +7,7 @@ pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod maintenance;
 pub(crate) mod nodes;
+mod probes;
 pub(crate) mod reachability;
 pub(crate) mod status;
 pub(crate) mod upgrade;
@@ -15,4 +16,9 @@ use crate::backup::archiving;
 use crate::instance::server::Services;
 
 /// What every server offers of this layer.
-pub(crate) const SERVICES: Services = Services { operate: console::operate, measure: archiving::measure };
+pub(crate) const SERVICES: Services = Services {
+    operate: console::operate,
+    measure: archiving::measure,
+    probe: probes::answer,
+    check_upgrade: upgrade::check_server,
+};

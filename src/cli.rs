@@ -30,6 +30,9 @@ use std::process::ExitCode;
     after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
 )]
 struct Arguments {
+    /// Tells failures apart by the exit code, which is otherwise 1 for all.
+    #[arg(long)]
+    detailed_exit_codes: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -110,7 +113,11 @@ pub(crate) fn run() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("redoubt: {error}");
-            ExitCode::FAILURE
+            if arguments.detailed_exit_codes {
+                ExitCode::from(error.class() as u8)
+            } else {
+                ExitCode::FAILURE
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ mod instance;
 mod link;
 mod orders;
 mod replay;
+pub(crate) mod restart;
 mod router;
 pub(crate) mod scaling;
 pub(crate) mod standby;
@@ -16,17 +17,23 @@ mod warming;
 pub(crate) mod writing;
 
 pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
-pub(crate) use orders::{contents_of, file_of};
-pub(crate) use router::overview::Overview;
+pub(crate) use router::handover::Handover;
 pub(crate) use router::{BoundRouter, RouterHandle};
 
-use crate::datadir::requests;
-use crate::error::Result;
+use crate::backup::archiving;
+use crate::datadir::owner;
+use crate::datadir::requests::{self, Call};
+use crate::error::{Error, Result};
+use crate::instance::reports::WriterStatus;
 use link::{Link, Order, Request};
 use redoubt_session::cluster::Member;
-use std::io;
+use router::remote::Command;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufReader};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Duration;
 
 /// A writer and fifteen readers.
 pub(crate) const MAX_INSTANCES: u16 = 16;
@@ -34,7 +41,62 @@ pub(crate) const MAX_INSTANCES: u16 = 16;
 /// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
 pub(crate) const PROTOCOL_VERSION: u32 = 3;
 
-/// The instances of a cluster that runs with readers.
+/// How long a writer may take to describe itself.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// What a router can tell of its cluster.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Overview {
+    /// Nothing if no router answers.
+    pub(crate) instances: Option<Vec<Member>>,
+    pub(crate) writer: Option<WriterStatus>,
+}
+
+impl Overview {
+    /// From any member's directory.
+    pub(crate) fn of(dir: &Path) -> Result<Self> {
+        Command::Overview.run(dir)
+    }
+
+    fn here(dir: &Path) -> Self {
+        let writer = dial(dir, None, "writer/control").and_then(|stream| {
+            stream.set_read_timeout(Some(PATIENCE))?;
+            Ok(serde_json::from_reader(BufReader::new(stream))?)
+        });
+        Self { writer: writer.ok(), instances: members(dir) }
+    }
+}
+
+/// A process that takes requests, on whichever machine it runs.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Recipient {
+    Archiver,
+    /// The `redoubt start` of an instance, or of the writer.
+    Owner(Option<u16>),
+}
+
+impl Recipient {
+    /// From any member's directory.
+    pub(crate) fn ask<A: DeserializeOwned>(
+        self,
+        dir: &Path,
+        request: &impl Serialize,
+        limit: Option<Duration>,
+    ) -> Result<A> {
+        Command::Request { to: self, request: serde_json::to_value(request)?, limit }.run(dir)
+    }
+
+    fn connect(self, dir: &Path) -> Result<Call> {
+        let (instance, socket, name) = match self {
+            Self::Archiver => (None, archiving::SOCKET, "server with archive_mode=on"),
+            Self::Owner(instance) => (instance, owner::SOCKET, "server"),
+        };
+        let absent = |source| Error::NotRunning { name, directory: dir.into(), source };
+        dial(dir, instance, socket).map(Call::from).map_err(absent)
+    }
+}
+
+/// The instances that a directory's own router knows.
 pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
     match Link::ask(directory, &Request::Status) {
         Ok((_, Order::Members(members))) => Some(members),
@@ -44,6 +106,10 @@ pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
 
 /// Makes a reader the writer. Returns the new writer when it serves.
 pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
+    Command::Failover { to }.run(directory)
+}
+
+fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
     let warmed = warming::ask(directory, to).ok();
     match Link::ask(directory, &Request::Failover { to: to.or(warmed) })?.1 {
         Order::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
@@ -54,7 +120,7 @@ pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
 
 /// Connects to a socket in the directory of an instance's machine, or of the writer's. If another machine has no such socket,
 /// the stream ends at once.
-pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
+fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
     if let Ok(link) = Link::connect(directory) {
         let (ours, theirs) = UnixStream::pair()?;
         link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
@@ -70,5 +136,5 @@ pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io:
 
 /// Has an instance begin to start again. Its sessions wait for it.
 pub(crate) fn restart_instance(directory: &Path, id: u16) -> Result<()> {
-    Link::ask(directory, &Request::Restart { id }).map(drop)
+    Command::Restart { id }.run(directory)
 }

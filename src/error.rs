@@ -1,6 +1,9 @@
 //! The binary's one error type. Its text is the line that the user sees.
 
+use redoubt_archive::ArchiveError;
+use redoubt_client::{MetadataError, OpenError};
 use redoubt_error::PgError;
+use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
 
@@ -15,12 +18,41 @@ pub(crate) enum Error {
     /// The process that would answer does not run, or cannot be reached. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    #[error("no {name} answers in \"{}\": {source}", .directory.display())]
+    NotRunning { name: &'static str, directory: PathBuf, source: io::Error },
     #[error("directory \"{}\" holds no cluster", .0.display())]
     NoCluster(PathBuf),
     #[error("directory \"{}\" is in use by another server", .0.display())]
     InUse(PathBuf),
+    #[error("{member} is running already{}", .pid.map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
+    Running { member: String, pid: Option<u32> },
     #[error("{0} was removed from the cluster; join with a new directory")]
     Removed(String),
+    #[error("the token has expired; redoubt cluster token prints a new one")]
+    TokenExpired,
+    #[error("the token was revoked; redoubt cluster token prints a new one")]
+    TokenRevoked,
+    #[error("directory \"{}\" belongs to another cluster", .0.display())]
+    OtherCluster(PathBuf),
+    #[error("the cluster is not encrypted, but a master key is set")]
+    UnexpectedMasterKey,
+    #[error(
+        "the cluster is encrypted with master key {0}; REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND must give that first"
+    )]
+    WrongMasterKey(String),
+    #[error("a failover is under way")]
+    FailoverUnderWay,
+    #[error("there is no reader to fail over to")]
+    NoReader,
+    #[error("the new binary has {installed}, and the cluster {running}; stop it to upgrade")]
+    OtherFormats { installed: String, running: String },
+    /// Why a standby may lack commits of its primary.
+    #[error("{0}; --allow-data-loss promotes with what has arrived")]
+    MayLoseData(Box<Error>),
+    #[error("archive \"{0}\" is damaged")]
+    ArchiveDamaged(String),
+    #[error(transparent)]
+    Answered(#[from] Failure),
     #[error("could not start threads: {0}")]
     Threads(io::Error),
     /// See [`Context`].
@@ -29,7 +61,7 @@ pub(crate) enum Error {
     #[error("{}", .0.message())]
     Engine(#[from] PgError),
     #[error(transparent)]
-    Archive(#[from] redoubt_archive::ArchiveError),
+    Archive(#[from] ArchiveError),
     #[error(transparent)]
     Embedded(#[from] redoubt_embedded::ClusterError),
     #[error(transparent)]
@@ -43,9 +75,9 @@ pub(crate) enum Error {
     #[error(transparent)]
     Lock(#[from] redoubt_io::LockError),
     #[error(transparent)]
-    Metadata(#[from] redoubt_client::MetadataError),
+    Metadata(#[from] MetadataError),
     #[error(transparent)]
-    Open(#[from] redoubt_client::OpenError),
+    Open(#[from] OpenError),
     #[error(transparent)]
     Quic(#[from] redoubt_quic::QuicError),
     #[error(transparent)]
@@ -54,6 +86,79 @@ pub(crate) enum Error {
     Shard(#[from] redoubt_node::ShardError),
     #[error(transparent)]
     Volume(#[from] redoubt_client::VolumeError),
+}
+
+/// What can be done about an error. The numbers are those of `--detailed-exit-codes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Class {
+    Unavailable = 10,
+    NoCluster = 11,
+    InUse = 12,
+    NotAdmitted = 13,
+    NeedsStop = 14,
+    MayLoseData = 15,
+    Damaged = 16,
+    #[serde(other)]
+    Other = 1,
+}
+
+/// An error on its way from one process to another.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[serde(untagged)]
+pub(crate) enum Failure {
+    #[error("{message}")]
+    Classified { class: Class, message: String },
+    /// Also all that release 0.2.0 sends.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Error {
+    /// The error without its contexts.
+    pub(crate) fn cause(&self) -> &Self {
+        match self {
+            Self::Context { source, .. } => source.cause(),
+            other => other,
+        }
+    }
+
+    pub(crate) fn class(&self) -> Class {
+        match self.cause() {
+            Self::Answered(Failure::Classified { class, .. }) => *class,
+            Self::Unavailable(_)
+            | Self::FailoverUnderWay
+            | Self::NotRunning { .. }
+            | Self::NoReader
+            | Self::Archive(ArchiveError::Store { .. })
+            | Self::Metadata(MetadataError::Failed(_))
+            | Self::Open(OpenError::Unavailable(_)) => Class::Unavailable,
+            Self::NoCluster(_) => Class::NoCluster,
+            Self::InUse(_) | Self::Running { .. } | Self::Lock(redoubt_io::LockError::Held { .. }) => {
+                Class::InUse
+            }
+            Self::Removed(_)
+            | Self::TokenExpired
+            | Self::TokenRevoked
+            | Self::OtherCluster(_)
+            | Self::UnexpectedMasterKey
+            | Self::WrongMasterKey(_) => Class::NotAdmitted,
+            Self::OtherFormats { .. } => Class::NeedsStop,
+            Self::MayLoseData(_) => Class::MayLoseData,
+            Self::ArchiveDamaged(_)
+            | Self::Archive(ArchiveError::Damaged { .. })
+            | Self::Metadata(MetadataError::Damaged(_)) => Class::Damaged,
+            _ => Class::Other,
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match (error.class(), error.to_string()) {
+            (Class::Other, message) => Self::Other(message),
+            (class, message) => Self::Classified { class, message },
+        }
+    }
 }
 
 /// Parsers give their reasons as text.

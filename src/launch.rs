@@ -4,7 +4,6 @@ pub(crate) mod node;
 mod owner;
 mod processes;
 mod reserved;
-mod restart;
 mod waiting;
 pub(crate) mod writer;
 
@@ -25,10 +24,7 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
             (Topology::Machine(_), _) if start.mode == Mode::Processes => {
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
-            (Topology::Machine(_), _) => {
-                reserved::wait_and_watch(&start.directory)?;
-                processes::run(start, true)
-            }
+            (Topology::Machine(_), _) => processes::run(start, true),
             _ if start.readers == 0 && !start.endpoint.is_empty() => {
                 Err("--endpoint needs --readers or --join".into())
             }

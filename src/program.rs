@@ -1,6 +1,7 @@
 //! This program: its version, its file, and starting it again in the same process.
 
 use crate::error::Result;
+use std::hash::{BuildHasher, RandomState};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -25,6 +26,12 @@ pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
 /// Whether this run has come from [`start_again`].
 pub(crate) fn is_restarted() -> bool {
     std::env::var_os(RESTARTED).is_some()
+}
+
+/// Tells this run from the others of its process.
+pub(crate) fn run() -> u64 {
+    static RUN: OnceLock<u64> = OnceLock::new();
+    *RUN.get_or_init(|| RandomState::new().hash_one(()))
 }
 
 /// Where this program was at the first call. Later the file may have been replaced.

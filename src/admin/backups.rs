@@ -4,7 +4,7 @@
 
 use crate::admin::status::Status;
 use crate::backup::archiving;
-use crate::datadir::requests::Call;
+use crate::cluster::Recipient;
 use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use crate::progress;
@@ -90,22 +90,15 @@ pub(crate) fn claim(place: &str) -> Result<Position> {
 /// Before an archive is read: a writer that runs may have a second's commits to add. One that cannot is the reason for many
 /// a restore.
 pub(crate) fn flush(place: &str) {
-    let flushed = connect(place).map(|call| call.ask::<u64>(&Request::Flush, Some(FLUSH_LIMIT)));
-    if let Ok(Err(error)) = flushed {
-        tracing::warn!(%error, "the archive may lack the running server's last commits");
+    match Recipient::Archiver.ask::<u64>(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT)) {
+        Ok(_) | Err(Error::NotRunning { .. }) => {}
+        Err(error) => tracing::warn!(%error, "the archive may lack the running server's last commits"),
     }
 }
 
 /// Has the writer's archiver do something. Returns a position that can be restored then.
 fn ask(place: &str, request: &Request) -> Result<Lsn> {
-    connect(place)?.ask(request, None).map(Lsn::new)
-}
-
-fn connect(place: &str) -> Result<Call> {
-    let call = crate::cluster::dial(Path::new(place), None, archiving::SOCKET).map(Call::from);
-    call.map_err(|error| {
-        Error::Unavailable(format!("no server with archive_mode=on answers in \"{place}\": {error}"))
-    })
+    Recipient::Archiver.ask(Path::new(place), request, None).map(Lsn::new)
 }
 
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {

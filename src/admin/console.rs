@@ -6,7 +6,7 @@ use crate::backup::cloning;
 use crate::backup::restore::RecoveryTarget;
 use crate::cluster;
 use crate::datadir::directory::Mode;
-use crate::error::{Context, Error, Result};
+use crate::error::{Context, Error, Failure, Result};
 use redoubt_archive::Target;
 use redoubt_console::Operation;
 use serde::{Deserialize, Serialize};
@@ -24,8 +24,7 @@ enum Request {
     Clone { directory: PathBuf },
 }
 
-/// The document, or the error's text.
-type Answer = Result<Value, String>;
+type Answer = Result<Value, Failure>;
 
 pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
     let request = match operation {
@@ -40,13 +39,13 @@ pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
     let output = command.output().context("could not start a process")?;
     let answer: Answer =
         serde_json::from_slice(&output.stdout).context(format!("no answer ({})", output.status))?;
-    answer.map_err(Error::Refused)
+    answer.map_err(Error::from)
 }
 
 /// The other process's part: from the encoded request to the encoded answer.
 pub(crate) fn answer(encoded: &str) -> Result<String> {
     let (place, request): (String, Request) = serde_json::from_str(encoded)?;
-    let answer: Answer = carry_out(&place, request).map_err(|error| error.to_string());
+    let answer: Answer = carry_out(&place, request).map_err(Failure::from);
     Ok(serde_json::to_string(&answer)?)
 }
 
@@ -61,7 +60,8 @@ fn carry_out(place: &str, request: Request) -> Result<Value> {
             return Err("the clone's directory must be an absolute path".into());
         }
         Request::Clone { directory } => {
-            let at = cloning::run(place, &RecoveryTarget::Log(Target::Latest), &directory, Mode::Embedded)?;
+            let at =
+                cloning::run(place, &RecoveryTarget::Log(Target::Latest), &directory, Mode::Embedded, None)?;
             json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
         }
     })

@@ -23,6 +23,9 @@ const LOOK: Duration = Duration::from_millis(20);
 pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
     let dir = Path::new(place);
     let topology = Topology::of(dir)?;
+    if matches!(&topology, Topology::Machine(machine) if machine.is_node) {
+        return Err("a storage node may not write the volume; name the directory of an instance".into());
+    }
     archiving::open(place)?;
     let running = owner::ask::<Description>(dir, &Request::Describe).ok();
     let given = running.as_ref().map_or(&[][..], |running| &running.settings);

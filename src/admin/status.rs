@@ -80,7 +80,9 @@ impl Status {
             }
             Topology::Machine(machine) => (
                 Kind::Machine,
-                Overview::of_machine(dir, &machine),
+                Overview::of(dir)
+                    .inspect_err(|error| tracing::warn!(%error, "other machines were not asked"))
+                    .unwrap_or_default(),
                 Vec::from_iter(control::ask(&home(MemberName::Node(NodeId::new(machine.id))))),
             ),
             Topology::Processes => {
@@ -88,7 +90,7 @@ impl Status {
                     control::ask(&home(MemberName::Node(entry.node())))
                         .unwrap_or(NodeStatus::silent(entry.id, entry.zone))
                 };
-                (Kind::Processes, Overview::of(dir), Cluster::read(dir)?.nodes.iter().map(ask).collect())
+                (Kind::Processes, Overview::of(dir)?, Cluster::read(dir)?.nodes.iter().map(ask).collect())
             }
         };
         Ok(Self { mode, writer, instances: Some(instances.unwrap_or_default()), nodes, ..Self::default() })

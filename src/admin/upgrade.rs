@@ -2,13 +2,14 @@
 
 pub(crate) mod nodes;
 
+use crate::cluster::{Overview, Recipient, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
-use crate::datadir::owner::{self, Description, Request};
+use crate::datadir::owner::{Description, Request};
 use crate::datadir::requests::Call;
 use crate::datadir::topology::Topology;
 use crate::datadir::{control, directory, settings};
-use crate::error::{Context, Error, Result};
+use crate::error::{Class, Context, Error, Result};
 use crate::instance::reports::{GroupStatus, WriterStatus};
 use crate::{cluster, program};
 use nodes::NodeUpgrade;
@@ -46,43 +47,58 @@ pub(crate) fn check_server(start: &Start) -> Result<String> {
     check_binary()
 }
 
-/// Nodes, then readers, then the writer. It stops at the first member that does not come back.
+/// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
 /// `upgraded` gets the name of each that has. Returns the version that all run.
 pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<String> {
     let topology = Topology::of(dir)?;
-    match &topology {
-        Topology::Standby(_) => return Err("a standby is not upgraded as it runs; restart it".into()),
-        Topology::Machine(machine) if machine.is_node => {
-            return Err("this is a storage node's directory; name that of an instance".into());
-        }
-        _ => {}
+    if matches!(topology, Topology::Standby(_)) {
+        let (old, version) = (standby::current_run(dir)?, standby::upgrade(dir)?);
+        return wait("the standby", || standby::current_run(dir).ok().filter(|new| *new != old))
+            .map(|_| version);
     }
-    let owner = owner::ask::<Description>(dir, &Request::Describe)?;
-    let version = check(&owner.binary, &owner.formats)?;
-    owner::ask::<String>(dir, &Request::CheckBinary)?;
+    let owner = describe(dir, None)?;
+    // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
+    let is_machine = matches!(topology, Topology::Machine(_));
+    check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
+    let version: String = Recipient::Owner(None).ask(dir, &Request::CheckBinary, Some(PATIENCE))?;
     if matches!(topology, Topology::Embedded) {
         return upgrade_server(dir).map(|()| version);
     }
-    for member in cluster::members(dir).unwrap_or_default() {
-        let call = cluster::dial(dir, Some(member.id), owner::SOCKET).map(Call::from)?;
-        expect_version(&member.name(), call.ask(&Request::CheckBinary, Some(PATIENCE)), &version)?;
+    for member in Overview::of(dir)?.instances.unwrap_or_default() {
+        let installed = Recipient::Owner(Some(member.id)).ask(dir, &Request::CheckBinary, Some(PATIENCE));
+        expect_version(&member.name(), installed, &version)?;
     }
     upgrade_nodes(dir, &version, &upgraded)?;
-    match cluster::members(dir) {
-        Some(instances) => upgrade_instances(dir, instances, &upgraded)?,
+    match Overview::of(dir)?.instances {
+        Some(instances) => upgrade_instances(dir, instances, is_machine, &upgraded)?,
         None => {
             upgrade_server(&dir.join(MemberName::Writer.to_string())).and_then(|()| upgraded("writer"))?
         }
     }
+    if !is_machine {
+        upgrade_supervisor(dir, None)?;
+    }
     Ok(version)
+}
+
+fn describe(dir: &Path, instance: Option<u16>) -> Result<Description> {
+    Recipient::Owner(instance).ask(dir, &Request::Describe, Some(PATIENCE))
+}
+
+/// A `redoubt start` that owns other processes, with its router.
+fn upgrade_supervisor(dir: &Path, instance: Option<u16>) -> Result<()> {
+    let run = wait("redoubt start", || describe(dir, instance).ok())?.run;
+    match Recipient::Owner(instance).ask::<()>(dir, &Request::Upgrade { run }, Some(PATIENCE)) {
+        // The answer may be lost when the router that passes it on starts again.
+        Err(error) if error.class() != Class::Unavailable => Err(error),
+        _ => wait("redoubt start", || describe(dir, instance).ok().filter(|new| new.run != run)).map(drop),
+    }
 }
 
 fn check(binary: &Path, running: &str) -> Result<String> {
     let formats = output_of(binary, "formats")?;
     if formats != running {
-        return Err(
-            format!("the new binary has {formats}, and the cluster {running}; stop it to upgrade").into()
-        );
+        return Err(Error::OtherFormats { installed: formats, running: running.into() });
     }
     output_of(binary, "--version")
 }
@@ -99,11 +115,11 @@ fn upgrade_nodes(dir: &Path, version: &str, upgraded: &impl Fn(&str) -> Result<(
     let mut upgrade = NodeUpgrade::begin(cluster.metadata()?)?;
     let members = || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));
     for (id, name) in members() {
-        let may_run =
-            cluster.machine.is_some() || cluster::dial(dir, None, &format!("{name}/control")).is_ok();
+        let may_run = cluster.machine.is_some() || Call::to(dir, &format!("{name}/control")).is_ok();
         let reply = may_run.then(|| poll(PATIENCE, || upgrade.reply(id))).flatten();
-        let reply = reply.ok_or(format!("{name} is not running; start it first"))?;
-        expect_version(&name, reply.version.map_err(Error::Refused), version)?;
+        let reply =
+            reply.ok_or_else(|| Error::Unavailable(format!("{name} is not running; start it first")))?;
+        expect_version(&name, reply.version.map_err(Error::from), version)?;
     }
     wait_for_segments(dir)?;
     for (id, name) in members() {
@@ -119,6 +135,7 @@ fn upgrade_nodes(dir: &Path, version: &str, upgraded: &impl Fn(&str) -> Result<(
 fn upgrade_instances(
     dir: &Path,
     mut instances: Vec<Member>,
+    have_own_supervisors: bool,
     upgraded: &impl Fn(&str) -> Result<()>,
 ) -> Result<()> {
     instances.sort_by_key(|member| member.role == Role::Writer);
@@ -129,7 +146,10 @@ fn upgrade_instances(
                 |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
             let is_paused = |members: &[Member]| members.is_empty() && not.is_none();
             wait(&old.name(), || {
-                cluster::members(dir).filter(|members| is_paused(members) || members.iter().any(is_back))
+                Overview::of(dir)
+                    .ok()?
+                    .instances
+                    .filter(|members| is_paused(members) || members.iter().any(is_back))
             })
         };
         let members = settled(None)?;
@@ -139,6 +159,10 @@ fn upgrade_instances(
                 false => cluster::restart_instance(dir, old.id)?,
             }
             settled(Some(old.run))?;
+        }
+        // By now its instance is a reader if it can be, so a slow start of the router causes no failover.
+        if have_own_supervisors {
+            upgrade_supervisor(dir, Some(old.id))?;
         }
         upgraded(&old.name())?;
     }
@@ -163,13 +187,13 @@ fn wait_for_segments(dir: &Path) -> Result<()> {
 
 /// As the writer sees them. A paused cluster has none to wait for.
 fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
-    let cluster::Overview { instances, writer } = cluster::Overview::of(dir);
+    let Overview { instances, writer } = Overview::of(dir).ok()?;
     instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))
 }
 
 fn wait<T>(whom: &str, look: impl Fn() -> Option<T>) -> Result<T> {
     let late = || format!("{whom} is not ready after {} s; the upgrade stops here", LIMIT.as_secs());
-    Ok(poll(LIMIT, look).ok_or_else(late)?)
+    poll(LIMIT, look).ok_or_else(|| Error::Unavailable(late()))
 }
 
 fn poll<T>(limit: Duration, look: impl Fn() -> Option<T>) -> Option<T> {

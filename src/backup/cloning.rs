@@ -1,37 +1,100 @@
 //! `redoubt ctl clone` and `detach`. A clone is a data directory whose volume begins empty. It reads the pages that it has not
 //! changed from the folder `origin`, which shares its objects with the parent's archive.
 
+pub(crate) mod machines;
+
 use crate::backup::offline::{self, NewVolume};
+use crate::backup::reservation::Reservation;
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
 use crate::datadir::config;
 use crate::datadir::directory::{self, Mode};
-use crate::error::Result;
+use crate::datadir::joining::{Joining, Machine};
+use crate::error::{Error, Result};
 use crate::progress;
 use redoubt_archive::{Archive, Origin, Plan};
 use redoubt_buffer::{BufferPool, pages_in_use};
-use redoubt_client::{Inherited, Volume};
+use redoubt_client::{Inherited, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::SystemChange;
 use redoubt_session::settings::Settings;
-use std::path::Path;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fs, thread};
 
 pub(crate) const ORIGIN: &str = "origin";
 /// While it is there, writers copy the inherited pages into the volume. It holds why the last attempt failed.
-pub(crate) const DETACH_FILE: &str = "detach.signal";
+const DETACH_FILE: &str = "detach.signal";
 const PAGES_TOGETHER: usize = 64;
 pub(crate) const LOOK: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
+/// Whether a volume reads from an origin.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) enum State {
+    Attached,
+    /// Writers copy the inherited pages into the volume. `error` is why the last attempt failed.
+    Detaching {
+        error: Option<String>,
+    },
+    Detached,
+}
+
+/// Where a clone's [`State`] is kept.
+pub(crate) enum StateStore {
+    Directory(PathBuf),
+    /// On several machines.
+    Metadata(MirroredMetadata),
+}
+
+impl StateStore {
+    pub(crate) fn of(dir: &Path) -> Result<Self> {
+        Machine::read(dir)?
+            .map_or(Ok(Self::Directory(dir.into())), |machine| machine.store().map(Self::Metadata))
+    }
+
+    pub(crate) fn get(&self) -> Result<State> {
+        Ok(match self {
+            Self::Metadata(store) => {
+                Reservation::read(store)?.origin.map_or(State::Detached, |shared| shared.state)
+            }
+            Self::Directory(dir) => match fs::read_to_string(dir.join(DETACH_FILE)) {
+                Ok(error) => State::Detaching { error: Some(error).filter(|error| !error.is_empty()) },
+                Err(_) if dir.join(ORIGIN).exists() => State::Attached,
+                Err(_) => State::Detached,
+            },
+        })
+    }
+
+    fn set(&self, state: &State) -> Result<()> {
+        match (self, state) {
+            (Self::Metadata(store), _) => machines::set_state(store, state),
+            (Self::Directory(dir), State::Detaching { error }) => {
+                Ok(directory::write_durably(&dir.join(DETACH_FILE), error.as_deref().unwrap_or(""))?)
+            }
+            (Self::Directory(dir), _) => Ok(fs::remove_file(dir.join(DETACH_FILE))?),
+        }
+    }
+}
+
 /// Makes a clone in `directory` of the archive or the cluster at `from`.
-pub(crate) fn run(from: &str, target: &RecoveryTarget, directory: &Path, mode: Mode) -> Result<AsOf> {
-    restore::make_directory(from, target, directory, mode, None, |archive, plan, dir, mode| {
+pub(crate) fn run(
+    from: &str,
+    target: &RecoveryTarget,
+    directory: &Path,
+    mode: Mode,
+    joining: Option<&Joining>,
+) -> Result<AsOf> {
+    restore::make_directory(from, target, directory, mode, joining, |archive, plan, dir, mode| {
         let origin = begin(archive, plan, dir)?;
         // Its first base backup would take the space that it has saved.
         config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
-        make_volume(&origin, dir, mode, &Settings::default())?;
+        let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
+        match Machine::read(dir)? {
+            Some(machine) => machines::make_volume(archive, is_snapshot, &origin, dir, &machine)?,
+            None => make_volume(&origin, dir, mode, &Settings::default())?,
+        }
         Ok(describe(&origin))
     })
 }
@@ -66,31 +129,32 @@ pub(crate) fn opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn Inherited>, Stri
 }
 
 /// Has this directory's writers detach it, until one has finished.
-pub(crate) fn wish_detached(dir: &Path) -> io::Result<()> {
-    directory::write_durably(&dir.join(DETACH_FILE), "")
+pub(crate) fn wish_detached(dir: &Path) -> Result<()> {
+    StateStore::of(dir)?.set(&State::Detaching { error: None })
 }
 
 /// For a writer: detaches its volume when that is wished.
-pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> io::Result<()> {
-    let (volume, pool, origin, wish) =
-        (volume.clone(), pool.clone(), dir.join(ORIGIN), dir.join(DETACH_FILE));
-    if volume.origin_lsn().is_none() && !wish.exists() {
-        return Ok(());
-    }
+pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
+    let (volume, pool, origin, store) =
+        (volume.clone(), pool.clone(), dir.join(ORIGIN), StateStore::of(dir)?);
     let attend = move || {
         while volume.ended().is_none() {
-            match wish.exists().then(|| take_over(&volume, &pool, &origin)) {
-                None => thread::park_timeout(LOOK),
-                Some(Ok(())) => return drop(fs::remove_file(&wish)),
-                Some(Err(error)) => {
-                    tracing::error!(%error, "the volume is not detached from its origin yet");
-                    let _logged = fs::write(&wish, error.to_string());
-                    thread::park_timeout(RETRY_AFTER);
+            match store.get() {
+                Ok(State::Detached) => return,
+                Ok(State::Attached) | Err(_) => thread::park_timeout(LOOK),
+                Ok(State::Detaching { .. }) => {
+                    if let Err(error) =
+                        take_over(&volume, &pool, &origin).and_then(|()| store.set(&State::Detached))
+                    {
+                        tracing::error!(%error, "the volume is not detached from its origin yet");
+                        let _logged = store.set(&State::Detaching { error: Some(error.to_string()) });
+                        thread::park_timeout(RETRY_AFTER);
+                    }
                 }
             }
         }
     };
-    thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop)
+    thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::Threads)
 }
 
 fn take_over(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {

@@ -1,6 +1,7 @@
 //! On several machines, a restore or a backtrack reserves the volume in the metadata. Instances stop, and start when it is
 //! free. A command that is killed leaves it reserved, and the next run takes the reservation over.
 
+use crate::backup::cloning::machines::SharedOrigin;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::update_json;
 use crate::datadir::directory::Mode;
@@ -27,6 +28,8 @@ pub(crate) struct Reservation {
     pub(crate) purpose: Option<Purpose>,
     /// The archive's folder and the LSN that the volume is filled from.
     source: Option<(String, u64)>,
+    /// If the volume was made as a clone.
+    pub(super) origin: Option<SharedOrigin>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -38,7 +41,7 @@ pub(crate) enum Purpose {
 impl std::fmt::Display for Purpose {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Restore => "redoubt restore or a standby's promotion",
+            Self::Restore => "redoubt restore, a clone or a standby's promotion",
             Self::Backtrack => "redoubt backtrack",
         })
     }
@@ -63,6 +66,17 @@ impl Reservation {
             }
             Ok(())
         })
+    }
+
+    pub(super) fn change_origin(
+        metadata: &dyn MetadataStore,
+        change: impl Fn(&mut Option<SharedOrigin>),
+    ) -> Result<Option<SharedOrigin>> {
+        let change = |found: &mut Self| {
+            change(&mut found.origin);
+            Ok(())
+        };
+        update_json(metadata, KEY, change).map(|changed| changed.origin)
     }
 
     /// Unless another command has taken it over.

@@ -2,7 +2,7 @@
 
 use crate::admin::backups::{self, ArchivedMoment, Listing, Verified};
 use crate::cli::output;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -81,7 +81,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
                 );
             }
             output::either(json, &report, &(problems.join("\n") + "\n"))?;
-            Err(format!("archive \"{location}\" is damaged").into())
+            Err(Error::ArchiveDamaged(location.clone()))
         }
     }
 }

@@ -78,6 +78,12 @@ pub(crate) struct CloneArguments {
     /// Makes a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
+    /// Makes the first instance of the new cluster on several machines that has this token. REDOUBT_JOIN is not read.
+    #[arg(long, value_name = "TOKEN", conflicts_with = "processes")]
+    join: Option<String>,
+    /// With --join: the address at which other machines reach this one.
+    #[arg(long, value_name = "ADDR", requires = "join")]
+    advertise: Option<std::net::IpAddr>,
     /// One JSON document instead of text.
     #[arg(long)]
     json: bool,
@@ -148,9 +154,10 @@ pub(super) fn backtrack(
 }
 
 pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
-    let CloneArguments { directory, from, target, processes, json } = arguments;
+    let CloneArguments { directory, from, target, processes, join, advertise, json } = arguments;
+    let joining = join.is_some().then_some(Joining { join, advertise });
     backups::flush(&from);
-    let at = cloning::run(&from, &target.into(), &directory, super::mode(processes))?;
+    let at = cloning::run(&from, &target.into(), &directory, super::mode(processes), joining.as_ref())?;
     let document =
         json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory.display().to_string() });
     output::either(json, &document, &format!("cloned at {at}\n{}", how_to_start(&directory, processes)))

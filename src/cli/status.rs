@@ -23,6 +23,11 @@ fn table(status: &Status) -> String {
         None => "writer      not running\n".into(),
     };
     out.extend(writer.map(writer_table));
+    out.extend(
+        writer
+            .filter(|writer| writer.disk_full)
+            .map(|_| "disk        full: writes fail until space is freed\n"),
+    );
     out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.tolerates?))));
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
         out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";

@@ -120,6 +120,17 @@ impl Address {
         })
     }
 
+    /// Whether sessions wait here for a reader that starts again.
+    pub(super) fn awaits_reader(&self) -> bool {
+        self.listeners.is_empty() && !self.waiting.is_empty()
+    }
+
+    /// Its listeners and its clients, for the next program. The sockets' files stay.
+    pub(super) fn into_sockets(self) -> (Vec<OwnedFd>, VecDeque<Waiting>) {
+        std::mem::forget(self._files);
+        (self.listeners, self.waiting)
+    }
+
     /// The sockets at which it accepts clients now.
     pub(super) fn listeners(&self) -> &[OwnedFd] {
         if self.waiting.len() < MAX_WAITING { &self.listeners } else { &[] }

@@ -1,7 +1,7 @@
 //! What instances and the router say to each other: JSON in the packets of a Unix-domain socket, with open files attached.
 
 use crate::datadir::options::Start;
-use crate::error::{Error, Result};
+use crate::error::{Error, Failure, Result};
 use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::io::retry_on_intr;
@@ -82,7 +82,7 @@ pub(super) struct Heartbeat {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Order {
     Admitted(Admission),
-    Refused(String),
+    Refused(Failure),
     /// It was still the writer when the heartbeat that was sent then arrived.
     Renewed {
         sent_ms: u64,
@@ -128,7 +128,7 @@ pub(super) enum Order {
 
 impl Order {
     pub(super) fn refusal(reason: Error) -> Self {
-        Self::Refused(reason.to_string())
+        Self::Refused(reason.into())
     }
 }
 
@@ -195,7 +195,7 @@ impl Link {
             ))
         })?;
         match link.send(request, &[]).and_then(|()| link.receive()) {
-            Ok((Order::Refused(reason), _)) => Err(Error::Refused(reason)),
+            Ok((Order::Refused(reason), _)) => Err(reason.into()),
             Ok((order, _)) => Ok((link, order)),
             Err(error) => Err(Error::Unavailable(format!("the router did not answer: {error}"))),
         }

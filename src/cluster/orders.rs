@@ -102,7 +102,7 @@ fn listen(
                     Ok(())
                 });
             }),
-            Order::Refused(reason) => tracing::warn!(reason, "the router has refused a promotion"),
+            Order::Refused(reason) => tracing::warn!(%reason, "the router has refused a promotion"),
             Order::Admitted(_) | Order::Promoted(_) | Order::Dialed { .. } => {}
         }
     }

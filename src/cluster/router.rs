@@ -3,8 +3,10 @@
 
 mod delivery;
 mod events;
-pub(super) mod overview;
+pub(super) mod handover;
 mod peers;
+mod relay;
+pub(super) mod remote;
 mod roles;
 mod store;
 mod view;
@@ -12,6 +14,7 @@ mod view;
 use super::MAX_INSTANCES;
 use super::addresses::{Address, Waiting};
 use super::link::{Admission, Heartbeat, Link, Order, Request};
+use super::restart::Files;
 use super::scaling::{Scaler, Wanted};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
@@ -19,6 +22,8 @@ use crate::datadir::settings;
 use crate::error::{Error, Result};
 use delivery::{Call, Sender};
 use events::{Event, Inbox};
+use handover::Handover;
+use parking_lot::Mutex;
 use peers::Peers;
 use redoubt_protocol::Election;
 use redoubt_session::cluster::Member;
@@ -32,7 +37,7 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use view::Gossip;
 
 /// How often leases and waiting clients are looked at when nothing happens.
@@ -54,6 +59,14 @@ struct Local {
     returns_at: Option<usize>,
     /// When it asked for a switchover that is not done yet, and who was the writer.
     switchover: Option<(u64, u64)>,
+    is_expelled: bool,
+}
+
+impl Local {
+    fn new(link: Link) -> Self {
+        let (member, follows, has_offer, returns_at, switchover, is_expelled) = Default::default();
+        Self { link, member, follows, has_offer, returns_at, switchover, is_expelled }
+    }
 }
 
 #[derive(Default)]
@@ -61,6 +74,8 @@ struct Signals {
     reload: AtomicBool,
     wind_down: AtomicBool,
     end: AtomicBool,
+    /// See [`RouterHandle::begin_handover`].
+    hand_over: Mutex<Option<Duration>>,
 }
 
 /// A router that has its addresses, and has touched nothing in the directory.
@@ -82,6 +97,10 @@ struct Router {
     election: Election,
     store: mpsc::Sender<store::Job>,
     is_store_down: bool,
+    /// Operators' requests that wait for the store.
+    pending_changes: usize,
+    /// It takes no new clients, and is about to hand over.
+    is_suspending: bool,
     /// Its last failure, until the log has said that it works again.
     store_failed_ms: Option<u64>,
     /// Readers that this machine's writer was told to expect.
@@ -98,7 +117,10 @@ struct Router {
 }
 
 /// The running router. It ends when this is dropped.
-pub(crate) struct RouterHandle(Arc<Signals>, Option<JoinHandle<()>>);
+pub(crate) struct RouterHandle(Arc<Signals>, Option<JoinHandle<Left>>);
+
+/// What a router that has ended leaves to the next program.
+type Left = Option<Result<(Handover, Files)>>;
 
 impl RouterHandle {
     /// Has this machine's instances read the configuration again.
@@ -106,8 +128,19 @@ impl RouterHandle {
         self.0.reload.store(true, Ordering::SeqCst);
     }
 
+    /// Has the router end as soon as the next program could take over. Carried connections get `limit` to come to rest.
+    pub(crate) fn begin_handover(&self, limit: Duration) {
+        *self.0.hand_over.lock() = Some(limit);
+    }
+
+    /// What it has left, once it has.
+    pub(crate) fn take_handover(&mut self) -> Left {
+        self.1.take_if(|thread| thread.is_finished())?.join().ok()?
+    }
+
     /// The machine stops: none of its instances joins or is appointed any more.
     pub(crate) fn wind_down(&self) {
+        *self.0.hand_over.lock() = None;
         self.0.wind_down.store(true, Ordering::SeqCst);
     }
 }
@@ -133,7 +166,13 @@ impl BoundRouter {
     }
 
     /// Routes from now on. The caller has locked the directory.
-    pub(crate) fn spawn(self, start: &Start, cluster: &Cluster, settings: &Settings) -> Result<RouterHandle> {
+    pub(crate) fn spawn(
+        self,
+        start: &Start,
+        cluster: &Cluster,
+        settings: &Settings,
+        left: Option<(Handover, &mut Files)>,
+    ) -> Result<RouterHandle> {
         let (Self { addresses, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
         let mut admission = Admission { readers, ..Admission::of(start, settings) };
@@ -147,7 +186,7 @@ impl BoundRouter {
             network = Some((peers, runtime));
         }
         let (peers, runtime) = network.unzip();
-        let router = Router {
+        let mut router = Router {
             id,
             addresses,
             locals: BTreeMap::new(),
@@ -156,6 +195,8 @@ impl BoundRouter {
             election: Election::new(id, admission.lease_ms),
             store: store::spawn(metadata, cluster.machine.clone(), inbox.sender()).map_err(Error::Threads)?,
             is_store_down: false,
+            pending_changes: 0,
+            is_suspending: false,
             store_failed_ms: None,
             inherited: Vec::new(),
             evicted: VecDeque::new(),
@@ -167,30 +208,43 @@ impl BoundRouter {
             signals: Arc::default(),
             scaler,
         };
-        let (door, signals) = (Link::listen(&start.directory)?, router.signals.clone());
+        let door = match left {
+            Some((handover, files)) => router.take_over(handover, files)?,
+            None => Link::listen(&start.directory)?,
+        };
+        router.peers.iter().for_each(Peers::resume);
+        let signals = router.signals.clone();
         let thread = std::thread::Builder::new().name("redoubt-router".into()).spawn(move || {
-            router.run(&door, &inbox);
-            drop(runtime);
+            let left = router.run(door, &inbox);
+            // A command of another machine may be waiting for this router.
+            runtime.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
+            left
         });
         Ok(RouterHandle(signals, Some(thread.map_err(Error::Threads)?)))
     }
 }
 
 impl Router {
-    fn run(mut self, door: &OwnedFd, inbox: &Inbox) {
+    fn run(mut self, door: OwnedFd, inbox: &Inbox) -> Left {
         let mut ended_ms = None;
         loop {
-            self.listen(door, inbox);
+            self.listen(&door, inbox);
             self.direct();
-            self.route();
+            if !self.is_suspending {
+                self.route();
+            }
             self.scale();
             self.announce();
+            self.peers.iter().for_each(|peers| peers.expire_parked());
+            if self.prepare_handover(inbox) {
+                return Some(self.into_handover(door));
+            }
             if self.signals.end.load(Ordering::SeqCst) {
                 let appointment = self.election.appointment();
                 let has_resigned = appointment.writer.is_none() || appointment.router != self.id;
                 let is_late = self.now_ms > *ended_ms.get_or_insert(self.now_ms) + RESIGNATION_MS;
                 if has_resigned || is_late || self.is_store_down {
-                    return;
+                    return None;
                 }
             }
         }
@@ -204,7 +258,8 @@ impl Router {
     fn listen(&mut self, door: &OwnedFd, inbox: &Inbox) {
         let links = self.locals.values().map(|local| &local.link.0);
         let sockets = [door, inbox.bell()].into_iter().chain(links);
-        let sockets = sockets.chain(self.addresses.iter().flat_map(Address::listeners));
+        let sockets =
+            sockets.chain(self.addresses.iter().filter(|_| !self.is_suspending).flat_map(Address::listeners));
         let mut polled: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
         let _interrupted = poll(&mut polled, Some(&TICK));
         let is_ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
@@ -217,12 +272,8 @@ impl Router {
             && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
             && let Ok(random) = getrandom::u64()
         {
-            let (member, follows, has_offer, returns_at, switchover) = Default::default();
             // Below 2^53, for those who read JSON.
-            self.locals.insert(
-                random >> 11,
-                Local { link: Link(socket), member, follows, has_offer, returns_at, switchover },
-            );
+            self.locals.insert(random >> 11, Local::new(Link(socket)));
         }
         if is_ready[1] {
             inbox.take().for_each(|event| self.on_event(event));
@@ -250,6 +301,7 @@ impl Router {
         match event {
             Event::Stored(answer) => self.on_stored(answer),
             Event::Checked(key, change, outcome) => {
+                self.pending_changes -= 1;
                 if let Err(reason) = outcome.and_then(|()| self.begin_change(key, change)) {
                     self.tell(key, &Order::refusal(reason), &[]);
                 }
@@ -320,7 +372,7 @@ impl Router {
         };
         let member = Member { id, run: key, ..Member::default() };
         if is_running(id) {
-            return Err(format!("{} is running already", member.name()).into());
+            return Err(Error::Running { member: member.name(), pid: None });
         }
         self.election.on_joined(key, id, self.now_ms);
         self.locals.entry(key).and_modify(|local| local.member = Some(member));

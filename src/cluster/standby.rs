@@ -4,6 +4,7 @@
 mod following;
 mod serving;
 
+use super::restart;
 use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, AsOf};
 use crate::backup::{cloning, reservation};
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const SOCKET: &str = "standby";
 
@@ -31,6 +33,8 @@ const SOCKET: &str = "standby";
 enum Request {
     Status,
     Promote { allow_data_loss: bool },
+    Run,
+    Upgrade,
 }
 
 /// What a running standby says of itself.
@@ -76,6 +80,16 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<Promoted> {
     ask(dir, &Request::Promote { allow_data_loss })
 }
 
+/// Has a standby start again from the binary that is installed now. Returns that one's version.
+pub(crate) fn upgrade(dir: &Path) -> Result<String> {
+    ask(dir, &Request::Upgrade)
+}
+
+/// See [`program::run`].
+pub(crate) fn current_run(dir: &Path) -> Result<u64> {
+    ask(dir, &Request::Run)
+}
+
 fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<A> {
     let call = Call::to(dir, SOCKET)
         .map_err(|_| Error::Unavailable(format!("no standby is running in \"{}\"", dir.display())))?;
@@ -88,6 +102,7 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     let mode = Machine::read(dir)?.map_or(start.mode, |_| Mode::Processes);
     // One without a name would refuse the settings that are for the router that it will have.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
+    let sessions = restart::inherit()?;
     let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
     let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
@@ -97,21 +112,40 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     let origin = Arc::new(Origin::open(&folder)?);
     let mirror = Mirror::open(origin.clone(), source.clone())?;
     let following = Following::start(origin, mirror, source, settings.int(Parameter::Port) as u16)?;
-    let asked = following.clone();
+    let is_upgraded = Arc::new(AtomicBool::new(false));
+    let (asked, checked, upgrade) = (following.clone(), start.clone(), is_upgraded.clone());
     requests::serve(dir, SOCKET, move |request, call| match request {
         Request::Status => call.answer(Ok(asked.describe())),
         Request::Promote { allow_data_loss } => asked.begin_promotion(allow_data_loss, Some(call)),
+        Request::Run => call.answer(Ok(program::run())),
+        Request::Upgrade => match (services.check_upgrade)(&checked) {
+            Ok(version) => {
+                call.answer(Ok(version));
+                upgrade.store(true, Ordering::SeqCst);
+                signals::stop();
+            }
+            Err(error) => call.refuse(error),
+        },
     })?;
     following.catch_up_until_whole()?;
     let (server, replay) = serving::assemble(front, start, &following)?;
-    server.run(Arc::default(), None, async {
-        signals::told_to_stop(false).await;
+    let (host, listeners, mut kept) = (server.host.clone(), server.listeners().duplicate()?, None);
+    restart::resume(&host, sessions);
+    server.run_and_drain(Arc::default(), None, signals::told_to_stop(false), async {
+        let (host, listeners) = (host, listeners);
+        if is_upgraded.load(Ordering::SeqCst) {
+            kept = Some((listeners, restart::take_sessions(&host).await));
+        }
         following.finish(End::Stop);
     });
     replay.join().map_err(|_| "replay has panicked")??;
     let _absent = fs::remove_file(dir.join(SOCKET));
     match following.take_end() {
-        End::Stop => return Ok(following.origin.save()?),
+        End::Stop => {
+            following.origin.save()?;
+            let Some(((listeners, _socket_files), sessions)) = kept else { return Ok(()) };
+            return restart::start_again_with(listeners, sessions);
+        }
         End::Restart => following.origin.save()?,
         End::Promote { stopped_at, call } => {
             let report = become_primary(&following, stopped_at, dir, mode, &settings);

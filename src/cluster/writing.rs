@@ -48,7 +48,7 @@ impl Writing {
             reload::adopt_archive_settings(start, instance);
         }
         archiving::start(&volume, instance, &start.directory)?;
-        cloning::attend(&volume, engine.pool(), &start.directory).map_err(Error::Threads)?;
+        cloning::attend(&volume, engine.pool(), &start.directory)?;
         let port = instance.settings().int(Parameter::Port);
         Ok(Self {
             storage,

@@ -4,10 +4,11 @@
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::{Certificate, Registry};
 use crate::error::{Error, Result};
-use redoubt_client::MirroredMetadata;
+use redoubt_client::{MetadataStore, MirroredMetadata};
 use redoubt_quic::{Admitted, Identity};
 use rustix::process::{Signal, getpid, kill_process};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -50,11 +51,28 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     Ok(identity)
 }
 
+/// The present members, for as long as `store` is in use. Whoever once had a token may know the authority's key, so a
+/// signature alone does not show that the one who answers is a member.
+pub(crate) fn follow(store: &Arc<dyn MetadataStore>) -> Result<Admitted> {
+    let (admitted, watched) = (Admitted::default(), Arc::downgrade(store));
+    let (kept, listed) = (admitted.clone(), Registry::read(&**store)?.fingerprints());
+    let run = move || loop {
+        thread::park_timeout(INTERVAL);
+        let Some(store) = watched.upgrade() else { return };
+        if let Ok(registry) = Registry::read(&*store) {
+            kept.set(registry.fingerprints(), thread::current());
+        }
+    };
+    let keeper = thread::Builder::new().name("redoubt-registry".into()).spawn(run).map_err(Error::Threads)?;
+    admitted.set(listed, keeper.thread().clone());
+    Ok(admitted)
+}
+
 /// Returns the fingerprints of all members.
 fn refresh(store: &MirroredMetadata, machine: &Machine, identity: &Identity) -> Result<BTreeSet<String>> {
     let registry = Registry::change(store, |registry| enrol(registry, machine, identity).map(drop))?;
     store.synchronize()?;
-    Ok(registry.certificates.into_iter().map(|listed| listed.fingerprint).collect())
+    Ok(registry.fingerprints())
 }
 
 /// A member's entry, which is added if the member has a number but no entry yet.

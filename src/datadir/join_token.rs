@@ -5,7 +5,7 @@ use crate::datadir::admission;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata::ClusterEtcd;
 use crate::datadir::registry::Registry;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use redoubt_client::{MemoryMetadata, MirroredMetadata};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
@@ -126,8 +126,7 @@ impl Token {
                 (grants.find_map(|grant| grant.authority_key.open(secret?)), now_s() > *expires_s)
             }
         };
-        let fate = if has_expired { "has expired" } else { "was revoked" };
-        key.ok_or_else(|| format!("the token {fate}; redoubt cluster token prints a new one").into())
+        key.ok_or(if has_expired { Error::TokenExpired } else { Error::TokenRevoked })
     }
 }
 

@@ -11,7 +11,7 @@ use crate::datadir::members::NodeEntry;
 use crate::datadir::metadata::{self, COPY_FOLDER, ClusterEtcd};
 use crate::datadir::registry::{Certificate, REGISTRY_KEY, Registry, ZONES};
 use crate::datadir::shared_config;
-use crate::error::{Context, Result};
+use crate::error::{Context, Error, Result};
 use redoubt_client::{MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_etcd::{Access, Etcd};
 use redoubt_protocol::NodeId;
@@ -67,7 +67,8 @@ impl Machine {
         Registry::read(store)
     }
 
-    pub(super) fn connect(&self) -> Result<ClusterEtcd> {
+    /// etcd alone: nothing is written to the member's directory.
+    pub(crate) fn connect(&self) -> Result<ClusterEtcd> {
         ClusterEtcd::new(&self.metadata, &self.etcd, self.cluster)
     }
 
@@ -75,7 +76,7 @@ impl Machine {
         Self { metadata: url.map_or(self.metadata, str::to_owned), ..self }
     }
 
-    pub(super) fn identity(&self) -> Result<Identity> {
+    pub(crate) fn identity(&self) -> Result<Identity> {
         Ok(Identity::load(&self.directory.join("tls"), self.certificate_name())?)
     }
 
@@ -167,7 +168,7 @@ impl Joining {
         let machine = Machine::read(dir)?;
         if token.is_some_and(|token| machine.as_ref().is_none_or(|machine| machine.cluster != token.cluster))
         {
-            return Err(format!("directory \"{}\" belongs to another cluster", dir.display()).into());
+            return Err(Error::OtherCluster(dir.into()));
         }
         match machine {
             Some(Machine { is_node, .. }) if is_node == (part == Part::Instance) => Err(format!(

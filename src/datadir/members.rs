@@ -132,6 +132,12 @@ impl Cluster {
         self.machine.as_ref().map_or_else(|| self.identity(member), admission::watch)
     }
 
+    /// The same for one that only dials. It follows the registry for as long as `store` is in use.
+    pub fn dialling_identity(&self, member: MemberName, store: &Arc<dyn MetadataStore>) -> Result<Identity> {
+        let identity = self.identity(member)?;
+        Ok(if self.machine.is_some() { identity.admitting(admission::follow(store)?) } else { identity })
+    }
+
     /// Where the nodes listen.
     pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
         let source = self.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address);
@@ -218,7 +224,7 @@ impl MemberLock {
     pub fn exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self> {
         Self::acquire(directory).map_err(|held| match held {
             Error::Lock(LockError::Held { holder, .. }) => {
-                Error::Refused(format!("{member} is running already{}", with_pid(holder)))
+                Error::Running { member: member.to_string(), pid: holder }
             }
             error => error,
         })

@@ -17,11 +17,16 @@ pub(crate) enum Request {
     Suspend,
     /// Answered with the version of the binary that members would start from now, if that fits the cluster.
     CheckBinary,
+    /// For a supervisor: if this is its run, start again from that binary while the members go on.
+    Upgrade { run: u64 },
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub(crate) pid: u32,
+    /// See [`crate::program::run`].
+    #[serde(default)]
+    pub(crate) run: u64,
     /// What members are started from.
     pub(crate) binary: PathBuf,
     /// What `redoubt formats` prints.
@@ -38,8 +43,6 @@ pub(crate) fn is_there(directory: &Path) -> bool {
 /// Asks the `redoubt start` that runs in a directory.
 pub(crate) fn ask<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
     let call = Call::to(directory, SOCKET);
-    call.map_err(|error| {
-        Error::Unavailable(format!("no server answers in \"{}\": {error}", directory.display()))
-    })?
-    .ask(request, None)
+    call.map_err(|source| Error::NotRunning { name: "server", directory: directory.into(), source })?
+        .ask(request, None)
 }

@@ -70,6 +70,11 @@ impl Registry {
         Ok(serde_json::from_slice(without_version(stored))?)
     }
 
+    /// Those of all members' certificates.
+    pub(crate) fn fingerprints(self) -> BTreeSet<String> {
+        self.certificates.into_iter().map(|listed| listed.fingerprint).collect()
+    }
+
     /// Whether there are enough nodes for a volume.
     pub(crate) fn has_all_zones(&self) -> bool {
         ZONES

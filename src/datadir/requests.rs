@@ -1,7 +1,7 @@
 //! Sockets in a cluster's directory on which `redoubt` commands have a running process do something: a line of JSON, and one in
 //! return. Only the directory's user may ask.
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Failure, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs::{self, File};
@@ -59,18 +59,18 @@ impl Call {
         request: &impl Serialize,
         limit: Option<Duration>,
     ) -> Result<A> {
-        let answer: io::Result<Result<A, String>> = self.write(request).and_then(|()| self.read(limit));
+        let answer: io::Result<Result<A, Failure>> = self.write(request).and_then(|()| self.read(limit));
         answer
             .map_err(|error| Error::Unavailable(format!("the server did not answer: {error}")))?
-            .map_err(Error::Refused)
+            .map_err(Error::from)
     }
 
     pub(crate) fn answer(self, answer: Result<impl Serialize>) {
-        let _caller_has_gone = self.write(&answer.map_err(|reason| reason.to_string()));
+        let _caller_has_gone = self.write(&answer.map_err(Failure::from));
     }
 
-    pub(crate) fn refuse(self, reason: impl ToString) {
-        self.answer(Err::<(), _>(Error::Refused(reason.to_string())));
+    pub(crate) fn refuse(self, reason: Error) {
+        self.answer(Err::<(), _>(reason));
     }
 
     fn write(&self, message: &impl Serialize) -> io::Result<()> {

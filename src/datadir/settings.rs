@@ -224,7 +224,7 @@ pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> Configuratio
     }
 }
 
-fn load_arguments(settings: &mut Settings, arguments: &[String]) -> Result<()> {
+pub(super) fn load_arguments(settings: &mut Settings, arguments: &[String]) -> Result<()> {
     for argument in arguments {
         let assignment = config::parse_argument(argument)?;
         set(settings, &assignment.name, &assignment.value, Source::CommandLine, "")?;

@@ -6,12 +6,13 @@
 
 mod files;
 mod record;
+mod tls;
 
 use crate::datadir::config::{self, AUTO_FILE};
 use crate::datadir::joining::Machine;
 use crate::datadir::options::Start;
 use crate::datadir::{directory, encryption, settings};
-use crate::error::{Context, Result};
+use crate::error::{Context, Error, Result};
 use files::{HBA_FILE, MAIN_FILE, SharedFile};
 use record::{Author, DEFAULT, INHERITED, Record, Replica, Step};
 use redoubt_client::{MetadataError, MetadataStore, Placement};
@@ -107,9 +108,12 @@ pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
     })?;
     match record.value(ENCRYPTION) {
         Some(key) if key == own => Ok(()),
-        Some(OFF) => Err("the cluster is not encrypted, but a master key is set".into()),
-        Some(key) => Err(format!("the cluster is encrypted with master key {key}; REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND must give that first").into()),
-        None => Err(MetadataError::Failed("it lacks the configuration until an existing member starts".into()).into()),
+        Some(OFF) => Err(Error::UnexpectedMasterKey),
+        Some(key) => Err(Error::WrongMasterKey(key.into())),
+        None => {
+            Err(MetadataError::Failed("it lacks the configuration until an existing member starts".into())
+                .into())
+        }
     }
 }
 
@@ -309,9 +313,13 @@ impl SharedConfig {
                 });
             }
             self.note_encryption(&mut replica)?;
+            // An instance that joins takes all, and does not start without the certificates that its cluster asks for.
+            let has_served =
+                !machine.is_node && replica.seen.get(HBA_FILE).is_none_or(|rules| rules != NO_ACCESS);
+            let keeps_tls = has_served && settings_load.is_ok() && !tls::could_load(&self.start, &replica);
             for file in files {
                 let edited_us = file.is_valid(settings_load.is_ok()).then_some(file.modified_us);
-                self.reconcile_file(&mut replica, file, edited_us, scope)?;
+                self.reconcile_file(&mut replica, file, edited_us, scope, keeps_tls)?;
             }
             if scope >= Scope::Edits && settings_load.is_ok() {
                 self.note_arguments(&mut replica);
@@ -335,6 +343,7 @@ impl SharedConfig {
         mut file: SharedFile,
         edited_us: Option<u64>,
         scope: Scope,
+        keeps_tls: bool,
     ) -> Result<()> {
         let (values, mut is_changed) = (file.values(), false);
         for key in keys_of(&file, &values, &replica.record) {
@@ -346,6 +355,7 @@ impl SharedConfig {
                     tracing::info!("{key} is changed for the whole cluster");
                 }
                 Step::Publish | Step::Keep => continue,
+                Step::Write { .. } if keeps_tls && tls::is_key(&key) => continue,
                 Step::Write { loses_own } => {
                     if loses_own && local != Some(NO_ACCESS) {
                         let copy = file.back_up()?;

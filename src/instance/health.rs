@@ -1,8 +1,9 @@
-//! What an instance can vouch for: how many more failures its volume survives, and the answers to probes.
+//! What an instance can vouch for: how many more failures its volume survives, and what probes are answered from.
 
 use crate::instance::reports::{GroupStatus, SegmentStatus, WriterStatus};
 use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_session::Instance;
+use redoubt_session::cluster::Role;
 use serde::{Deserialize, Serialize};
 
 const WRITE_QUORUM: i32 = 4;
@@ -34,10 +35,6 @@ impl Tolerance {
             (counted.len() as i32, counted.iter().filter(|segment| segment.full).count() as i32);
         Self { writes: all - WRITE_QUORUM, data: (all - READ_QUORUM).min(full - 1) }
     }
-
-    pub(crate) fn of_volume(volume: &Volume) -> Option<Self> {
-        WriterStatus::of(volume, &[], 0, None).tolerates
-    }
 }
 
 impl WriterStatus {
@@ -57,18 +54,56 @@ impl WriterStatus {
     }
 }
 
-/// Why an instance cannot do the work of its role now. May block.
-pub(crate) fn obstacle(
-    instance: &Instance,
-    written: Option<&Volume>,
-    read: Option<&ReadOnlyVolume>,
-) -> Option<&'static str> {
-    match written {
-        Some(volume) if volume.ended().is_some() => Some("the volume is closed"),
-        Some(volume) if Tolerance::of_volume(volume).is_some_and(|left| left.writes < 0) => {
-            Some("no write quorum")
+/// What a load balancer asks.
+#[derive(Clone, Copy)]
+pub(crate) enum Probe {
+    Ready,
+    Primary,
+    Replica { max_lag_ms: u64 },
+}
+
+/// What an instance says of itself.
+pub(crate) struct InstanceStatus {
+    pub(crate) role: Role,
+    pub(crate) lag_us: u64,
+    /// As in `redoubt ctl status`.
+    pub(crate) writer: Option<WriterStatus>,
+    pub(crate) is_closed: bool,
+    pub(crate) can_read: bool,
+    pub(crate) has_lease: bool,
+}
+
+impl InstanceStatus {
+    /// May block.
+    pub(crate) fn of(instance: &Instance, written: Option<&Volume>, read: Option<&ReadOnlyVolume>) -> Self {
+        let own = instance.cluster().map(|cluster| cluster.status().own);
+        let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
+        Self {
+            role,
+            lag_us,
+            writer: written.map(|volume| WriterStatus::of(volume, &[], 0, None)),
+            is_closed: written.is_some_and(|volume| volume.ended().is_some()),
+            can_read: written.is_some() || read.is_none_or(ReadOnlyVolume::is_readable),
+            has_lease: instance.may_answer(),
         }
-        None if read.is_some_and(|volume| !volume.is_readable()) => Some("no storage node to read from"),
-        _ => (!instance.may_answer()).then_some("no lease"),
     }
+}
+
+/// Why a probe fails.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error("the volume is closed")]
+    Closed,
+    #[error("the disk is full")]
+    DiskFull,
+    #[error("no write quorum")]
+    NoWriteQuorum,
+    #[error("no storage node to read from")]
+    Unreadable,
+    #[error("no lease")]
+    NoLease,
+    #[error("it has another role")]
+    OtherRole,
+    #[error("it is too far behind")]
+    Lagging,
 }

@@ -4,7 +4,9 @@
 //! the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
 
 use crate::error::{Context, Error, Result};
-use crate::instance::health::{self, Tolerance};
+use crate::instance::health::{InstanceStatus, Probe, Tolerance};
+use crate::instance::reports::WriterStatus;
+use crate::instance::server::Services;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::CONTENT_TYPE;
@@ -34,7 +36,7 @@ const UPKEEP: Duration = Duration::from_secs(5);
 pub(crate) struct MetricsServer {
     handle: PrometheusHandle,
     listener: TcpListener,
-    measure: fn(),
+    services: Services,
 }
 
 /// What is asked when somebody asks.
@@ -46,12 +48,12 @@ struct Sources {
     engine: Arc<Engine>,
     instance: Arc<Instance>,
     stopping: AtomicBool,
-    measure: fn(),
+    services: Services,
 }
 
 impl MetricsServer {
     /// Takes the address and installs the recorder. Called before anything is counted.
-    pub(crate) async fn bind(address: &str, port_offset: u16, measure: fn()) -> Result<MetricsServer> {
+    pub(crate) async fn bind(address: &str, port_offset: u16, services: Services) -> Result<MetricsServer> {
         let mut address: SocketAddr = address
             .parse()
             .map_err(|_| format!("redoubt.metrics_address: \"{address}\" is not an address with a port"))?;
@@ -63,7 +65,7 @@ impl MetricsServer {
             .and_then(PrometheusBuilder::install_recorder)
             .map_err(|error| Error::Refused(format!("metrics: {error}")))?;
         describe();
-        Ok(MetricsServer { handle, listener, measure })
+        Ok(MetricsServer { handle, listener, services })
     }
 
     /// Answers until the runtime ends.
@@ -75,7 +77,7 @@ impl MetricsServer {
         engine: Arc<Engine>,
         instance: Arc<Instance>,
     ) -> Stop {
-        let MetricsServer { handle, listener, measure } = self;
+        let MetricsServer { handle, listener, services } = self;
         let upkeep = handle.clone();
         tokio::spawn(async move {
             loop {
@@ -85,7 +87,7 @@ impl MetricsServer {
         });
         let stopping = AtomicBool::new(false);
         let sources =
-            Arc::new(Sources { handle, volume, read_only, nodes, engine, instance, stopping, measure });
+            Arc::new(Sources { handle, volume, read_only, nodes, engine, instance, stopping, services });
         let served = sources.clone();
         tokio::spawn(async move {
             loop {
@@ -132,12 +134,12 @@ fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes
         (&Method::GET, "/readyz" | "/primary" | "/replica") if sources.stopping.load(Ordering::Relaxed) => {
             (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
         }
-        (&Method::GET, "/readyz") => match sources.obstacle() {
-            None => (StatusCode::OK, "ready\n".to_string()),
-            Some(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, format!("{obstacle}\n")),
+        (&Method::GET, "/readyz") => sources.probe(Probe::Ready),
+        (&Method::GET, "/primary") => sources.probe(Probe::Primary),
+        (&Method::GET, "/replica") => match request.uri().query().map_or(Some(u64::MAX), parse_lag_ms) {
+            Some(max_lag_ms) => sources.probe(Probe::Replica { max_lag_ms }),
+            None => (StatusCode::BAD_REQUEST, "expected lag=MILLISECONDS\n".to_string()),
         },
-        (&Method::GET, "/primary") => sources.probe(Role::Writer, None),
-        (&Method::GET, "/replica") => sources.probe(Role::Reader, request.uri().query()),
         (&Method::GET, _) => {
             (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz, /primary, /replica\n".to_string())
         }
@@ -150,7 +152,12 @@ fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes
     response
 }
 
+fn parse_lag_ms(query: &str) -> Option<u64> {
+    query.strip_prefix("lag=")?.trim_end_matches("ms").parse().ok()
+}
+
 fn describe() {
+    describe_gauge!("redoubt_disk_full", "Whether writes fail because the nodes' disks are full: 1 or 0.");
     describe_gauge!("redoubt_is_writer", "Whether this instance is the writer: 1 or 0.");
     describe_gauge!(
         "redoubt_reader_lag_seconds",
@@ -191,24 +198,15 @@ fn describe() {
 }
 
 impl Sources {
-    fn obstacle(&self) -> Option<&'static str> {
-        health::obstacle(&self.instance, self.volume.get(), self.read_only.as_deref())
-    }
-
-    /// Whether this instance has a role now, and a lag of at most `lag=` milliseconds.
-    fn probe(&self, wanted: Role, query: Option<&str>) -> (StatusCode, String) {
-        let Some(most_ms) = query
-            .map_or(Some(u64::MAX), |query| query.strip_prefix("lag=")?.trim_end_matches("ms").parse().ok())
-        else {
-            return (StatusCode::BAD_REQUEST, "expected lag=MILLISECONDS\n".to_string());
+    fn probe(&self, probe: Probe) -> (StatusCode, String) {
+        let status = InstanceStatus::of(&self.instance, self.volume.get(), self.read_only.as_deref());
+        let answer = (self.services.probe)(&status, probe);
+        let text = match (probe, answer) {
+            (Probe::Ready, Ok(())) => "ready".into(),
+            (Probe::Ready, Err(obstacle)) => obstacle.to_string(),
+            _ => format!("{:?}", status.role).to_lowercase(),
         };
-        let own = self.instance.cluster().map(|cluster| cluster.status().own);
-        let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
-        let fits = role == wanted && lag_us.div_ceil(1000) <= most_ms && self.obstacle().is_none();
-        (
-            if fits { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE },
-            format!("{role:?}\n").to_lowercase(),
-        )
+        (if answer.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text + "\n")
     }
 
     fn render(&self) -> String {
@@ -236,7 +234,9 @@ impl Sources {
         } else {
             gauge!("redoubt_is_writer").set(1);
         }
-        if let Some(Tolerance { writes, data }) = self.volume.get().and_then(Tolerance::of_volume) {
+        let writer = self.volume.get().map(|volume| WriterStatus::of(volume, &[], 0, None));
+        if let Some(WriterStatus { tolerates: Some(Tolerance { writes, data }), disk_full, .. }) = writer {
+            gauge!("redoubt_disk_full").set(u8::from(disk_full));
             gauge!("redoubt_write_failures_tolerated").set(writes);
             gauge!("redoubt_data_failures_tolerated").set(data);
         }
@@ -254,7 +254,7 @@ impl Sources {
                 gauge!("redoubt_segment_ready", &labels).set(if segment.view.ready { 1.0 } else { 0.0 });
             }
         }
-        (self.measure)();
+        (self.services.measure)();
         self.handle.render()
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct WriterStatus {
     pub(crate) next_lsn: u64,
     pub(crate) read_floor: u64,
     pub(crate) unacked_bytes: u64,
+    /// Writes fail for want of space.
+    pub(crate) disk_full: bool,
     pub(crate) hedged_reads: u64,
     pub(crate) damaged_reads: u64,
     pub(crate) origin_lsn: Option<u64>,
@@ -183,6 +185,10 @@ impl WriterStatus {
             next_lsn: status.next_lsn.get(),
             read_floor: status.read_floor.get(),
             unacked_bytes: status.unacked_bytes,
+            disk_full: matches!(
+                volume.reserve_while_moving(1, 0),
+                Err(redoubt_client::VolumeError::DiskFull)
+            ),
             hedged_reads: status.hedged_reads,
             damaged_reads: status.damaged_reads,
             origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),

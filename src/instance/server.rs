@@ -8,6 +8,7 @@ use crate::datadir::options::Start;
 use crate::datadir::settings;
 use crate::datadir::shared_config::{Scope, SharedConfig};
 use crate::error::{Context, Error, Result};
+use crate::instance::health::{InstanceStatus, Obstacle, Probe};
 use crate::instance::metrics::MetricsServer;
 use crate::instance::{caches, capacity, reload, web};
 use crate::signals;
@@ -45,6 +46,9 @@ pub(crate) struct Services {
     pub(crate) operate: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
     /// Brings their metrics up to date.
     pub(crate) measure: fn(),
+    pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), Obstacle>,
+    /// The version that the server would start again as, if it could.
+    pub(crate) check_upgrade: fn(&Start) -> Result<String>,
 }
 
 /// A server's settings and sockets, before it has storage.
@@ -102,9 +106,7 @@ impl Front {
         let web = runtime.block_on(async { web::Ports::bind(&mut listeners, &settings, metrics_offset) })?;
         let metrics = match settings.text(Parameter::MetricsAddress) {
             "" => None,
-            address => {
-                Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services.measure))?)
-            }
+            address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services))?),
         };
         let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
         Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })

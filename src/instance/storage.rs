@@ -67,7 +67,7 @@ impl Nodes {
     pub(crate) fn dial(cluster: &Cluster) -> Result<Self> {
         let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
         let metadata = addresses.0.clone();
-        let identity = cluster.identity(MemberName::Writer)?;
+        let identity = cluster.dialling_identity(MemberName::Writer, &metadata)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
         Ok(Self { cluster: cluster.clone(), metadata, transport, receiver })
     }

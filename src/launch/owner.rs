@@ -9,9 +9,11 @@ use crate::{program, signals};
 use parking_lot::Mutex;
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Who waits for this process to have stopped its cluster.
 static SUSPENDER: Mutex<Option<Call>> = Mutex::new(None);
+static IS_UPGRADE_DUE: AtomicBool = AtomicBool::new(false);
 
 /// Answers while it lives.
 pub(crate) struct Owner {
@@ -22,12 +24,23 @@ impl Owner {
     /// For who has locked the directory.
     pub(crate) fn serve(start: &Start) -> Result<Self> {
         let (pid, formats) = (std::process::id(), upgrade::formats());
-        let description =
-            Description { pid, binary: program::binary()?, formats, settings: start.settings.clone() };
+        let description = Description {
+            pid,
+            run: program::run(),
+            binary: program::binary()?,
+            formats,
+            settings: start.settings.clone(),
+        };
         let checked = start.clone();
         let handle = move |request, call: Call| match request {
             Request::Describe => call.answer(Ok(&description)),
             Request::CheckBinary => call.answer(upgrade::check_server(&checked)),
+            Request::Upgrade { run } => {
+                let checked = upgrade::check_server(&checked).map(drop);
+                let is_due = checked.is_ok() && run == description.run;
+                call.answer(checked);
+                IS_UPGRADE_DUE.fetch_or(is_due, Ordering::SeqCst);
+            }
             Request::Suspend => {
                 *SUSPENDER.lock() = Some(call);
                 signals::stop();
@@ -37,6 +50,11 @@ impl Owner {
             tracing::warn!(%error, "no socket for commands: backtrack and ctl upgrade will not find this server");
         }
         Ok(Self { socket: start.directory.join(SOCKET) })
+    }
+
+    /// Whether [`Request::Upgrade`] has come since the last call.
+    pub(crate) fn take_upgrade() -> bool {
+        IS_UPGRADE_DUE.swap(false, Ordering::SeqCst)
     }
 }
 

@@ -4,6 +4,12 @@
 //! It stays in the foreground, and stops everybody when it is told to stop. A member that crashes is started again, unless
 //! `restart_after_crash` is off. One that was told to stop stays away.
 
+mod child;
+mod upgrade;
+
+use super::{reserved, waiting};
+use crate::backup::reservation::Reservation;
+use crate::cluster::restart::Files;
 use crate::cluster::scaling::Wanted;
 use crate::cluster::{BoundRouter, RouterHandle};
 use crate::datadir::directory::{self, Found, Mode};
@@ -14,16 +20,19 @@ use crate::error::{Context, Error, Result};
 use crate::instance::server;
 use crate::launch::owner::Owner;
 use crate::{program, signals};
+use child::Child;
 use redoubt_io::{DirectoryLock, LockError};
 use redoubt_quic::MemberName;
-use redoubt_session::settings::Parameter;
-use rustix::process::{Pid, Signal, kill_process};
+use redoubt_session::settings::{Parameter, Settings};
+use rustix::process::{Signal, WaitOptions};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
+use upgrade::Kept;
 
 /// How long members have to stop by themselves.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
@@ -38,8 +47,17 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// Starts the members that the directory holds.
 pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
+    let (mut kept, files) = Files::inherit::<Kept>()?.unzip();
+    let (mut files, handover) =
+        (files.unwrap_or_default(), kept.as_mut().and_then(|kept| kept.router.take()));
+    handover.iter().try_for_each(|handover| handover.offer_listeners(&mut files))?;
+    let mut reservation = kept.as_mut().and_then(|kept| kept.reservation.take());
+    if has_other_machines {
+        reservation = reserved::wait_and_watch(&start.directory, reservation)?;
+    }
     let found = directory::examine(&start.directory, Mode::Processes)?;
-    let settings = server::check_start(start, &found)?;
+    let settings =
+        kept.as_ref().map_or_else(|| server::check_start(start, &found), |kept| kept.settings(start))?;
     if has_other_machines {
         settings::refuse_scaling(&settings)?;
     }
@@ -48,10 +66,17 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         .transpose()?;
     let wanted = router.as_ref().and_then(BoundRouter::wanted);
     let (cluster, _lock) = prepare(&start.directory, &found)?;
-    let router = router.map(|router| router.spawn(start, &cluster, &settings)).transpose();
+    if has_other_machines {
+        waiting::for_origin(&cluster)?;
+    }
+    let router = router
+        .map(|router| router.spawn(start, &cluster, &settings, handover.zip(Some(&mut files))))
+        .transpose();
     let mut members = Members {
         start,
         cluster: &cluster,
+        settings,
+        reservation,
         binary: program::binary()?,
         running: Vec::new(),
         due: Vec::new(),
@@ -60,7 +85,12 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         is_new: found != Found::Cluster,
         router: router.context("could not start the router")?,
     };
-    let outcome = members.attend(wanted.as_ref());
+    let reloads = signals::reloads_until_stop().map_err(Error::Threads)?;
+    let started = match kept {
+        Some(kept) => members.adopt(kept, &mut files),
+        None => members.spawn_all(),
+    };
+    let outcome = started.and_then(|()| members.attend(&reloads, wanted.as_ref()));
     members.stop();
     outcome
 }
@@ -82,16 +112,18 @@ fn prepare(directory: &Path, found: &Found) -> Result<(Cluster, DirectoryLock)> 
     Ok((cluster, lock))
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Owned {
-    Member(MemberName),
+    Node(u16),
+    Writer,
     Instance(u16),
 }
 
 impl std::fmt::Display for Owned {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Member(member) => member.fmt(f),
+            Self::Node(id) => write!(f, "node-{id}"),
+            Self::Writer => MemberName::Writer.fmt(f),
             Self::Instance(id) => write!(f, "instance-{id}"),
         }
     }
@@ -101,6 +133,9 @@ impl std::fmt::Display for Owned {
 struct Members<'a> {
     start: &'a Start,
     cluster: &'a Cluster,
+    /// As they were at the start.
+    settings: Settings,
+    reservation: Option<Reservation>,
     binary: PathBuf,
     running: Vec<(Owned, Child)>,
     /// Who is to be started, and when.
@@ -116,8 +151,8 @@ struct Members<'a> {
 impl Members<'_> {
     fn spawn(&mut self, member: Owned) -> Result<()> {
         let arguments = match member {
-            Owned::Member(MemberName::Node(id)) => node_line(self.start, self.cluster.node(id.get())?),
-            Owned::Member(MemberName::Writer) => writer_line(self.start),
+            Owned::Node(id) => node_line(self.start, self.cluster.node(id)?),
+            Owned::Writer => writer_line(self.start),
             Owned::Instance(id) => instance_line(self.start, id),
         };
         let binary = &self.binary;
@@ -131,24 +166,28 @@ impl Members<'_> {
             // A Ctrl-C is for this process, which stops the members in their order.
             .process_group(0)
             .spawn();
-        self.running.push((member, spawned.context(format!("{member} could not be started"))?));
+        self.running.push((member, spawned.context(format!("{member} could not be started"))?.into()));
+        Ok(())
+    }
+
+    fn spawn_all(&mut self) -> Result<()> {
+        let cluster = self.cluster;
+        for entry in cluster.nodes.iter().filter(|_| cluster.machine.is_none()) {
+            self.spawn(Owned::Node(entry.id))?;
+        }
+        self.spawn(match self.router {
+            Some(_) => Owned::Instance(cluster.machine.as_ref().map_or(1, |machine| machine.id)),
+            None => Owned::Writer,
+        })?;
+        // Readers come when there is a volume.
+        self.due.extend((2..=self.start.readers + 1).map(|id| (Owned::Instance(id), Instant::now())));
         Ok(())
     }
 
     /// Keeps the members running until this process is told to stop.
-    fn attend(&mut self, wanted: Option<&Wanted>) -> Result<()> {
-        let (cluster, reloads) = (self.cluster, signals::reloads_until_stop().map_err(Error::Threads)?);
-        for entry in cluster.nodes.iter().filter(|_| cluster.machine.is_none()) {
-            self.spawn(Owned::Member(MemberName::Node(entry.node())))?;
-        }
-        self.spawn(match self.router {
-            Some(_) => Owned::Instance(cluster.machine.as_ref().map_or(1, |machine| machine.id)),
-            None => Owned::Member(MemberName::Writer),
-        })?;
+    fn attend(&mut self, reloads: &mpsc::Receiver<()>, wanted: Option<&Wanted>) -> Result<()> {
         // When this is gone, the writer knows that no other follows it.
         let _owner = Owner::serve(self.start)?;
-        // Readers come when there is a volume.
-        self.due.extend((2..=self.start.readers + 1).map(|id| (Owned::Instance(id), Instant::now())));
         loop {
             std::thread::park_timeout(LOOK);
             match reloads.try_recv() {
@@ -156,7 +195,8 @@ impl Members<'_> {
                 Ok(()) | Err(mpsc::TryRecvError::Empty) => {}
                 Err(mpsc::TryRecvError::Disconnected) => break,
             }
-            self.was_ready = self.was_ready || control::is_there(&cluster.member_dir(MemberName::Writer));
+            self.was_ready =
+                self.was_ready || control::is_there(&self.cluster.member_dir(MemberName::Writer));
             for (member, status) in self.reap() {
                 match member {
                     Owned::Instance(_) if wanted.is_some() && status.success() => self.was_ready = true,
@@ -165,13 +205,14 @@ impl Members<'_> {
             }
             wanted.into_iter().for_each(|wanted| self.follow(wanted));
             self.spawn_due();
+            self.upgrade_when_due()?;
         }
         tracing::info!("stopping the cluster");
         Ok(())
     }
 
     fn on_ended(&mut self, member: Owned, status: ExitStatus) -> Result<()> {
-        let is_node = |member: Owned| matches!(member, Owned::Member(MemberName::Node(_)));
+        let is_node = |member: Owned| matches!(member, Owned::Node(_));
         let nodes = self.running.iter().filter(|(member, _)| is_node(*member)).count();
         let may_open =
             is_node(member) && !self.is_new && nodes + DISPENSABLE_NODES >= self.cluster.nodes.len();
@@ -229,22 +270,20 @@ impl Members<'_> {
     /// Passes SIGHUP on.
     fn reload(&self) {
         self.router.iter().for_each(RouterHandle::reload);
-        for (_, child) in
-            self.running.iter().filter(|(member, _)| *member == Owned::Member(MemberName::Writer))
-        {
-            let _ended = kill_process(Pid::from_child(child), Signal::HUP);
+        for (_, child) in self.running.iter().filter(|(member, _)| *member == Owned::Writer) {
+            child.signal(Signal::HUP);
         }
     }
 
     /// Takes those who have ended off the list.
     fn reap(&mut self) -> Vec<(Owned, ExitStatus)> {
         let mut ended = Vec::new();
-        self.running.retain_mut(|(member, child)| match child.try_wait() {
-            Ok(Some(status)) => {
+        self.running.retain(|(member, child)| match child.wait(WaitOptions::NOHANG) {
+            Some(status) => {
                 ended.push((*member, status));
                 false
             }
-            Ok(None) | Err(_) => true,
+            None => true,
         });
         ended
     }
@@ -252,7 +291,7 @@ impl Members<'_> {
     /// Stops the writer, then the nodes: what it still has to say is heard.
     fn stop(&mut self) {
         self.router.iter().for_each(RouterHandle::wind_down);
-        self.stop_those(|member| !matches!(member, Owned::Member(MemberName::Node(_))));
+        self.stop_those(|member| !matches!(member, Owned::Node(_)));
         self.stop_those(|_| true);
     }
 
@@ -268,8 +307,8 @@ impl Members<'_> {
         }
         for (member, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
             tracing::warn!("{member} did not stop in time and is killed");
-            let _ = child.kill();
-            let _ = child.wait();
+            child.signal(Signal::KILL);
+            child.wait(WaitOptions::empty());
         }
         self.running.retain(|(member, _)| !wanted(*member));
     }

@@ -1,5 +1,6 @@
 //! Keeps a machine's instance stopped while a restore or a backtrack has reserved the volume.
 
+use crate::backup::cloning::machines;
 use crate::backup::location;
 use crate::backup::reservation::{POLL, Reservation};
 use crate::datadir::members::Cluster;
@@ -11,9 +12,10 @@ use std::sync::Arc;
 use std::thread;
 
 /// Waits until the volume is free. From then on, this process starts again when it is reserved.
-pub(super) fn wait_and_watch(dir: &Path) -> Result<()> {
+/// Returns the record as it was when the volume was free. After an upgrade that is `known`, and the instance runs already.
+pub(super) fn wait_and_watch(dir: &Path, known: Option<Reservation>) -> Result<Option<Reservation>> {
     let mut watch = Watch { dir: dir.into(), metadata: None };
-    let mut seen = watch.read();
+    let mut seen = known.or_else(|| watch.read());
     if let Some(purpose) = seen.as_ref().and_then(|seen| seen.purpose) {
         tracing::info!("waiting for {purpose} to end; if it was interrupted, run it again");
     }
@@ -21,6 +23,7 @@ pub(super) fn wait_and_watch(dir: &Path) -> Result<()> {
         thread::park_timeout(POLL);
         seen = watch.read().or(seen);
     }
+    let free = seen.clone();
     let run = move || {
         loop {
             thread::park_timeout(POLL);
@@ -31,7 +34,7 @@ pub(super) fn wait_and_watch(dir: &Path) -> Result<()> {
             }
         }
     };
-    thread::Builder::new().name("redoubt-reserved".into()).spawn(run).map(drop).map_err(Error::Threads)
+    thread::Builder::new().name("redoubt-reserved".into()).spawn(run).map(|_| free).map_err(Error::Threads)
 }
 
 struct Watch {
@@ -47,6 +50,7 @@ impl Watch {
         let metadata = self.metadata.as_deref()?;
         let reservation = Reservation::read(metadata).ok()?;
         location::in_metadata(metadata).inspect(|folder| location::write_file(&self.dir, folder));
+        machines::remove_detached_origin(&self.dir, &reservation);
         Some(reservation)
     }
 }

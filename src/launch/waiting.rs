@@ -1,8 +1,9 @@
 //! Members start in any order: each waits for what it needs.
 
+use crate::backup::cloning::machines;
 use crate::datadir::joining::{Joining, Machine, Part};
 use crate::datadir::members::Cluster;
-use crate::error::{Error, Result};
+use crate::error::{Class, Error, Result};
 use redoubt_client::{MetadataError, OpenError};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -24,6 +25,15 @@ pub(super) fn for_metadata(joining: &Joining, directory: &Path, part: Part) -> R
     )
 }
 
+/// Gives an instance of a clone its origin, as soon as the parent's archive answers.
+pub(super) fn for_origin(cluster: &Cluster) -> Result<()> {
+    retry(
+        "the clone's origin",
+        |error| error.class() == Class::Unavailable,
+        || machines::fetch_origin(cluster),
+    )
+}
+
 /// Opens a volume as soon as enough of its nodes run.
 pub(super) fn for_nodes<T>(open: impl FnMut() -> Result<T>) -> Result<T> {
     retry("the storage nodes", |error| matches!(error, Error::Open(OpenError::Unavailable(_))), open)
@@ -37,7 +47,7 @@ fn retry<T>(
     let mut log_at = Instant::now();
     loop {
         match attempt() {
-            Err(error) if may_pass(cause(&error)) => {
+            Err(error) if may_pass(error.cause()) => {
                 if Instant::now() >= log_at {
                     tracing::warn!(%error, "waiting for {awaited}");
                     log_at = Instant::now() + LOG_INTERVAL;
@@ -46,12 +56,5 @@ fn retry<T>(
             }
             outcome => return outcome,
         }
-    }
-}
-
-fn cause(error: &Error) -> &Error {
-    match error {
-        Error::Context { source, .. } => cause(source),
-        other => other,
     }
 }

@@ -1,8 +1,9 @@
 //! A writer without a router: in one process with its storage nodes, or as `redoubt writer` over QUIC.
 
-use super::{restart, waiting};
+use super::waiting;
 use crate::admin::upgrade;
 use crate::backup::{archiving, cloning};
+use crate::cluster::restart;
 use crate::cluster::writing::Writing;
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, MemberLock};
@@ -18,12 +19,10 @@ use crate::{admin, program, signals};
 use redoubt_catalog::Catalog;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
-use redoubt_session::settings::{Parameter, Settings};
-use redoubt_wire::Listeners;
+use redoubt_session::settings::Settings;
 use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::Notify;
 
 /// Runs an embedded server until it is told to stop.
@@ -97,7 +96,6 @@ fn serve(
     program::binary()?;
     let sessions = restart::inherit()?;
     let front = Front::bind(start, found, "", 0, admin::SERVICES)?;
-    Listeners::inherit(Vec::new());
     let storage = open(found, &front.settings)?;
     let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start)).transpose()?;
     crate::backup::archiving::pin_log(&storage.volume, &front.settings)?;
@@ -110,9 +108,7 @@ fn serve(
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
     let (host, upgrades) =
         (server.host.clone(), serve_upgrades(start.clone(), home, volume.volume_epoch().get()));
-    for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err()) {
-        tracing::warn!(%error, "a session of the program before could not be continued");
-    }
+    restart::resume(&host, sessions);
     let (listeners, is_upgraded, mut fenced, mut kept) =
         (server.listeners().duplicate()?, Cell::new(false), None, None);
     let ended = async {
@@ -127,16 +123,14 @@ fn serve(
     server.run_and_drain(Arc::new(volume.clone().into()), nodes, ended, async {
         let (host, listeners) = (host, listeners);
         if is_upgraded.get() {
-            let patience =
-                Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64);
-            kept = Some((listeners, host.hand_over(patience).await));
+            kept = Some((listeners, restart::take_sessions(&host).await));
         }
     });
     if let Some(((listeners, _socket_files), sessions)) = kept {
         tracing::info!(sessions_kept = sessions.len(), "starting again");
         archiving::stop(redoubt_archive::Stop::Handover);
         writing.stop()?;
-        return restart::start_again_with(&listeners, sessions);
+        return restart::start_again_with(listeners, sessions);
     }
     writing.stop()?;
     fenced.map_or(Ok(()), |error| Err(error.into()))

@@ -5,6 +5,7 @@ use redoubt_conformance::{etcd, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
@@ -279,4 +280,34 @@ fn a_reload_reaches_all_instances_of_one_machine() {
     let cluster = Cluster::start(1, &[]);
     cluster.writer().after("ALTER SYSTEM SET work_mem = '7MB'").run("SELECT pg_reload_conf()");
     wait("the reader has it", || cluster.instance(2).run("SHOW work_mem") == "7MB");
+}
+
+#[test]
+fn an_instance_takes_tls_when_it_has_certificates() {
+    let mut all = Machines::new("");
+    [1, 2].into_iter().for_each(|id| all.start(id, ""));
+    let certify = |all: &Machines, id: u16| {
+        let made = rcgen::generate_simple_self_signed(["localhost".into()]).expect("a certificate");
+        let key = format!("i{id}/server.key");
+        all.write(&format!("i{id}/server.crt"), &made.cert.pem());
+        all.write(&key, &made.signing_key.serialize_pem());
+        fs::set_permissions(all.home.join(key), PermissionsExt::from_mode(0o600)).expect("changed");
+        all.reload(id);
+        all.wait_for(id, "SHOW ssl", "on");
+    };
+    all.wait_for(1, "ALTER SYSTEM SET ssl = on", "");
+    all.wait_for(1, "ALTER SYSTEM SET work_mem = '7MB'", "");
+    certify(&all, 1);
+    all.wait_for(2, "SHOW work_mem", "7MB");
+    all.stop("i2");
+    all.start(2, "");
+    assert!(all.run("ctl config status -D i2").is_ok_and(|said| said.contains("ssl differs")));
+    certify(&all, 2);
+    // Neither a new instance nor one that has lost its key falls back on serving without TLS.
+    all.stop("i2");
+    fs::remove_file(all.home.join("i2/server.key")).expect("removed");
+    for dir in ["i2", "i3"] {
+        let started = all.run(&format!("start -D {dir} -p {}", all.first_port + 10));
+        assert!(started.as_ref().is_err_and(|error| error.contains("/server.")), "{started:?}");
+    }
 }

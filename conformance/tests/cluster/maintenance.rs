@@ -20,6 +20,11 @@ pub fn runs_from(pid: &str, binary: &Path) -> bool {
     inode(format!("/proc/{pid}/exe").as_ref()) == inode(binary)
 }
 
+fn parent_of(pid: &str) -> String {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    status.lines().find_map(|line| line.strip_prefix("PPid:")).expect("a parent").trim().into()
+}
+
 /// No statement of two sessions fails while `upgrade` runs. Returns the one that writes.
 pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
     let mut writer =
@@ -64,6 +69,7 @@ fn a_server_without_readers_is_upgraded_under_load() {
         fs::write(dir.join("postgresql.conf"), "").expect("written");
         upgrade_under_load(port, port, upgrade);
         assert!(runs_from(&members::status(&dir)["writer"]["pid"].to_string(), &binary));
+        assert!(mode.is_empty() || runs_from(&parent_of(&members::pid(&dir, "node-1")), &binary));
         std::os::unix::net::UnixStream::connect(home.join(format!(".s.PGSQL.{port}")))
             .expect("it still listens");
         assert_eq!(server.stop(), Some(0));
@@ -90,6 +96,9 @@ fn the_binary_is_replaced_under_load() {
     for member in (1..=6).map(|n| format!("node-{n}")).chain((1..=2).map(|n| format!("instance-{n}"))) {
         assert!(runs_from(&members::pid(&cluster.server.dir, &member), &binary), "{member}");
     }
+    assert!(runs_from(&parent_of(&members::pid(&cluster.server.dir, "node-1")), &binary));
+    cluster.kill("instance-2");
+    cluster.writer().check(WHO, "instance-1|f");
     cluster.kill("node-3");
     assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
     fs::remove_file(binary).expect("removed");
@@ -151,7 +160,12 @@ fn a_paused_primary_has_not_stopped() {
     };
     primary.writer().run("SELECT pg_switch_wal()");
     run(&["restore", "--standby", "--from", primary.server.dir.to_str().expect("UTF-8")]);
-    let standby = Server::start(&dir);
+    let standby =
+        Server::start_with(&dir, redoubt_conformance::unused_port(), &["-credoubt.switchover_wait_ms=60s"]);
+    let mut kept = Client::connect(standby.port).after("PREPARE one AS SELECT 1");
+    assert!(run(&["ctl", "upgrade"]).status.success());
+    kept.check("EXECUTE one", "1");
+    assert_eq!(run(&["--detailed-exit-codes", "ctl", "promote"]).status.code(), Some(15));
     wait("it pauses", || primary.with_role("writer").is_empty());
     assert!(String::from_utf8_lossy(&run(&["ctl", "promote"]).stderr).contains("not been stopped"));
     let _keeps_it_awake = primary.writer().after("CREATE TABLE t AS SELECT 1");

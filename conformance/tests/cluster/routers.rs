@@ -173,7 +173,7 @@ fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
 }
 
 #[test]
-fn all_machines_are_upgraded_from_a_reader_s() {
+fn all_machines_are_upgraded_from_a_node_s() {
     let all = Machines::start("");
     let binary = all.home.join("redoubt");
     install(&redoubt_binary(), &binary);
@@ -182,17 +182,25 @@ fn all_machines_are_upgraded_from_a_reader_s() {
     assert!(all.run("ctl upgrade -D i2").is_err_and(|error| error.contains("it could not start again")));
     fs::remove_file(settings).expect("removed");
     upgrade_under_load(all.port(2), all.port(1) + 1, || {
-        all.run("ctl upgrade -D i2").unwrap_or_else(|error| error)
+        all.run("ctl upgrade -D n2").unwrap_or_else(|error| error)
     });
-    let nodes = (1..=6).map(|id| all.running[&format!("n{id}")].id().to_string());
+    let started =
+        all.running.iter().filter(|(name, _)| *name != "etcd").map(|(_, child)| child.id().to_string());
     let instances =
         [1, 2].map(|id| members::pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
-    nodes.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
+    started.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
     Client::connect(all.port(1)).check(WHO, "instance-2|f");
     for (dir, is_here) in [("i1", false), ("i2", true), ("n1", false)] {
         wait("only the writer's directory shows it as its own", || {
             let status = members::status(&all.home.join(dir));
             status["writer"].is_object() == is_here && status["remote_writer"].is_object() != is_here
         });
+    }
+    assert_eq!(all.run("ctl failover -D n1").as_deref(), Ok("instance-1 is the writer"));
+    // The class of an error crosses both a machine and a router.
+    for (option, code) in [("", 1), ("--detailed-exit-codes", 10)] {
+        let refused =
+            all.command(&format!("{option} ctl failover --to 9 -D n1")).output().expect("it starts");
+        assert_eq!(refused.status.code(), Some(code), "{refused:?}");
     }
 }

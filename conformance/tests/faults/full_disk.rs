@@ -1,7 +1,9 @@
 //! A full disk: writes fail or can be cancelled, reads go on, and freeing space is all that it takes.
 
 use crate::{Disk, NOISE, wait_until};
-use redoubt_conformance::{OpenSession, Server, unused_port};
+use redoubt_conformance::{OpenSession, Server, members, metrics, unused_port};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 const FLOOD: &str = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 2000);";
 const SPILLING: &str =
@@ -17,7 +19,18 @@ fn start(disk: &Disk, notice_s: u32, mode: &[&str]) -> Server {
 }
 
 fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
-    let server = start(disk, 1, mode);
+    let probed = unused_port();
+    let server =
+        start(disk, 1, &[mode, &[&format!("-credoubt.metrics_address=127.0.0.1:{probed}")]].concat());
+    let readiness = || {
+        let (mut stream, mut answer) =
+            (TcpStream::connect(("127.0.0.1", probed)).expect("it listens"), String::new());
+        stream
+            .write_all(b"GET /readyz HTTP/1.0\r\n\r\n")
+            .and_then(|()| stream.read_to_string(&mut answer))
+            .expect("an answer");
+        answer
+    };
     server.psql(NOISE);
     server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 500)");
     server.psql("DELETE FROM t WHERE n < 500");
@@ -31,7 +44,13 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
     assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
     assert_eq!(server.psql("SET enable_seqscan = off; SELECT n FROM t ORDER BY n"), "500");
     assert_eq!(server.psql(SPILLING), "1001");
+    wait_until("probe, metric and status say so", || {
+        readiness().ends_with("the disk is full\n")
+            && metrics(probed, ["redoubt_disk_full"]) == Ok([1.0])
+            && members::status(&disk.0)["writer"]["disk_full"] == true
+    });
     drop(filling);
+    wait_until("it is ready again", || readiness().contains(" 200 OK"));
     wait_until("writes resume", || session.run("INSERT INTO t VALUES (501);") == "00000");
     assert_eq!(server.stop(), Some(0));
     assert_eq!(start(disk, 1, mode).psql("SELECT sum(n), (SELECT count(*) FROM ballast) FROM t"), "1001|0");

@@ -2,8 +2,8 @@
 //! its request there, and each node its reply.
 
 use super::{LIMIT, LOOK, check_binary};
-use crate::error::{Context, Error, Result};
-use crate::signals;
+use crate::error::{Context, Error, Failure, Result};
+use crate::{program, signals};
 use redoubt_client::{MetadataError, MetadataStore};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub(super) struct Reply {
     /// Drawn at each start of the node.
     pub(super) run: u64,
     /// Of the binary that is installed for it, or why that will not do.
-    pub(super) version: Result<String, String>,
+    pub(super) version: Result<String, Failure>,
 }
 
 fn reply_key(node: u16) -> String {
@@ -51,7 +51,7 @@ pub(crate) fn attend(
     node: u16,
     check_settings: impl Fn() -> Result<()> + Send + 'static,
 ) -> Result<Arc<AtomicBool>> {
-    let (run, is_upgraded) = (getrandom::u64()?, Arc::new(AtomicBool::new(false)));
+    let (run, is_upgraded) = (program::run(), Arc::new(AtomicBool::new(false)));
     let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
     let watch = move || {
         loop {
@@ -64,7 +64,7 @@ pub(crate) fn attend(
                 Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
                     let version =
                         check_settings().context("it could not start again").and_then(|()| check_binary());
-                    let reply = Reply { upgrade, run, version: version.map_err(|error| error.to_string()) };
+                    let reply = Reply { upgrade, run, version: version.map_err(Failure::from) };
                     answered = overwrite(&*metadata, &reply_key(node), &reply)
                         .ok()
                         .map(|_| (upgrade, Instant::now()));

@@ -2,9 +2,10 @@
 //! no byte of its sessions passes through the router. To another machine the bytes are carried.
 
 use super::Router;
+use super::remote::Command;
 use crate::cluster::addresses::Waiting;
 use crate::cluster::link::Order;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use redoubt_session::cluster::Member;
 use redoubt_wire::Ends;
 use serde::{Deserialize, Serialize};
@@ -20,8 +21,10 @@ pub(super) enum Call {
     Gossip,
     /// Joins the connection to a socket in the router's directory.
     Dial(String),
-    /// Answered with the router's overview. Any member may ask.
-    Overview,
+    /// From a command in any member's directory.
+    Command(Command),
+    /// Goes on carrying the socket that was suspended under this number.
+    Resume(u64),
     Feed {
         writer: u64,
         reader: u64,
@@ -71,7 +74,7 @@ impl Router {
     /// Returns whether an instance of this machine has got the order.
     pub(super) fn execute(&mut self, call: &Call, files: &[OwnedFd]) -> bool {
         match *call {
-            Call::Gossip | Call::Dial(_) | Call::Overview => false,
+            Call::Gossip | Call::Dial(_) | Call::Command(_) | Call::Resume(_) => false,
             Call::Feed { writer, reader } => self.tell(writer, &Order::Feed { reader }, files),
             Call::Tasks(run) => self.tell(run, &Order::Tasks, files),
             Call::Warm(run) => self.tell(run, &Order::Warm, files),
@@ -88,7 +91,7 @@ impl Router {
             Sender::Nobody => {}
             Sender::Asker(key) => {
                 self.locals.entry(key).and_modify(|local| local.switchover = None);
-                self.tell(key, &Order::Refused("the writer does not answer".into()), &[]);
+                self.tell(key, &Order::refusal(Error::Unavailable("the writer does not answer".into())), &[]);
             }
             Sender::Reader(key) => {
                 if let (Some(local), Call::Feed { writer, .. }) = (self.locals.get_mut(&key), call) {

@@ -3,12 +3,12 @@
 
 use super::delivery::{Call, Parcel};
 use super::events::{Event, EventSender};
-use super::overview::Overview;
+use super::relay::{self, Outcome};
 use super::view::Gossip;
 use crate::cluster::{orders, stream};
 use crate::datadir::members::Cluster;
 use crate::datadir::requests;
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Failure, Result};
 use parking_lot::Mutex;
 use redoubt_protocol::heartbeat_interval_ms;
 use redoubt_quic::{Admitted, MemberName, tls};
@@ -22,7 +22,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Handle, Runtime};
@@ -39,7 +39,16 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 const SILENT_INTERVALS: u32 = 7;
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long a router that has suspended a connection may take to resume it.
+const RESUME_LIMIT: Duration = Duration::from_secs(60);
+
 type Connection = tokio_rustls::TlsStream<TcpStream>;
+
+/// Held by every task that may have a client's socket. It tells the task when to suspend, and how long it may take.
+type Busy = watch::Receiver<Option<Duration>>;
+
+/// A socket whose other end waits at a router, under a number.
+pub(super) type Suspended<File = OwnedFd> = (File, SocketAddr, u64);
 
 pub(super) struct Peers {
     pub(super) address: SocketAddr,
@@ -53,6 +62,16 @@ pub(super) struct Peers {
     gossip_interval: Duration,
     /// The routers that get gossip, and how often each has been heard.
     heard: Mutex<BTreeMap<SocketAddr, u64>>,
+    pub(super) listener: TcpListener,
+    suspension: watch::Sender<Option<Duration>>,
+    pub(super) suspended: Mutex<Vec<Suspended>>,
+    /// The sockets that other routers have suspended, and when.
+    parked: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
+}
+
+/// Completes when the router suspends, with the time that is left then.
+async fn suspension(mut busy: Busy) -> Duration {
+    busy.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default()
 }
 
 async fn send(connection: &mut Connection, message: &impl Serialize, more: &[u8]) -> io::Result<()> {
@@ -71,7 +90,7 @@ async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result
 }
 
 impl Peers {
-    /// Answers other routers until the runtime is dropped.
+    /// Answers other routers from [`Peers::resume`] on, until the runtime is dropped.
     pub(super) fn start(
         cluster: &Cluster,
         address: SocketAddr,
@@ -80,8 +99,8 @@ impl Peers {
     ) -> Result<(Arc<Self>, Runtime)> {
         let (identity, runtime) =
             (cluster.serving_identity(MemberName::Writer)?, Runtime::new().map_err(Error::Threads)?);
-        let listener =
-            runtime.block_on(TcpListener::bind(address)).context(format!("cannot listen on {address}"))?;
+        let listener = redoubt_wire::bind_sockets(&[address.ip()], &[], address.port())?.0.remove(0);
+        let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
         let peers = Arc::new(Self {
             address,
             directory: cluster.directory.clone(),
@@ -93,17 +112,58 @@ impl Peers {
             gossip: watch::Sender::new(None),
             gossip_interval: Duration::from_millis(heartbeat_interval_ms(lease_ms)),
             heard: Mutex::default(),
+            listener,
+            suspension: watch::Sender::new(None),
+            suspended: Mutex::default(),
+            parked: Mutex::default(),
         });
-        let called = peers.clone();
-        runtime.spawn(async move {
+        Ok((peers, runtime))
+    }
+
+    /// Takes calls, and goes on carrying the sockets that are suspended.
+    pub(super) fn resume(self: &Arc<Self>) {
+        self.suspension.send_replace(None);
+        let (peers, busy) = (self.clone(), self.suspension.subscribe());
+        self.runtime.spawn(async move {
             loop {
-                match listener.accept().await {
-                    Ok((socket, _)) => drop(tokio::spawn(called.clone().answer(socket))),
-                    Err(_) => sleep(RETRY_AFTER).await,
+                tokio::select! {
+                    biased;
+                    _ = suspension(busy.clone()) => return,
+                    accepted = peers.listener.accept() => match accepted {
+                        Ok((socket, _)) => drop(tokio::spawn(peers.clone().answer(socket, busy.clone()))),
+                        Err(_) => sleep(RETRY_AFTER).await,
+                    },
                 }
             }
         });
-        Ok((peers, runtime))
+        for (socket, other, number) in self.suspended.lock().drain(..) {
+            let (peers, busy) = (self.clone(), self.suspension.subscribe());
+            self.introduce(other);
+            self.runtime.spawn(async move {
+                let connection = peers.call(other, &Call::Resume(number), None).await?;
+                peers.carry(socket, connection, other, busy).await
+            });
+        }
+    }
+
+    /// Leaves new calls in the backlog, and stops carrying. A connection whose bytes are not taken within `limit` is cut.
+    pub(super) fn suspend(&self, limit: Duration) {
+        self.suspension.send_replace(Some(limit + PATIENCE));
+    }
+
+    /// Whether [`Peers::suspend`] has taken effect everywhere.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspension.receiver_count() == 0
+    }
+
+    /// Whether another router is starting again.
+    pub(super) fn has_parked(&self) -> bool {
+        !self.parked.lock().is_empty()
+    }
+
+    /// Closes the sockets of a router that has not come back.
+    pub(super) fn expire_parked(&self) {
+        self.parked.lock().retain(|_, (_, since)| since.elapsed() < RESUME_LIMIT);
     }
 
     /// Sets what the others are told from now on.
@@ -132,7 +192,7 @@ impl Peers {
 
     /// Makes calls in their order. The first that fails comes back to the router, with all after it.
     pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<Parcel>) {
-        let peers = self.clone();
+        let (peers, busy) = (self.clone(), self.suspension.subscribe());
         self.runtime.spawn(async move {
             let mut failed = Vec::new();
             for parcel in parcels {
@@ -140,7 +200,7 @@ impl Peers {
                     && let Ok(connection) = peers.call(to, &parcel.call, parcel.files.get(1)).await
                 {
                     if let Some(socket) = parcel.files.into_iter().next() {
-                        tokio::spawn(peers.clone().carry(socket, connection, to));
+                        tokio::spawn(peers.clone().carry(socket, connection, to, busy.clone()));
                     }
                 } else {
                     failed.push(parcel);
@@ -153,16 +213,19 @@ impl Peers {
 
     async fn call(&self, to: SocketAddr, call: &Call, session: Option<&OwnedFd>) -> io::Result<Connection> {
         let session = session.map(orders::contents_of).transpose()?.unwrap_or_default();
+        // All are resumed at once, and none is tried twice.
+        let patience = if matches!(call, Call::Resume(_)) { RESUME_LIMIT } else { PATIENCE };
         let exchange = async {
             let socket = TcpStream::connect(to).await?;
             socket.set_nodelay(true)?;
             let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
             let mut connection = self.connector.connect(name, socket).await?.into();
+            self.check_admitted(&connection)?;
             send(&mut connection, &(self.address, call), &session).await?;
             receive::<()>(&mut connection).await?;
             Ok(connection)
         };
-        timeout(PATIENCE, exchange).await?
+        timeout(patience, exchange).await?
     }
 
     /// Each message is acknowledged, so that none waits in a buffer and is taken for news later.
@@ -193,25 +256,32 @@ impl Peers {
         if self.admitted.contains(chain) { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
     }
 
-    async fn answer(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
+    async fn answer(self: Arc<Self>, socket: TcpStream, busy: Busy) -> io::Result<()> {
         let (mut connection, is_instance) = timeout(PATIENCE, self.accept(socket)).await??;
         self.check_admitted(&connection)?;
         let ((other, call), session) = receive(&mut connection).await?;
-        if matches!(call, Call::Overview) {
-            let overview = tokio::task::spawn_blocking(move || Overview::of(&self.directory)).await?;
-            return send(&mut connection, &overview, &[]).await;
+        if let Call::Command(command) = call {
+            drop(busy);
+            let run = move || command.run_here(&self.directory).map_err(Failure::from);
+            return send(&mut connection, &tokio::task::spawn_blocking(run).await?, &[]).await;
         }
         if !is_instance {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         self.introduce(other);
         let ours = match call {
-            Call::Gossip => loop {
-                self.check_admitted(&connection)?;
-                send(&mut connection, &(), &[]).await?;
-                self.events.send(Event::Gossip(receive(&mut connection).await?.0));
-                self.heard.lock().entry(other).and_modify(|count| *count += 1);
-            },
+            Call::Gossip => {
+                drop(busy);
+                loop {
+                    self.check_admitted(&connection)?;
+                    send(&mut connection, &(), &[]).await?;
+                    self.events.send(Event::Gossip(receive(&mut connection).await?.0));
+                    self.heard.lock().entry(other).and_modify(|count| *count += 1);
+                }
+            }
+            Call::Resume(number) => {
+                self.parked.lock().remove(&number).ok_or(io::ErrorKind::NotFound)?.0.into()
+            }
             Call::Dial(name)
                 if Path::new(&name).components().all(|part| matches!(part, Component::Normal(_))) =>
             {
@@ -232,15 +302,16 @@ impl Peers {
             }
         };
         send(&mut connection, &(), &[]).await?;
-        self.carry(ours.into(), connection, other).await
+        self.carry(ours.into(), connection, other, busy).await
     }
 
-    /// Carries bytes both ways until they end, or the other machine is lost.
+    /// Carries bytes both ways until they end or are suspended, or the other machine is lost.
     async fn carry(
         self: Arc<Self>,
         socket: OwnedFd,
         mut connection: Connection,
         other: SocketAddr,
+        busy: Busy,
     ) -> io::Result<()> {
         let _not_tcp = rustix::net::sockopt::set_tcp_nodelay(&socket, true);
         // A machine may be back from a power cut before it is missed, and know nothing of an idle connection.
@@ -258,9 +329,27 @@ impl Peers {
                 silent = if heard() == before { silent + 1 } else { 0 };
             }
         };
+        let carried = async {
+            let suspend = async {
+                suspension(busy.clone()).await;
+            };
+            match relay::run(&mut socket, &mut connection, suspend).await? {
+                Outcome::Ended => {}
+                Outcome::SuspendedThere(number) => {
+                    self.parked.lock().insert(number, (socket.into_std()?.into(), Instant::now()));
+                }
+                Outcome::SuspendedHere(number) => {
+                    // The other router closes the connection once it has parked its socket.
+                    let _closed = connection.read_u8().await;
+                    self.suspended.lock().push((socket.into_std()?.into(), other, number));
+                }
+            }
+            Ok(())
+        };
         tokio::select! {
-            carried = tokio::io::copy_bidirectional(&mut socket, &mut connection) => carried.map(drop),
+            carried = carried => carried,
             () = lost => Ok(()),
+            () = async { sleep(suspension(busy.clone()).await).await } => Ok(()),
         }
     }
 }

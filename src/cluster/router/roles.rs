@@ -86,7 +86,7 @@ impl Router {
     /// The instance finds its link closed, and starts again. The other direction stays, to tell when it has ended.
     pub(super) fn expel(&mut self, run: u64) {
         if let Some(local) = self.locals.get_mut(&run) {
-            local.member = None;
+            (local.member, local.is_expelled) = (None, true);
             local.link.close();
             self.election.withdraw(run);
         }
@@ -143,27 +143,28 @@ impl Router {
     /// The run of the reader that a switchover goes to.
     pub(super) fn successor(&self, to: Option<u16>) -> Result<u64> {
         let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.id);
-        let to = to.or_else(next).ok_or("there is no reader to fail over to")?;
+        let to = to.or_else(next).ok_or(Error::NoReader)?;
         let reader = self.serving().find(|member| member.id == to && member.role == Role::Reader);
-        Ok(reader.ok_or(format!("instance-{to} is not a running reader"))?.run)
+        Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
     /// Nobody steps down unless the metadata store answers: no instance could take its place.
-    pub(super) fn ask_for_change(&self, asker: u64, change: Change) {
+    pub(super) fn ask_for_change(&mut self, asker: u64, change: Change) {
+        self.pending_changes += 1;
         let _panic_was_reported = self.store.send(Job::Check(asker, change));
     }
 
     pub(super) fn begin_change(&mut self, asker: u64, change: Change) -> Result<()> {
         let (run, successor) = match change {
             Change::Switchover { to } => {
-                let writer = self.serving_writer().ok_or("a failover is under way")?.run;
+                let writer = self.serving_writer().ok_or(Error::FailoverUnderWay)?.run;
                 let successor = self.successor(to)?;
                 self.locals.entry(asker).and_modify(|local| local.switchover = Some((self.now_ms, writer)));
                 (writer, Some(successor))
             }
             Change::Restart { id } => {
                 let instance = self.serving().find(|member| member.id == id);
-                let run = instance.ok_or(format!("instance-{id} is not running"))?.run;
+                let run = instance.ok_or(Error::Unavailable(format!("instance-{id} is not running")))?.run;
                 self.tell(asker, &Order::Members(self.members()), &[]);
                 (run, None)
             }
@@ -193,7 +194,7 @@ impl Router {
             let answer = match &writer {
                 Some(writer) if writer.run != before => Order::Promoted(writer.clone()),
                 _ if self.now_ms <= asked_ms + self.failover_wait_ms => continue,
-                _ => Order::Refused("no writer within redoubt.failover_wait_s".into()),
+                _ => Order::refusal(Error::Unavailable("no writer within redoubt.failover_wait_s".into())),
             };
             local.switchover = None;
             let _gone = local.link.send(&answer, &[]);

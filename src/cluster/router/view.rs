@@ -21,7 +21,7 @@ pub(super) struct Seen {
 /// What a router tells each of the others: its [`Announcement`], and its instances.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Gossip {
-    router: u16,
+    pub(super) router: u16,
     pub(super) address: SocketAddr,
     #[serde(with = "AppointmentJson")]
     appointment: Appointment,
@@ -91,7 +91,7 @@ impl Router {
     }
 
     /// What the routers have said that are not silent.
-    fn heard(&self) -> impl Iterator<Item = &Gossip> {
+    pub(super) fn heard(&self) -> impl Iterator<Item = &Gossip> {
         let oldest_ms = self.now_ms.saturating_sub(self.admission.lease_ms.max(NEWS_MS));
         self.others.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
     }

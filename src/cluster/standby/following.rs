@@ -176,7 +176,7 @@ impl Following {
         });
         match (stopped_at, call) {
             (Err(doubt), Some(call)) if !allow_data_loss => {
-                call.refuse(format!("{doubt}; --allow-data-loss promotes with what has arrived"));
+                call.refuse(Error::MayLoseData(Box::new(doubt)));
             }
             (stopped_at, call) => self.finish(End::Promote { stopped_at: stopped_at.ok(), call }),
         }

@@ -184,10 +184,10 @@ impl Link {
         Ok(())
     }
 
-    /// Ends a connection that was opened by somebody who is no member, or is one no more.
+    /// Ends a connection with somebody who is no member, or is one no more, whichever side has dialled.
     pub(crate) fn check_admission(&mut self, admitted: &Admitted) {
         let version = admitted.version();
-        if version != self.admitted_version && self.is_open() && self.connection.side() == Side::Server {
+        if version != self.admitted_version && self.is_open() {
             self.admitted_version = version;
             if !admitted.contains(&peer_chain(&self.connection)) {
                 self.close(LinkError::Stranger("its certificate is not in the cluster's registry"));

@@ -62,9 +62,10 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
     let far = reader(&site);
     let run = |words: &str| site.run(&words.replace("FAR", far)).expect(words);
     run("ctl backup create -D FAR");
-    run("ctl snapshot create s -D FAR");
+    run("ctl snapshot create s -D n1");
     site.sql("DELETE FROM t WHERE n > 10");
-    run("ctl clone clone -D FAR");
+    run("ctl clone clone -D n2");
+    refused(site.run("backtrack -D n1 --snapshot s"), "name the directory of an instance");
     run("restore --from FAR -D local --snapshot s");
     for (name, rows) in [("clone", "10"), ("local", "4000")] {
         assert_eq!(Server::start(&site.home.join(name)).psql(ROWS), rows);
@@ -103,4 +104,36 @@ fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
     site.stop(far);
     assert!(site.run("ctl promote -D back").expect("promoted").contains("nothing is lost"));
     assert_eq!(back.psql(ROWS), "10");
+}
+
+#[test]
+fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
+    let mut site = Site::initialised();
+    let old = one_machine(&site);
+    old.psql("DELETE FROM t WHERE n > 4000");
+    // In the middle of an archived object.
+    let lsn = old.psql("SELECT pg_current_wal_lsn()");
+    old.psql("DELETE FROM t");
+    assert_eq!(old.stop(), Some(0));
+    site.start(NODES);
+    site.run(&format!("ctl clone i1 -D old --lsn {lsn} --join {}", site.environment["REDOUBT_JOIN"]))
+        .expect("cloned");
+    site.shell("rm -r archive/*/log").expect("the parent's log expires");
+    site.start("i2");
+    wait("the second machine writes", || site.attempt(2, "DELETE FROM t WHERE n <= 10").is_ok());
+    site.start("i1");
+    assert_eq!(site.sql(&format!("SELECT current_setting('archive_mode'), ({ROWS})")), "off|3990");
+    let has_rows = |site: &Site, id| {
+        wait("an instance has the rows", || {
+            let own = crate::Client::connect_at(crate::local(site.port(id) + 2), "postgres");
+            own.and_then(|mut own| own.attempt(ROWS)).as_deref() == Ok("3990")
+        });
+    };
+    has_rows(&site, 1);
+    let shared = || site.shell("ls -d i?/origin archive/*/snapshots/* | wc -l").expect("listed");
+    assert_eq!(shared(), "3");
+    wait("it is detached", || site.run("ctl detach -D n3").is_ok());
+    wait("origins and snapshot are freed", || shared() == "0");
+    site.start("i3");
+    has_rows(&site, 3);
 }

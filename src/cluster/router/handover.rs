@@ -1,0 +1,163 @@
+//! In an upgrade a router leaves its sockets and what it knows to the next program. Its instances only see a pause.
+//!
+//! It leaves when no role is changing. The election's state is then the appointment and who runs, and the next router counts
+//! every lease from its own start, which is later than any renewal.
+
+use super::events::Inbox;
+use super::peers::Suspended;
+use super::store::AppointmentJson;
+use super::view::Gossip;
+use super::{Local, Router};
+use crate::cluster::addresses::{Address, Waiting};
+use crate::cluster::link::Link;
+use crate::cluster::restart::{FileNumber, Files};
+use crate::error::Result;
+use redoubt_protocol::{Announcement, Appointment};
+use redoubt_session::cluster::Member;
+use redoubt_wire::{Keepalive, Listeners};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::os::fd::{AsFd, OwnedFd};
+
+/// A part of the instance protocol: the next program must understand it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Handover {
+    door: FileNumber,
+    listeners: Vec<FileNumber>,
+    /// The files of each client, by address.
+    waiting: Vec<Vec<Vec<FileNumber>>>,
+    locals: BTreeMap<u64, KeptLocal>,
+    others: BTreeMap<u16, Gossip>,
+    carried: Vec<Suspended<FileNumber>>,
+    #[serde(with = "AppointmentJson")]
+    appointment: Appointment,
+    fenced_epoch: u64,
+    inherited: Vec<u64>,
+    evicted: VecDeque<u64>,
+    keepalive: [u32; 4],
+    wanted: Option<BTreeSet<u16>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct KeptLocal {
+    link: FileNumber,
+    member: Option<Member>,
+    follows: Option<u64>,
+    has_offer: bool,
+}
+
+impl Handover {
+    /// Has the next router take these listeners instead of binding their addresses.
+    pub(crate) fn offer_listeners(&self, files: &mut Files) -> Result<()> {
+        files.take_all(&self.listeners).map(Listeners::inherit)
+    }
+}
+
+impl Router {
+    /// Takes a step towards a handover, if one is wanted. Returns whether the router can leave now.
+    pub(super) fn prepare_handover(&mut self, inbox: &Inbox) -> bool {
+        let limit = *self.signals.hand_over.lock();
+        if !self.is_suspending {
+            let Some(limit) = limit.filter(|_| self.is_settled()) else { return false };
+            self.peers.iter().for_each(|peers| peers.suspend(limit));
+            self.is_suspending = true;
+        }
+        if self.peers.as_ref().is_some_and(|peers| !peers.is_suspended()) {
+            return false;
+        }
+        inbox.take().for_each(|event| self.on_event(event));
+        self.is_suspending = self.is_settled();
+        self.peers.iter().filter(|_| !self.is_suspending).for_each(|peers| peers.resume());
+        self.is_suspending
+    }
+
+    fn is_settled(&self) -> bool {
+        let is_steady = |(key, local): (&u64, &Local)| {
+            !local.is_expelled
+                && local.switchover.is_none()
+                && (local.member.is_none() || self.serving().any(|member| member.run == *key))
+        };
+        // The next program cannot start without the store.
+        !self.is_store_down
+            && self.pending_changes == 0
+            && self.locals.iter().all(is_steady)
+            && !self.addresses.iter().any(Address::awaits_reader)
+            && self.peers.as_ref().is_none_or(|peers| !peers.has_parked())
+    }
+
+    pub(super) fn into_handover(self, door: OwnedFd) -> Result<(Handover, Files)> {
+        let (mut files, mut listeners, mut waiting, mut carried) =
+            (Files::default(), Vec::new(), Vec::new(), Vec::new());
+        let others = self.heard().map(|said| (said.router, said.clone())).collect();
+        for (sockets, clients) in self.addresses.into_iter().map(Address::into_sockets) {
+            listeners.extend(files.put_all(sockets));
+            waiting.push(clients.into_iter().map(|client| files.put_all(client.files)).collect());
+        }
+        if let Some(peers) = &self.peers {
+            listeners.push(files.put(peers.listener.as_fd().try_clone_to_owned()?));
+            carried.extend(
+                peers
+                    .suspended
+                    .lock()
+                    .drain(..)
+                    .map(|(socket, other, number)| (files.put(socket), other, number)),
+            );
+        }
+        let keep = |(key, Local { link, member, follows, has_offer, .. })| {
+            (key, KeptLocal { link: files.put(link.0), member, follows, has_offer })
+        };
+        let Announcement { appointment, fenced_epoch, .. } = self.election.announcement(self.now_ms);
+        let handover = Handover {
+            locals: self.locals.into_iter().map(keep).collect(),
+            door: files.put(door),
+            listeners,
+            waiting,
+            others,
+            carried,
+            appointment,
+            fenced_epoch,
+            inherited: self.inherited,
+            evicted: self.evicted,
+            keepalive: self.keepalive.0,
+            wanted: self.scaler.map(|scaler| scaler.wanted.lock().clone()),
+        };
+        Ok((handover, files))
+    }
+
+    /// For a router that has not run yet. Returns the socket at which instances join.
+    pub(super) fn take_over(&mut self, left: Handover, files: &mut Files) -> Result<OwnedFd> {
+        for (address, clients) in self.addresses.iter_mut().zip(left.waiting) {
+            for client in clients {
+                address.waiting.push_back(Waiting {
+                    files: files.take_all(&client)?,
+                    since_ms: 0,
+                    instance: None,
+                });
+            }
+        }
+        for (key, KeptLocal { link, member, follows, has_offer }) in left.locals {
+            member.iter().for_each(|member| self.election.on_joined(key, member.id, 0));
+            self.locals
+                .insert(key, Local { member, follows, has_offer, ..Local::new(Link(files.take(&link)?)) });
+        }
+        let Handover { appointment, fenced_epoch, .. } = left;
+        self.election.on_announcement(
+            self.id,
+            &Announcement { appointment, fenced_epoch, ..Announcement::default() },
+            0,
+        );
+        let _leads_already = self.election.poll_roles(0);
+        self.others = left.others.into_iter().map(|(router, said)| (router, (said, 0))).collect();
+        (self.inherited, self.evicted, self.keepalive) =
+            (left.inherited, left.evicted, Keepalive(left.keepalive));
+        if let Some((scaler, wanted)) = self.scaler.as_ref().zip(left.wanted) {
+            *scaler.wanted.lock() = wanted;
+        }
+        if let Some(peers) = &self.peers {
+            for (socket, other, number) in left.carried {
+                peers.suspended.lock().push((files.take(&socket)?, other, number));
+            }
+        }
+        files.take(&left.door)
+    }
+}

@@ -1,0 +1,94 @@
+//! Carries a socket's bytes over a connection to another router, in frames, so that both can stop at an exact byte and go on
+//! over another connection.
+//!
+//! A frame is a length of 32 bits and that many bytes. The last one in each direction is [`END`] or [`SUSPEND`].
+
+use std::io;
+use std::pin::pin;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::sync::Notify;
+
+const END: u32 = 0;
+/// Followed by the number under which the sender will resume, or by zero in an answer.
+const SUSPEND: u32 = u32::MAX;
+const HEADER_BYTES: usize = 4;
+/// Fits a record of TLS.
+const FRAME_BYTES: usize = 16 << 10;
+
+/// Unless it has ended, every byte that was read from one socket has been written to the other.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Ended,
+    SuspendedHere(u64),
+    SuspendedThere(u64),
+}
+
+/// Carries until both directions have ended, or either side's `suspend` completes.
+pub(super) async fn run(
+    socket: &mut UnixStream,
+    connection: impl AsyncRead + AsyncWrite,
+    suspend: impl Future<Output = ()>,
+) -> io::Result<Outcome> {
+    let ((from_socket, to_socket), (from_peer, to_peer)) = (socket.split(), tokio::io::split(connection));
+    let asked = Notify::new();
+    let stop = async {
+        tokio::select! {
+            () = asked.notified() => Ok(0),
+            () = suspend => getrandom::u64().map(|number| number | 1).map_err(io::Error::other),
+        }
+    };
+    let received = async {
+        let number = receive(from_peer, to_socket).await?;
+        number.inspect(|_| asked.notify_one());
+        Ok(number)
+    };
+    Ok(match tokio::try_join!(send(from_socket, to_peer, stop), received)? {
+        (Some(0), Some(number)) => Outcome::SuspendedThere(number),
+        (Some(number), Some(0)) => Outcome::SuspendedHere(number),
+        _ => Outcome::Ended,
+    })
+}
+
+async fn send(
+    mut socket: impl AsyncRead + Unpin,
+    mut peer: impl AsyncWrite + Unpin,
+    stop: impl Future<Output = io::Result<u64>>,
+) -> io::Result<Option<u64>> {
+    let (mut frame, mut stop) = (vec![0; FRAME_BYTES], pin!(stop));
+    loop {
+        let length = tokio::select! {
+            biased;
+            number = &mut stop => {
+                let number = number?;
+                peer.write_all(&[&SUSPEND.to_le_bytes()[..], &number.to_le_bytes()].concat()).await?;
+                return peer.flush().await.map(|()| Some(number));
+            }
+            length = socket.read(&mut frame[HEADER_BYTES..]) => length?,
+        };
+        frame[..HEADER_BYTES].copy_from_slice(&(length as u32).to_le_bytes());
+        peer.write_all(&frame[..HEADER_BYTES + length]).await?;
+        peer.flush().await?;
+        if length == 0 {
+            return Ok(None);
+        }
+    }
+}
+
+async fn receive(
+    mut peer: impl AsyncRead + Unpin,
+    mut socket: impl AsyncWrite + Unpin,
+) -> io::Result<Option<u64>> {
+    let mut frame = vec![0; FRAME_BYTES];
+    loop {
+        match peer.read_u32_le().await? {
+            END => return socket.shutdown().await.map(|()| None),
+            SUSPEND => return peer.read_u64_le().await.map(Some),
+            length => {
+                let bytes = frame.get_mut(..length as usize).ok_or(io::ErrorKind::InvalidData)?;
+                peer.read_exact(bytes).await?;
+                socket.write_all(bytes).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Commands in a directory without a running router: a storage node's, or a stopped instance's. Another machine's router
+//! carries them out.
+
+use super::delivery::Call;
+use super::store;
+use crate::cluster::link::Link;
+use crate::cluster::{self, Overview, Recipient, stream};
+use crate::datadir::joining::Machine;
+use crate::datadir::registry::Registry;
+use crate::error::{Error, Failure, Result};
+use redoubt_quic::{Admitted, Identity, MemberName};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, to_value};
+use std::io::{self, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+
+/// How long a machine may take to accept a connection.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::cluster) enum Command {
+    Overview,
+    Failover { to: Option<u16> },
+    Restart { id: u16 },
+    Request { to: Recipient, request: Value, limit: Option<Duration> },
+}
+
+impl Command {
+    /// Carries it out through a directory's router, or else another machine's.
+    pub(in crate::cluster) fn run<A: DeserializeOwned>(self, dir: &Path) -> Result<A> {
+        let answer = match Machine::read(dir)?.filter(|_| Link::connect(dir).is_err()) {
+            Some(machine) => self.forward(&machine)?,
+            None => self.run_here(dir)?,
+        };
+        Ok(serde_json::from_value(answer)?)
+    }
+
+    pub(super) fn run_here(self, dir: &Path) -> Result<Value> {
+        Ok(match self {
+            Self::Overview => to_value(Overview::here(dir))?,
+            Self::Failover { to } => to_value(cluster::failover_here(dir, to)?)?,
+            Self::Restart { id } => Link::ask(dir, &cluster::Request::Restart { id }).map(|_| Value::Null)?,
+            Self::Request { to, request, limit } => to.connect(dir)?.ask(&request, limit)?,
+        })
+    }
+
+    fn forward(self, machine: &Machine) -> Result<Value> {
+        let (etcd, admitted) = (machine.connect()?, Admitted::default());
+        admitted.set(Registry::read(&etcd)?.fingerprints(), thread::current());
+        let identity = Arc::new(machine.identity()?.admitting(admitted));
+        let (router, overview) = choose(store::routers(&etcd)?.1.into_values(), &identity)?;
+        let limit = match self {
+            Self::Overview => return Ok(overview),
+            Self::Request { limit, .. } => limit.map(|limit| limit + PATIENCE),
+            Self::Failover { .. } | Self::Restart { .. } => None,
+        };
+        self.send(router, &identity, limit)
+    }
+
+    fn send(self, router: SocketAddr, identity: &Identity, limit: Option<Duration>) -> Result<Value> {
+        let config = Arc::new(identity.tls_client_config()?);
+        let exchange = || -> io::Result<Result<Value, Failure>> {
+            let mut socket = TcpStream::connect_timeout(&router, PATIENCE)?;
+            socket.set_nodelay(true)?;
+            socket.set_read_timeout(Some(2 * PATIENCE))?;
+            redoubt_wire::Keepalive([5, 2, 5, 15_000]).apply(&socket)?;
+            let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
+            let mut tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
+            tls.complete_io(&mut socket)?;
+            if !identity.admitted().contains(tls.peer_certificates().unwrap_or_default()) {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            socket.set_read_timeout(limit)?;
+            let request = stream::encode(&(socket.local_addr()?, Call::Command(self)), &[]);
+            let mut connection = StreamOwned::new(tls, socket);
+            connection.write_all(&request)?;
+            Ok(stream::read(&mut connection)?.0)
+        };
+        Ok(exchange().map_err(|error| {
+            Error::Unavailable(format!("the router at {router} did not answer: {error}"))
+        })??)
+    }
+}
+
+/// Asks all at once, for some may be gone. One that is cut off knows no writer, and is taken only if no other does.
+fn choose(
+    routers: impl Iterator<Item = SocketAddr>,
+    identity: &Arc<Identity>,
+) -> Result<(SocketAddr, Value)> {
+    let ((tell, told), mut best) = (mpsc::channel(), None);
+    for router in routers {
+        let (tell, identity) = (tell.clone(), identity.clone());
+        let ask = move || {
+            if let Ok(overview) = Command::Overview.send(router, &identity, Some(2 * PATIENCE)) {
+                let _another_was_faster = tell.send((router, overview));
+            }
+        };
+        thread::Builder::new().spawn(ask).map_err(Error::Threads)?;
+    }
+    drop(tell);
+    for answer in told {
+        if best.insert(answer).1["writer"].is_object() {
+            break;
+        }
+    }
+    best.ok_or_else(|| Error::Unavailable("no instance of the cluster answers".into()))
+}

@@ -1,0 +1,42 @@
+//! Settings for TLS are shared, and certificates are not. An instance keeps the settings that it has until it could start
+//! with the cluster's.
+
+use super::files::{MAIN_FILE, key_of};
+use super::record::{Replica, Step};
+use crate::datadir::config::{self, AUTO_FILE, LOCAL_FILE};
+use crate::datadir::options::Start;
+use crate::datadir::settings;
+use crate::error::Result;
+use redoubt_session::settings::{Settings, Source};
+
+const NAMES: [&str; 5] = ["ssl", "ssl_ca_file", "ssl_cert_file", "ssl_crl_file", "ssl_key_file"];
+
+pub(super) fn is_key(key: &str) -> bool {
+    key.split_once('/').is_some_and(|(_, name)| NAMES.contains(&name))
+}
+
+/// Whether the certificates would load once the cluster's changes are in the files. Logs why not.
+pub(super) fn could_load(start: &Start, replica: &Replica) -> bool {
+    with_changes(start, replica)
+        .and_then(|changed| settings::load_tls(&start.directory, &changed))
+        .inspect_err(|error| tracing::error!(%error, "the cluster's settings for TLS are not taken here; mend that and reload"))
+        .is_ok()
+}
+
+fn with_changes(start: &Start, replica: &Replica) -> Result<Settings> {
+    let mut settings = Settings::default();
+    for file in [MAIN_FILE, AUTO_FILE, LOCAL_FILE] {
+        let lines = config::parse(&std::fs::read_to_string(start.directory.join(file)).unwrap_or_default())?;
+        for name in NAMES {
+            let own =
+                lines.iter().rfind(|line| line.name.eq_ignore_ascii_case(name)).map(|line| &*line.value);
+            let changed = key_of(file, name)
+                .filter(|key| matches!(replica.compare(key, own, None), Step::Write { .. }));
+            if let Some(value) = changed.map_or(own, |key| replica.record.value(&key)) {
+                settings.set_base(name, value, Source::ConfigurationFile)?;
+            }
+        }
+    }
+    settings::load_arguments(&mut settings, &start.settings)?;
+    Ok(settings)
+}

@@ -1,0 +1,51 @@
+//! A child process that stays one when its parent starts again in place, which `std::process::Child` cannot.
+
+use crate::cluster::restart::{FileNumber, Files};
+use crate::error::Result;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use serde::{Deserialize, Serialize};
+use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+
+pub(super) struct Child {
+    pid: Pid,
+    pub(super) stdin: Option<OwnedFd>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct KeptChild {
+    pid: i32,
+    stdin: Option<FileNumber>,
+}
+
+impl From<std::process::Child> for Child {
+    fn from(child: std::process::Child) -> Self {
+        Self { pid: Pid::from_child(&child), stdin: child.stdin.map(OwnedFd::from) }
+    }
+}
+
+impl Child {
+    pub(super) fn signal(&self, signal: Signal) {
+        let _ended = kill_process(self.pid, signal);
+    }
+
+    /// How it has ended, if it has. Its process id is free then.
+    pub(super) fn wait(&self, options: WaitOptions) -> Option<ExitStatus> {
+        Some(ExitStatus::from_raw(waitpid(Some(self.pid), options).ok()??.1.as_raw()))
+    }
+
+    pub(super) fn keep(&mut self, files: &mut Files) -> KeptChild {
+        KeptChild {
+            pid: self.pid.as_raw_nonzero().get(),
+            stdin: self.stdin.take().map(|stdin| files.put(stdin)),
+        }
+    }
+}
+
+impl KeptChild {
+    pub(super) fn adopt(self, files: &mut Files) -> Result<Child> {
+        let pid = Pid::from_raw(self.pid).ok_or("the program before has left a wrong process id")?;
+        Ok(Child { pid, stdin: self.stdin.map(|stdin| files.take(&stdin)).transpose()? })
+    }
+}
