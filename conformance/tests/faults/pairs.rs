@@ -4,23 +4,22 @@
 //!
 //! One round runs; with `FAULT_MINUTES` (`make faults`), rounds go on for so long. Each has a seed, from `FAULT_SEED` up.
 
+mod archive;
 mod manual;
 mod rows;
 mod site;
 
 use crate::network::{self, CLIENTS, MACHINES, address, output};
 use crate::{Disk, NOISE, PATIENCE};
-use redoubt_conformance::{Dice, etcd, members};
+use archive::Archive;
+use redoubt_conformance::{Dice, etcd, members, project_path};
 use rows::{Acknowledged, Rows};
 use site::{Site, instance};
-use std::fs::{self, File};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-
-/// Draws the loss of a machine and of a disk on another, which is what six copies are for.
-const DEFAULT_SEED: u64 = 62;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Accident {
@@ -31,15 +30,19 @@ enum Accident {
     PowerCut,
     PowerCutEverywhere,
     Partition,
+    /// Two of its three members.
     EtcdDown,
+    EtcdMemberHangs,
     EtcdFromBackup,
     EtcdLost,
     StoreAway,
     StoreFull,
+    StoreHangs,
+    StoreLosesAnswers,
 }
 
 /// No two different ones destroy more than a zone and one more node.
-const ACCIDENTS: [Accident; 11] = {
+const ACCIDENTS: [Accident; 14] = {
     use Accident::*;
     [
         DiskEmptied,
@@ -49,10 +52,13 @@ const ACCIDENTS: [Accident; 11] = {
         PowerCutEverywhere,
         Partition,
         EtcdDown,
+        EtcdMemberHangs,
         EtcdFromBackup,
         EtcdLost,
         StoreAway,
         StoreFull,
+        StoreHangs,
+        StoreLosesAnswers,
     ]
 };
 
@@ -61,6 +67,7 @@ enum Activity {
     Failover,
     Growth,
     Restore,
+    Snapshot,
     Upgrade,
 }
 
@@ -75,8 +82,15 @@ impl Round {
     fn draw(dice: &mut Dice) -> Self {
         let mut left = ACCIDENTS.to_vec();
         let accidents = [(); 2].map(|()| (left.remove(dice.roll(left.len())), dice.roll(3)));
-        let activities = [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Upgrade];
+        let activities =
+            [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Snapshot, Activity::Upgrade];
         Self { accidents, activity: *dice.pick(&activities) }
+    }
+
+    /// The writer's machine is lost, and a disk on another: what six copies are for.
+    fn is_default(&self) -> bool {
+        self.activity == Activity::Failover
+            && self.accidents == [(Accident::MachineLost, 0), (Accident::NodeLost, 1)]
     }
 
     fn has(&self, accident: Accident) -> bool {
@@ -86,12 +100,11 @@ impl Round {
 
 struct Campaign {
     site: Site,
-    store: Disk,
+    archive: Archive,
     rows: Arc<Rows>,
     /// What the archive is known to have.
     archived: Acknowledged,
     lost_nodes: Vec<u64>,
-    filling: Option<File>,
 }
 
 /// Repeats an attempt until it succeeds.
@@ -111,10 +124,6 @@ fn sql(text: &str) -> String {
     wait_for(text, || rows::ask(address(1, 5432), text))
 }
 
-fn archive_in(store: &Disk) -> String {
-    store.0.join("store/archive").display().to_string()
-}
-
 impl Campaign {
     fn run(&mut self, seed: u64) {
         let (mut dice, begun) = (Dice::new(seed), Instant::now());
@@ -124,7 +133,8 @@ impl Campaign {
         if dice.in_hundred(20) {
             self.site.back_up_etcd();
         }
-        let activity = self.begin(round.activity, *dice.pick(&MACHINES));
+        let (before, snapshot) = (self.rows.acknowledged(), format!("round-{seed}"));
+        let activity = self.begin(round.activity, self.site.draw_member(&mut dice), &snapshot);
         // These times are a part of the accidents: nothing that is checked depends on them.
         for (accident, from_writer) in round.accidents {
             thread::park_timeout(Duration::from_millis(1 << dice.roll(11)));
@@ -138,6 +148,19 @@ impl Campaign {
             self.site.check_restored("meanwhile", self.archived);
         }
         self.check_cluster(*dice.pick(&MACHINES));
+        if round.activity == Activity::Snapshot && outcome.is_ok() {
+            let restore = format!("{} --snapshot {snapshot}", self.restore_to("snapshot"));
+            output(&mut self.site.redoubt(CLIENTS, &restore)).expect("a restore");
+            self.site.check_restored("snapshot", before);
+        }
+        if round.activity == Activity::Upgrade {
+            let (at, directory) = self.site.draw_member(&mut dice);
+            if outcome.is_err() {
+                self.site.insist(at, &manual::command("ctl upgrade", &[("-D", &directory)]));
+            }
+            self.check_cluster(at);
+            self.site.check_upgraded();
+        }
         self.flush_archive();
         output(&mut self.site.redoubt(CLIENTS, &self.restore_to("restored"))).expect("a restore");
         self.site.check_restored("restored", self.archived);
@@ -146,11 +169,23 @@ impl Campaign {
         eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
     }
 
-    fn begin(&self, activity: Activity, machine: usize) -> JoinHandle<Result<String, String>> {
-        let ctl = |name| self.site.redoubt(machine, &manual::command(name, &[("-D", &instance(machine))]));
+    fn begin(
+        &self,
+        activity: Activity,
+        (machine, directory): (usize, String),
+        snapshot: &str,
+    ) -> JoinHandle<Result<String, String>> {
+        let ctl = |name| self.site.redoubt(machine, &manual::command(name, &[("-D", &directory)]));
         let mut command = match activity {
             Activity::Failover => ctl("ctl failover"),
-            Activity::Upgrade => ctl("ctl upgrade"),
+            Activity::Upgrade => {
+                self.site.install_binary();
+                ctl("ctl upgrade")
+            }
+            Activity::Snapshot => {
+                let words = manual::command("ctl snapshot create may", &[("-D", &directory)]);
+                self.site.redoubt(machine, &words.replace("may", snapshot))
+            }
             Activity::Restore => {
                 self.site.shell("rm -rf meanwhile");
                 self.site.redoubt(CLIENTS, &self.restore_to("meanwhile"))
@@ -181,32 +216,23 @@ impl Campaign {
             }
             Accident::MachineLost => self.lost_nodes.extend(site.replace_machine(machine)),
             Accident::PowerCut => site.cut_power(&[machine]),
-            Accident::PowerCutEverywhere => {
-                site.kill("etcd");
-                site.cut_power(&MACHINES);
-            }
+            Accident::PowerCutEverywhere => site.cut_power(&MACHINES),
             Accident::Partition => network::set_cut_off(machine, true),
-            Accident::EtcdDown => site.kill("etcd"),
-            Accident::EtcdFromBackup | Accident::EtcdLost => {
-                site.kill("etcd");
-                site.shell("rm -rf etcd");
-                if accident == Accident::EtcdFromBackup {
-                    site.shell("cp -a etcd.backup etcd");
-                }
-                site.start_etcd();
-            }
-            Accident::StoreAway => self.rename_store("store", "away"),
-            Accident::StoreFull => self.filling = Some(self.store.fill(0)),
+            Accident::EtcdDown => site.kill_etcd(&[machine, machine % 3 + 1]),
+            Accident::EtcdMemberHangs => site.signal_etcd("STOP", &[machine]),
+            Accident::EtcdFromBackup => site.reset_etcd(true),
+            Accident::EtcdLost => site.reset_etcd(false),
+            Accident::StoreAway
+            | Accident::StoreFull
+            | Accident::StoreHangs
+            | Accident::StoreLosesAnswers => self.archive.strike(accident),
         }
     }
 
     /// Brings back what can come back, and then does what the manual says.
     fn mend(&mut self, round: &Round) {
         MACHINES.into_iter().for_each(|machine| network::set_cut_off(machine, false));
-        self.filling = None;
-        if round.has(Accident::StoreAway) {
-            self.rename_store("away", "store");
-        }
+        self.archive.mend();
         let site = &mut self.site;
         let survivor = MACHINES.into_iter().find(|at| site.home.join(instance(*at)).exists()).expect("one");
         let directory = instance(survivor);
@@ -249,18 +275,12 @@ impl Campaign {
     }
 
     fn restore_to(&self, directory: &str) -> String {
-        manual::command("restore", &[("--from", &archive_in(&self.store)), ("-D", directory)])
-    }
-
-    fn rename_store(&self, from: &str, to: &str) {
-        fs::rename(self.store.0.join(from), self.store.0.join(to)).expect("renamed");
+        manual::command("restore", &[("--from", &self.archive.location), ("-D", directory)])
     }
 
     fn lose_all_machines(&mut self) {
         self.flush_archive();
         self.site.insist(2, &manual::command("ctl backup verify", &[("-D", &instance(2))]));
-        self.site.kill("etcd");
-        self.site.shell("rm -r etcd");
         MACHINES.into_iter().for_each(|machine| drop(self.site.replace_machine(machine)));
         self.site.make_cluster();
         output(&mut self.site.redoubt(1, &self.restore_to(&instance(1)))).expect("a restore");
@@ -274,11 +294,16 @@ impl Campaign {
 fn three_machines_survive_accidents_in_pairs() {
     // Fetched while the process still has the real network.
     etcd();
-    let Some(store) = Disk::of_size("4G") else { return };
+    let _reported_later = Command::new(project_path("tools/fetch-seaweedfs")).output();
+    let Some(disk) = Disk::of_size("4G") else { return };
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES").unwrap_or(0));
-    fs::create_dir(store.0.join("store")).expect("a folder");
-    let site = Site::start(store.0.parent().expect("a scratch directory"), &archive_in(&store));
+    // The names of the namespaces end with the test's own mounts.
+    std::fs::create_dir_all("/run/netns").expect("a folder");
+    output(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"])).expect("mounted");
+    network::make().expect("a network");
+    let (home, archive) = (disk.0.parent().expect("a scratch directory").to_owned(), Archive::start(disk));
+    let site = Site::start(&home, &archive.location);
     site.wait_until_whole(1);
     site.back_up_etcd();
     sql(&format!("{}; {NOISE}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)", rows::TABLE));
@@ -288,13 +313,13 @@ fn three_machines_survive_accidents_in_pairs() {
         thread::spawn(move || rows.insert_through(machine))
     });
     rows.wait_for_commits_everywhere();
-    let mut campaign =
-        Campaign { site, store, rows, archived: [0; 3], lost_nodes: Vec::new(), filling: None };
+    let mut campaign = Campaign { site, archive, rows, archived: [0; 3], lost_nodes: Vec::new() };
     campaign.flush_archive();
-    let first = number("FAULT_SEED").unwrap_or(DEFAULT_SEED);
+    let default = || (0..u64::MAX).find(|seed| Round::draw(&mut Dice::new(*seed)).is_default());
+    let first = number("FAULT_SEED").or_else(default).expect("a seed");
     (first..).take_while(|seed| *seed == first || Instant::now() < end).for_each(|seed| campaign.run(seed));
     campaign.rows.is_over.store(true, SeqCst);
     clients.into_iter().for_each(|client| client.join().expect("no panic"));
     campaign.lose_all_machines();
-    campaign.site.shell("if grep -A3 panicked ./*.log >&2; then exit 1; fi; rm ./*.image");
+    campaign.site.shell("if grep -A3 panicked ./*.log >&2; then exit 1; fi; rm -f ./*.image redoubt next");
 }

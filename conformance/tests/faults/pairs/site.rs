@@ -1,8 +1,10 @@
-//! Three machines, each with a file system, two storage nodes and an instance. The clients' machine has etcd.
+//! Three machines, each with a file system, two storage nodes, an instance and a member of etcd.
 
-use super::{manual, rows, wait_for};
-use crate::network::{self, CLIENTS, MACHINES, address, host, ip, namespace, output};
-use redoubt_conformance::{etcd, members, redoubt_binary};
+mod etcd;
+
+use super::{archive, manual, rows, wait_for};
+use crate::network::{CLIENTS, MACHINES, address, host, ip, namespace, output};
+use redoubt_conformance::{Dice, members, redoubt_binary};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,6 +22,8 @@ pub struct Site {
     /// The machine of each storage node.
     pub nodes: BTreeMap<u64, usize>,
     last_node: u64,
+    /// The machine whose member of etcd has to be replaced.
+    lost_etcd: Option<usize>,
     archive: String,
     token: String,
     /// By their directories.
@@ -33,14 +37,18 @@ pub fn instance(machine: usize) -> String {
 impl Site {
     /// A running cluster that archives to `archive`.
     pub fn start(home: &Path, archive: &str) -> Self {
-        // The names of the namespaces end with the test's own mounts.
-        fs::create_dir_all("/run/netns").expect("a folder");
-        output(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"])).expect("mounted");
-        network::make().expect("a network");
         let (nodes, running, token) = Default::default();
-        let mut site =
-            Self { home: home.into(), nodes, last_node: 0, archive: archive.into(), token, running };
+        let mut site = Self {
+            home: home.into(),
+            nodes,
+            last_node: 0,
+            lost_etcd: None,
+            archive: archive.into(),
+            token,
+            running,
+        };
         MACHINES.into_iter().for_each(|machine| site.make_disk(machine));
+        site.shell(&format!("cp '{}' redoubt", redoubt_binary().display()));
         site.make_cluster();
         site.start_instance(1);
         let rules = home.join(instance(1)).join("pg_hba.conf");
@@ -54,8 +62,9 @@ impl Site {
 
     /// An etcd and six nodes, without a volume.
     pub fn make_cluster(&mut self) {
-        self.start_etcd();
-        let init = manual::command("cluster init", &[("--metadata", &format!("etcd://[{}]", host(CLIENTS)))]);
+        self.reset_etcd(false);
+        let init = manual::command("cluster init", &[("--metadata", &etcd::url())]);
+        etcd::wait_until_serving();
         self.token = self.insist(1, &format!("{init} --segment-pages 2048"));
         self.last_node = 0;
         self.join_missing_nodes();
@@ -83,18 +92,26 @@ impl Site {
         self.nodes.clone().into_keys().for_each(|id| self.start_node(id));
     }
 
-    pub fn start_etcd(&mut self) {
-        let url = format!("http://{}", address(CLIENTS, 2379));
-        let words = format!("--data-dir etcd --listen-client-urls {url} --advertise-client-urls {url}");
-        self.spawn(CLIENTS, "etcd", &etcd(), &words);
+    /// Puts another file in the binary's place. Two take turns.
+    pub fn install_binary(&self) {
+        self.shell("[ -e next ] || cp redoubt next; ln redoubt last; mv next redoubt; mv last next");
     }
 
-    pub fn back_up_etcd(&self) {
-        let pid = self.running["etcd"].id();
-        self.shell(&format!(
-            "rm -rf etcd.backup; kill -STOP {pid}; while grep -qv ') T ' /proc/{pid}/task/*/stat; do :; done
-             cp -a --sparse=always etcd etcd.backup; kill -CONT {pid}"
-        ));
+    /// Every process of the machines runs the file that is installed.
+    pub fn check_upgraded(&self) {
+        let old = self.home.join("next").metadata().expect("the file before").ino();
+        for machine in MACHINES {
+            for pid in ip(&format!("netns pids {}", namespace(machine))).expect("listed").lines() {
+                let is_old = fs::metadata(format!("/proc/{pid}/exe")).is_ok_and(|file| file.ino() == old);
+                assert!(!is_old, "not upgraded: {:?}", fs::read_to_string(format!("/proc/{pid}/cmdline")));
+            }
+        }
+    }
+
+    /// A machine, and the directory of its instance or of one of its nodes.
+    pub fn draw_member(&self, dice: &mut Dice) -> (usize, String) {
+        let (id, at) = self.nodes.iter().nth(dice.roll(self.nodes.len())).expect("a node");
+        (*at, if dice.in_hundred(50) { self.node(*id) } else { instance(*at) })
     }
 
     pub fn node(&self, id: u64) -> String {
@@ -129,6 +146,7 @@ impl Site {
         self.cut_power(&[machine]);
         self.unmount(&format!("m{machine}"));
         self.make_disk(machine);
+        self.lost_etcd = Some(machine);
         self.nodes.extract_if(.., |_, at| *at == machine).map(|(id, _)| id).collect()
     }
 
@@ -208,14 +226,14 @@ impl Site {
     fn start_node(&mut self, id: u64) {
         let (machine, name) = (self.nodes[&id], self.node(id));
         let words = manual::command("node", &[("-D", &name), ("--zone", ["a", "b", "c"][machine - 1])]);
-        self.spawn(machine, &name, &redoubt_binary(), &format!("{words} -credoubt.shards=1"));
+        self.spawn(machine, &name, &self.home.join("redoubt"), &format!("{words} -credoubt.shards=1"));
     }
 
     fn start_instance(&mut self, machine: usize) {
         let start = manual::command("start", &[("-D", &instance(machine)), ("--listen", &host(machine))]);
         let words =
             format!("{start} {SETTINGS} -carchive_mode=on -credoubt.archive_location={}", self.archive);
-        self.spawn(machine, &instance(machine), &redoubt_binary(), &words);
+        self.spawn(machine, &instance(machine), &self.home.join("redoubt"), &words);
     }
 
     fn spawn(&mut self, machine: usize, name: &str, program: &Path, words: &str) {
@@ -233,6 +251,7 @@ impl Site {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", namespace(machine))).arg(program);
         command.args(words.split_whitespace()).current_dir(&self.home);
+        archive::give_keys(&mut command);
         command.envs((machine != CLIENTS).then_some(("REDOUBT_JOIN", &self.token)));
         command
     }

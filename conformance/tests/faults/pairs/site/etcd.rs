@@ -1,0 +1,105 @@
+//! An etcd with a member on each machine, which shares that machine's disk, power and network.
+
+use super::{Site, wait_for};
+use crate::network::{MACHINES, address, output};
+use redoubt_conformance::etcd;
+use serde_json::{Value, json};
+use std::process::Command;
+
+pub fn url() -> String {
+    format!("etcd://{}", MACHINES.map(|machine| address(machine, 2379).to_string()).join(","))
+}
+
+pub fn wait_until_serving() {
+    for machine in MACHINES {
+        wait_for("etcd serves", || ask(machine, "list", &json!({})));
+    }
+}
+
+impl Site {
+    /// Starts the members that do not run. That of a lost machine is replaced as etcd's manual says.
+    pub fn start_etcd(&mut self) {
+        self.signal_etcd("CONT", &MACHINES);
+        let lost = self.lost_etcd.take();
+        MACHINES.into_iter().filter(|at| Some(*at) != lost).for_each(|at| self.start_member(at, "new"));
+        if let Some(machine) = lost {
+            wait_for("etcd takes a new member", || {
+                let ask = |method, request| ask(machine % 3 + 1, method, &request);
+                let (listed, urls) = (ask("list", json!({}))?, json!([peer_url(machine)]));
+                for old in
+                    listed["members"].as_array().into_iter().flatten().filter(|old| old["peerURLs"] == urls)
+                {
+                    ask("remove", json!({ "ID": old["ID"] }))?;
+                }
+                ask("add", json!({ "peerURLs": urls }))
+            });
+            // It ends at once if the member that it asks does not know it yet.
+            for other in MACHINES.into_iter().filter(|at| *at != machine) {
+                wait_for("etcd's members agree", || {
+                    let lists = [other, machine % 3 + 1].map(|at| ask(at, "list", &json!({})));
+                    let [own, first] = lists.map(|list| list.map(|list| list["members"].clone()));
+                    (own? == first?).then_some(()).ok_or(String::new())
+                });
+            }
+            self.start_member(machine, "existing");
+            wait_until_serving();
+        }
+    }
+
+    pub fn kill_etcd(&mut self, machines: &[usize]) {
+        machines.iter().for_each(|machine| self.kill(&member(*machine)));
+    }
+
+    pub fn signal_etcd(&self, signal: &str, machines: &[usize]) {
+        for child in machines.iter().filter_map(|machine| self.running.get(&member(*machine))) {
+            self.shell(&format!("kill -{signal} {}", child.id()));
+        }
+    }
+
+    /// Copies all members' directories as of one moment.
+    pub fn back_up_etcd(&self) {
+        self.signal_etcd("STOP", &MACHINES);
+        let threads =
+            MACHINES.map(|at| format!("/proc/{}/task/*/stat", self.running[&member(at)].id())).join(" ");
+        self.shell(&format!(
+            "rm -rf etcd.backup; mkdir etcd.backup; while grep -qv ') T ' {threads}; do :; done
+             cp -a --sparse=always --parents m?/etcd etcd.backup"
+        ));
+        self.signal_etcd("CONT", &MACHINES);
+    }
+
+    /// All members start again, empty or from the backup.
+    pub fn reset_etcd(&mut self, is_restored: bool) {
+        self.kill_etcd(&MACHINES);
+        let restore = if is_restored { "cp -a etcd.backup/$m/etcd $m;" } else { "" };
+        self.shell(&format!("for m in m?; do rm -rf $m/etcd; {restore} sync -f $m; done"));
+        self.lost_etcd = None;
+        self.start_etcd();
+    }
+
+    fn start_member(&mut self, machine: usize, state: &str) {
+        let (name, clients, peers) = (member(machine), address(machine, 2379), peer_url(machine));
+        let all = MACHINES.map(|at| format!("m{at}={}", peer_url(at))).join(",");
+        let words = format!(
+            "--name m{machine} --data-dir {name} --listen-client-urls http://{clients} --advertise-client-urls http://{clients}
+             --listen-peer-urls {peers} --initial-advertise-peer-urls {peers} --initial-cluster {all}
+             --initial-cluster-state {state} --strict-reconfig-check=false --pre-vote"
+        );
+        self.spawn(machine, &name, &etcd(), &words);
+    }
+}
+
+fn member(machine: usize) -> String {
+    format!("m{machine}/etcd")
+}
+
+fn peer_url(machine: usize) -> String {
+    format!("http://{}", address(machine, 2380))
+}
+
+fn ask(machine: usize, method: &str, request: &Value) -> Result<Value, String> {
+    let url = format!("http://{}/v3/cluster/member/{method}", address(machine, 2379));
+    let answer =
+        output(Command::new("curl").args(["-sSfgm10", "--noproxy", "*", &url, "-d", &request.to_string()]))?;
+    serde_json::from_str(&answer).map_err(|error| error.to_string())
+}
