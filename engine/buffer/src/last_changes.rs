@@ -1,30 +1,77 @@
 //! When each page was last changed, whether it is in memory or not: what caches above the pool are validated by.
+//!
+//! A radix tree over page numbers, with leaves only where somebody has asked.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use redoubt_page::{Lsn, PageId};
 
-/// Pages that lie 8 GiB apart share an entry, and then seem to change together.
-const ENTRIES: u64 = 1 << 20;
+const LEVEL_BITS: u32 = 12;
+const FANOUT: usize = 1 << LEVEL_BITS;
+/// Leaves with an entry for each page: 128 MiB of them cover 128 GiB.
+const EXACT_LEAVES: usize = 4096;
+/// In further leaves 64 neighbouring pages share an entry, and seem to change together.
+const COARSE_ENTRIES: usize = FANOUT / 64;
+
+type Level<T> = OnceLock<Box<[T]>>;
 
 /// Nothing is noted until somebody has asked.
 #[derive(Default)]
-pub struct LastChanges(OnceLock<Box<[AtomicU64]>>);
+pub struct LastChanges {
+    root: Level<Level<Level<Level<AtomicU64>>>>,
+    leaves: AtomicUsize,
+}
 
 impl LastChanges {
     /// A position that differs after every change of the page, before any snapshot can see the change.
     /// To validate what is read from the page, ask before reading it.
     #[inline]
     pub fn of(&self, page: PageId) -> Lsn {
-        let entries = self.0.get_or_init(|| (0..ENTRIES).map(|_| AtomicU64::new(0)).collect());
-        Lsn::new(entries[(page.get() % ENTRIES) as usize].load(Ordering::Acquire))
+        let leaf = descend(descend(descend(&self.root, page, 3), page, 2), page, 1).get_or_init(|| {
+            let is_exact = self.leaves.fetch_add(1, Ordering::Relaxed) < EXACT_LEAVES;
+            empty(if is_exact { FANOUT } else { COARSE_ENTRIES })
+        });
+        Lsn::new(child(leaf, page, 0).load(Ordering::Acquire))
     }
 
     /// To be called while nobody can read the page.
     pub(crate) fn note(&self, page: PageId, lsn: Lsn) {
-        if let Some(entries) = self.0.get() {
-            entries[(page.get() % ENTRIES) as usize].store(lsn.get(), Ordering::Release);
+        if let Some(root) = self.root.get()
+            && let Some(upper) = child(root, page, 3).get()
+            && let Some(lower) = child(upper, page, 2).get()
+            && let Some(leaf) = child(lower, page, 1).get()
+        {
+            child(leaf, page, 0).store(lsn.get(), Ordering::Release);
+        }
+    }
+}
+
+fn descend<T: Default>(level: &Level<T>, page: PageId, height: u32) -> &T {
+    child(level.get_or_init(|| empty(FANOUT)), page, height)
+}
+
+fn child<T>(children: &[T], page: PageId, height: u32) -> &T {
+    &children[(page.get() >> (height * LEVEL_BITS)) as usize % FANOUT * children.len() / FANOUT]
+}
+
+fn empty<T: Default>(len: usize) -> Box<[T]> {
+    (0..len).map(|_| T::default()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn distant_pages_do_not_change_together() {
+        for (leaves, first_bit) in [(0, 0), (EXACT_LEAVES, 6)] {
+            let changes = LastChanges { leaves: leaves.into(), ..LastChanges::default() };
+            for page in (first_bit..48).map(|bit| PageId::new(1 << bit)) {
+                assert_eq!(changes.of(page), Lsn::ZERO);
+                changes.note(page, Lsn::new(7));
+                assert_eq!((changes.of(page), changes.of(PageId::new(0))), (Lsn::new(7), Lsn::ZERO));
+            }
         }
     }
 }
