@@ -1,37 +1,105 @@
-//! Giving out OIDs, which relfilenodes are too: each once in the life of a volume.
+//! Giving out OIDs, which relfilenodes are too.
+//!
+//! The counter has 64 bits, and an OID is its lower half. Once that has wrapped, OIDs that are in use are passed over, as
+//! by PostgreSQL's `GetNewOidWithIndex`. The catalogs are probed once for each range and database, not for each OID.
 
+use crate::index_key::index_prefix;
 use crate::memory::FIRST_NORMAL_OID;
+use crate::nodes::NODES_PER_DATABASE;
+use crate::page_index::open_index;
+use crate::pages::PageStore;
+use crate::rows::PgDatabase;
+use crate::store::scan_rows;
+use crate::system::system_catalogs;
 use parking_lot::Mutex;
+use redoubt_access::{BTreeScan, Direction, KeyRange};
 use redoubt_buffer::{Ceiling, Space};
-use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Oid;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, interrupts};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
 
 /// How many OIDs one record makes safe to use; so many are lost in a crash.
-const STEP: u64 = 8192;
+const STEP: u32 = 8192;
 
 /// The OIDs that may be given out without asking the volume.
 #[derive(Debug, Default)]
 pub(crate) struct OidAllocator {
-    range: Mutex<(u64, u64)>,
+    reserved: Mutex<Reserved>,
+}
+
+#[derive(Debug, Default)]
+struct Reserved {
+    oids: Range<Oid>,
+    has_wrapped: bool,
+    /// Those among them that a database cannot have, by database.
+    in_use: BTreeMap<Oid, BTreeSet<Oid>>,
 }
 
 impl OidAllocator {
-    /// So many consecutive OIDs; the first is returned.
+    /// So many consecutive OIDs that no storage has, and no object that the store's database sees. The first is returned.
     ///
     /// # Errors
-    /// `54000` when there are none left; those of writing pages.
-    pub(crate) fn allocate(&self, space: &Space, count: u32) -> PgResult<Oid> {
-        let mut range = self.range.lock();
-        let (mut next, mut limit) = *range;
-        if limit - next < u64::from(count) {
-            next = space.ceiling(Ceiling::Oid).max(u64::from(FIRST_NORMAL_OID));
-            limit = next + STEP.max(u64::from(count));
-            if limit > u64::from(Oid::MAX) {
-                return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "all object identifiers are used up"));
+    /// An interrupt; those of reading and writing pages.
+    pub(crate) fn allocate(&self, store: &PageStore<'_>, count: u32) -> PgResult<Oid> {
+        let reserved = &mut *self.reserved.lock();
+        loop {
+            if reserved.oids.end - reserved.oids.start < count {
+                *reserved = Reserved::next(store.engine().space())?;
             }
-            limit = space.raise_ceiling(Ceiling::Oid, limit)?;
+            let first = reserved.oids.start;
+            let Some(taken) = reserved.last_in_use(store, first..first + count)? else {
+                reserved.oids.start += count;
+                return Ok(first);
+            };
+            reserved.oids.start = taken + 1;
+            interrupts::check()?;
         }
-        *range = (next + u64::from(count), limit);
-        Ok(next as Oid)
     }
+}
+
+impl Reserved {
+    fn next(space: &Space) -> PgResult<Self> {
+        let ceiling = space.ceiling(Ceiling::Oid);
+        let (mut wraps, mut first) = (ceiling >> Oid::BITS, FIRST_NORMAL_OID.max(ceiling as Oid));
+        if first.checked_add(STEP).is_none() {
+            (wraps, first) = (wraps + 1, FIRST_NORMAL_OID);
+        }
+        space.raise_ceiling(Ceiling::Oid, wraps << Oid::BITS | u64::from(first + STEP))?;
+        Ok(Self { oids: first..first + STEP, has_wrapped: wraps > 0, in_use: BTreeMap::new() })
+    }
+
+    fn last_in_use(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
+        if !self.has_wrapped {
+            return Ok(None);
+        }
+        let in_use = match self.in_use.entry(store.session().database()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(probe(store, &self.oids)?),
+        };
+        Ok(in_use.range(wanted).next_back().copied())
+    }
+}
+
+/// Which of these OIDs are in use. Every index entry counts: its row may be uncommitted, or visible to an old snapshot.
+fn probe(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeSet<Oid>> {
+    let nodes = store.engine().space().relation_keys().into_iter().map(|key| key.node.0);
+    let databases = scan_rows::<PgDatabase>(store)?;
+    let blocks = databases.iter().flat_map(|(_, row)| row.oid..row.oid.saturating_add(NODES_PER_DATABASE));
+    let mut in_use: BTreeSet<Oid> = nodes.chain(blocks).filter(|oid| oids.contains(oid)).collect();
+    for catalog in system_catalogs() {
+        let Some(index) = catalog.oid_index() else { continue };
+        let key = |oid| index_prefix(catalog, index, &[Datum::Oid(oid)]);
+        let tree = open_index(store.engine(), store.session().database(), catalog, index)?;
+        let range = KeyRange::new(Bound::Included(&key(oids.start)?), Bound::Excluded(&key(oids.end)?));
+        let (mut scan, mut oid) = (BTreeScan::new(tree, range), oids.start);
+        while let Some(entry) = scan.next(Direction::Forward)? {
+            while oid < oids.end && key(oid)?.as_slice() < entry.key {
+                oid += 1;
+            }
+            in_use.insert(oid);
+        }
+    }
+    Ok(in_use)
 }

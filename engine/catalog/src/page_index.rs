@@ -14,7 +14,7 @@ use redoubt_txn::Xid;
 use std::sync::Arc;
 
 /// The btree of an index in a database.
-fn open_index(
+pub(crate) fn open_index(
     engine: &Engine,
     database: Oid,
     catalog: &SystemCatalog,

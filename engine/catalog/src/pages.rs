@@ -127,7 +127,7 @@ impl<'a> PageStore<'a> {
 
     /// So many consecutive OIDs; the first is returned.
     pub(crate) fn allocate_database_oid(&self) -> PgResult<Oid> {
-        self.catalog.oids().allocate(self.engine.space(), NODES_PER_DATABASE)
+        self.catalog.oids().allocate(self, NODES_PER_DATABASE)
     }
 
     /// Overwrites a row where it lies, for everybody at once and for good: for statistics, which no transaction
@@ -296,7 +296,7 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn allocate_oid(&self) -> PgResult<Oid> {
-        self.catalog.oids().allocate(self.engine.space(), 1)
+        self.catalog.oids().allocate(self, 1)
     }
 
     fn allocate_database_oid(&self) -> PgResult<Oid> {

@@ -82,10 +82,10 @@ pub trait WriteStore: Store {
     /// `XX000` when another transaction changed the row; those of writing pages.
     fn delete(&self, catalog: &'static SystemCatalog, id: RowId, old: &[Datum]) -> PgResult<()>;
 
-    /// An OID, and a relfilenode, that nothing ever had.
+    /// An OID, and a relfilenode, that nothing has.
     ///
     /// # Errors
-    /// `54000` when there are none left; those of writing pages.
+    /// Those of reading and writing pages.
     fn allocate_oid(&self) -> PgResult<Oid>;
 
     /// As [`WriteStore::allocate_oid`], for a database: OIDs behind it are kept free for the numbers of its

@@ -91,3 +91,32 @@ fn an_aborted_or_dropped_database_gives_its_pages_back() {
     server.engine.sweep_storage().unwrap();
     assert_eq!(relations(), before);
 }
+
+#[test]
+fn oids_wrap_and_pass_over_those_in_use() {
+    let server = Server::new();
+    let mut session = server.connect(POSTGRES);
+    let gap = session.run(|ddl| ddl.allocate_oid().unwrap());
+    let table = session.run(|ddl| create(ddl, "old"));
+    let role = session.run(|ddl| ddl.create_role(&NewRole::new("old")).unwrap());
+    let database = create_database(&mut session, "old", POSTGRES);
+    let elsewhere = server.connect(database).run(|ddl| create(ddl, "elsewhere"));
+    server.engine.space().raise_ceiling(redoubt_buffer::Ceiling::Oid, u64::from(Oid::MAX) - 8192).unwrap();
+
+    let server = server.crash();
+    let mut session = server.connect(POSTGRES);
+    assert!(session.run(|ddl| create(ddl, "high")) > 1 << 31);
+    let given: Vec<Oid> = session.run(|ddl| (0..8200).map(|_| ddl.allocate_oid().unwrap()).collect());
+    assert_eq!(given.iter().min(), Some(&gap));
+    // The table's row type and its array follow it.
+    let in_use = [table, table + 1, table + 2, role, database, database + 511, elsewhere];
+    assert!(in_use.iter().all(|oid| !given.contains(oid)), "{:?}", &given[8180..]);
+
+    server.engine.space().raise_ceiling(redoubt_buffer::Ceiling::Oid, (2 << 32) - 5).unwrap();
+    let server = server.crash();
+    let copy = create_database(&mut server.connect(POSTGRES), "new", database);
+    assert!((elsewhere + 1..elsewhere + 5).contains(&copy));
+    let mut session = server.connect(copy);
+    session.run(|ddl| create(ddl, "new"));
+    assert!(["old", "elsewhere", "new"].iter().all(|name| session.table(name).is_some()));
+}

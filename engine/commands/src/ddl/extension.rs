@@ -51,7 +51,8 @@ pub fn create_extension(
     let objects_owner = if tx.facts.superuser() { owner } else { BOOTSTRAP_SUPERUSER };
     let first = Ddl::new(scope.store(), &scope.path).allocate_oid()?;
     extension.install(Ddl::new(scope.store(), &scope.path), Placement { schema, owner, objects_owner })?;
-    super::bind_texts(tx, first)?;
+    let has_wrapped = Ddl::new(scope.store(), &scope.path).allocate_oid()? < first;
+    super::bind_texts(tx, if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first })?;
     if name.ends_with("_fdw") { add_wrapper(&scope, name, schema) } else { Ok(()) }
 }
 
