@@ -107,7 +107,9 @@ pub(crate) struct Writing {
 impl Writing {
     /// Leave to append, unless too much is not durable yet or disks are full.
     pub(crate) fn reserve(&mut self, records: u32, bytes: u32) -> Option<Budget> {
-        self.disk_full.since.is_none().then(|| self.writer.reserve(records, bytes.into()))?
+        self.disk_full
+            .admits(self.writer.unacked_bytes())
+            .then(|| self.writer.reserve(records, bytes.into()))?
     }
 
     /// A group has something to send, records perhaps.
@@ -469,7 +471,11 @@ impl Core {
             _ => return false,
         };
         if request == DISK_FULL_NOTICE {
-            self.note_disk_full();
+            self.note_disk_full(message.address());
+            return true;
+        }
+        if request == redoubt_protocol::DISK_LOW_NOTICE {
+            self.note_disk_low();
             return true;
         }
         if request.get() & READ_REQUEST != 0 {

@@ -26,6 +26,7 @@ mod transport;
 mod volume;
 mod waiters;
 
+pub use disk_full::FreeingSpace;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use following::{Follower, STRETCH_BYTES, Stretch};
 pub use inheriting::{Inherited, OpenOrigin};

@@ -134,6 +134,7 @@ impl Volume {
             if let Some(budget) = writing.reserve(records, self.room_bytes(records, bytes)) {
                 return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
             }
+            writing.disk_full.note_need(self.vdl().next());
             if writing.disk_full.is_overdue() {
                 return Err(VolumeError::DiskFull);
             }
@@ -203,6 +204,7 @@ impl Volume {
             ops: record.ops.as_bytes(),
         });
         let appended = writing.writer.append(budget, new, stamp);
+        writing.disk_full.note_need(appended.cpl);
         if !writing.tail.followers.is_empty() {
             let last = writing.before(appended.first);
             writing.tail.push(last, appended.first, records, segment_pages);
@@ -262,6 +264,11 @@ impl Volume {
     /// As `watch_commit`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.send_for(lsn);
+        if crate::FreeingSpace::is_active() && lsn > self.vdl() {
+            self.core.writing.lock().disk_full.note_need(lsn);
+            // Other waiters may have been given up already. This one waits for the reserve first.
+            drop(self.reserve(1, 0)?);
+        }
         self.core.waiters.wait_blocking(lsn)
     }
 

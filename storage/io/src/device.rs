@@ -133,6 +133,11 @@ pub trait Storage {
     /// What [`Storage::open_pages`] opens.
     type Pages: PageDevice;
 
+    /// The space that its files leave free, if they leave any.
+    fn reserve(&self) -> Option<crate::DiskReserve> {
+        None
+    }
+
     /// Opens a log. When there is none of this name, creates one of `len_bytes`, allocated and filled with
     /// zeroes; a crash during creation leaves none. One that exists keeps the length it was made with.
     ///

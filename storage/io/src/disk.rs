@@ -152,6 +152,10 @@ impl Storage for DiskStorage {
     type Log = DiskLog;
     type Pages = DiskPages;
 
+    fn reserve(&self) -> Option<crate::DiskReserve> {
+        self.portable.reserve()
+    }
+
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<DiskLog> {
         let file = match (self.device, Ring::current()) {
             (Device::Portable, _) => AnyFile::Portable(self.portable.open_log(name, len_bytes).await?),

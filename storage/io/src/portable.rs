@@ -113,6 +113,10 @@ impl Storage for PortableStorage {
     type Log = LogFile;
     type Pages = PageFile;
 
+    fn reserve(&self) -> Option<crate::DiskReserve> {
+        Some(crate::DiskReserve(self.root.to_path_buf()))
+    }
+
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<LogFile> {
         let (_, core, threads) = self.open_log_core(name, len_bytes).await?;
         Ok(LogFile::new(core, threads))

@@ -26,6 +26,10 @@ impl<S: Storage> Storage for Within<S> {
     type Log = S::Log;
     type Pages = S::Pages;
 
+    fn reserve(&self) -> Option<crate::DiskReserve> {
+        self.storage.reserve()
+    }
+
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<S::Log> {
         self.storage.open_log(&self.name(name), len_bytes).await
     }

@@ -165,6 +165,8 @@ pub struct Shard<S: Storage> {
     is_store_full: Cell<bool>,
     /// The nudge at which writers were last told that the disk is full.
     disk_full_told_at: Cell<Option<u64>>,
+    /// The nudge at which the free space was last looked at.
+    disk_checked_at: Cell<Option<u64>>,
     /// Records that wait for a gap were given up for want of space, and none are taken for now.
     is_cramped: Cell<bool>,
     /// It is in the log that the page stores have switched.

@@ -68,7 +68,7 @@ pub use planted::Planted;
 pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, overlaps};
 pub use reader::{Accepted, ReaderCore, StreamError};
 pub use recovery::{Decision, GroupReports, Undecided, decide};
-pub use refusal::{DISK_FULL_NOTICE, Refusal};
+pub use refusal::{DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, USE_RESERVE_REQUEST};
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
 pub use segment::{ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};

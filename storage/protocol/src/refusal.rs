@@ -6,6 +6,12 @@ use crate::ids::RequestId;
 
 /// The request number of a refusal that answers nothing: the node has records that its disk has no room for.
 pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
+/// Likewise: the node's disk will soon be full, so the writer is to keep few records on their way.
+pub const DISK_LOW_NOTICE: RequestId = RequestId::new(1 << 55);
+/// The number of a request for status that also lets the node use its disk's reserve: records that free space are waiting.
+pub const USE_RESERVE_REQUEST: RequestId = RequestId::new(1 << 55 | 1);
+/// For how long one such request counts.
+pub const USE_RESERVE_FOR: core::time::Duration = core::time::Duration::from_secs(3);
 
 /// A segment's reason for refusing a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fstatvfs};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::threads::Threads;
@@ -21,10 +21,6 @@ use crate::shipping::Stretch;
 const FILL_BYTES: usize = 1024 * 1024;
 /// How much of a log is brought into the page cache when a read misses it.
 const READ_AROUND_BYTES: u64 = 256 << 10;
-
-/// Logs and page files leave so much of a file system free, or a sixteenth of a small one: for temporary files, and for
-/// overwriting on one that copies on write.
-const RESERVE_BYTES: u64 = 128 << 20;
 
 /// A log file; clones share it.
 #[derive(Clone, Debug)]
@@ -318,12 +314,8 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
 
 /// Allocates a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
 fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
-    // Some file systems have no size to tell.
-    if let Some(space) = fstatvfs(file).ok().filter(|space| space.f_blocks > 0) {
-        let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
-        if bytes(space.f_bavail) < len.saturating_add(RESERVE_BYTES.min(bytes(space.f_blocks) / 16)) {
-            return Err(Errno::NOSPC.into());
-        }
+    if !crate::reserve::has_room(file, len) {
+        return Err(Errno::NOSPC.into());
     }
     match fallocate(file, FallocateFlags::empty(), offset, len) {
         Ok(()) => Ok(true),

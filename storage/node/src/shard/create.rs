@@ -187,6 +187,7 @@ impl<S: Storage> Shard<S> {
             write_wanted: Default::default(),
             is_store_full: Default::default(),
             disk_full_told_at: Default::default(),
+            disk_checked_at: Default::default(),
             are_stores_settled: Default::default(),
             asked: Default::default(),
             starved: Default::default(),

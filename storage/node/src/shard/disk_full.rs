@@ -1,13 +1,22 @@
 //! Telling writers and the log that records wait because the disk is full.
 
 use redoubt_io::Storage;
-use redoubt_protocol::{DISK_FULL_NOTICE, Message, Refusal, Refused};
+use redoubt_protocol::{
+    DISK_FULL_NOTICE, DISK_LOW_NOTICE, Message, Refusal, Refused, RequestId, USE_RESERVE_FOR,
+    USE_RESERVE_REQUEST,
+};
 
 use super::Shard;
 
 impl<S: Storage> Shard<S> {
     /// Says it at once, and again after every nudge for as long as it is so.
     pub(super) fn report_disk_full(&self) {
+        let nudges = self.handle.nudges();
+        if self.disk_checked_at.replace(Some(nudges)) != Some(nudges)
+            && self.storage.reserve().is_some_and(|reserve| reserve.is_near())
+        {
+            self.tell_writers(DISK_LOW_NOTICE);
+        }
         let is_full = self.log.is_device_full() || self.is_store_full.get();
         if !is_full && self.disk_full_told_at.take().is_some() {
             tracing::info!("the disk has room again");
@@ -15,16 +24,29 @@ impl<S: Storage> Shard<S> {
         if !is_full || !self.starved.get() {
             return;
         }
-        let nudges = self.handle.nudges();
         match self.disk_full_told_at.replace(Some(nudges)) {
             Some(told_at) if told_at == nudges => return,
             Some(_) => {}
             None => tracing::error!("the disk is full; writes wait until space is freed"),
         }
+        self.tell_writers(DISK_FULL_NOTICE);
+    }
+
+    /// The writer holds back everything but what frees space for as long as the reserve is open.
+    pub(super) fn open_reserve_if_asked(&self, message: &Message) {
+        if matches!(message, Message::AskStatus(ask) if ask.request == USE_RESERVE_REQUEST)
+            && let Some(reserve) = self.storage.reserve()
+        {
+            reserve.open_for(USE_RESERVE_FOR);
+            self.background_wanted.set();
+        }
+    }
+
+    fn tell_writers(&self, request: RequestId) {
         let any_segment =
             |node: &super::Node<S>| node.segments.borrow().values().next().map(|core| core.control().address);
         let Some(from) = self.nodes.iter().find_map(any_segment) else { return };
-        let notice = Refused { from, request: DISK_FULL_NOTICE, reason: Refusal::OutOfSpace };
+        let notice = Refused { from, request, reason: Refusal::OutOfSpace };
         for origin in self.handle.origins() {
             self.outgoing.borrow_mut().push(origin, Message::Refused(notice));
         }

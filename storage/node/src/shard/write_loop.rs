@@ -93,6 +93,7 @@ impl<S: Storage> Shard<S> {
         let to = message.address();
         self.was_filled.set(self.was_filled.get() || matches!(message, Message::Fill(_)));
         self.count_records(&message);
+        self.open_reserve_if_asked(&message);
         let Some(slot) = self.slot_of_segment(to.segment) else {
             return match message {
                 Message::AskHeld(ask) => self.answer_held(from, ask),
