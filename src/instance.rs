@@ -6,6 +6,7 @@ pub(crate) mod group_commit;
 pub(crate) mod health;
 pub(crate) mod metrics;
 pub(crate) mod node;
+pub(crate) mod reclaimer;
 pub(crate) mod reload;
 pub(crate) mod reports;
 pub(crate) mod server;

@@ -220,7 +220,7 @@ impl Run {
         Ok(())
     }
 
-    fn write(&self, storage: Storage, engine: &Engine, instance: &Arc<Instance>) -> Result<()> {
+    fn write(&self, storage: Storage, engine: &Arc<Engine>, instance: &Arc<Instance>) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
         let lock = MemberLock::shared(&home)?;
         let writing = Writing::begin(storage, engine, instance, &self.start, &home)?;

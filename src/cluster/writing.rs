@@ -4,6 +4,7 @@ use crate::backup::{archiving, cloning};
 use crate::datadir::control::Control;
 use crate::datadir::options::Start;
 use crate::error::{Context, Error, Result};
+use crate::instance::reclaimer::Reclaimer;
 use crate::instance::reload;
 use crate::instance::reports::WriterStatus;
 use crate::instance::storage::Storage;
@@ -17,13 +18,14 @@ use std::sync::Arc;
 pub(crate) struct Writing {
     storage: Storage,
     control: Control,
+    reclaimer: Reclaimer,
 }
 
 impl Writing {
     /// Clears up after the writer before. No session writes yet.
     pub(crate) fn begin(
         storage: Storage,
-        engine: &Engine,
+        engine: &Arc<Engine>,
         instance: &Arc<Instance>,
         start: &Start,
         home: &Path,
@@ -31,7 +33,6 @@ impl Writing {
         let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
-        engine.sweep_storage().map_err(|error| format!("storage could not be freed: {}", error.message()))?;
         if let Err(error) = instance.sweep_temporary() {
             tracing::warn!(
                 error = error.message(),
@@ -52,6 +53,7 @@ impl Writing {
         let port = instance.settings().int(Parameter::Port);
         Ok(Self {
             storage,
+            reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
             control: Control::serve(home, move || {
                 WriterStatus::of(&volume, &zones, port as u16, archiving::describe())
             }),
@@ -61,6 +63,7 @@ impl Writing {
     /// For when the sessions have ended.
     pub(crate) fn stop(self) -> Result<()> {
         drop(self.control);
+        self.reclaimer.stop();
         // Commits that were answered without waiting are in the log when a clean stop ends.
         self.storage.volume.send();
         archiving::stop(redoubt_archive::Stop::Final);

@@ -9,6 +9,7 @@ mod operating;
 mod ownership;
 mod regions;
 mod s3;
+mod space;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;

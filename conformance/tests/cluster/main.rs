@@ -16,6 +16,7 @@ mod regression;
 mod replication;
 mod routers;
 mod serverless;
+mod space;
 mod supervision;
 mod two_phase;
 

@@ -13,6 +13,8 @@ pub const RELATION_ROOT: PageKind = PageKind::new(3);
 pub const EXTENT_MAP: PageKind = PageKind::new(4);
 /// Extents that belong to nobody.
 pub const FREE_EXTENTS: PageKind = PageKind::new(5);
+/// Which transactions did not commit, for status pages that were cut.
+pub const STATUS_SUMMARY: PageKind = PageKind::new(7);
 /// Two bits per transaction.
 pub const TRANSACTION_STATUS: PageKind = PageKind::new(8);
 /// A piece of a prepared transaction's record.

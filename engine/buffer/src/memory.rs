@@ -220,7 +220,8 @@ impl PageVolume for MemVolume {
             let lsn = state.last_lsn().next();
             let is_last = i + 1 == changes.len();
             let history = state.pages.entry(change.page).or_default();
-            let prev_page_lsn = history.lsns.last().copied().unwrap_or(Lsn::ZERO);
+            let discards = change.ops.iter().next() == Some(redoubt_page::Op::Discard);
+            let prev_page_lsn = history.lsns.last().copied().filter(|_| !discards).unwrap_or(Lsn::ZERO);
             assert_eq!(
                 change.prev_page_lsn, prev_page_lsn,
                 "page {} was changed from a stale copy",

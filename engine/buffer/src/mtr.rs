@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::mem;
 
 use redoubt_error::PgResult;
-use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, finish};
+use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, finish};
 
 use crate::latch::{PinnedPage, WriteLatch};
 use crate::pool::BufferPool;
@@ -54,6 +54,8 @@ pub fn last_appended() -> Lsn {
 
 thread_local! {
     static LAST_APPENDED: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
+    /// The buffer of [`Mtr::insert_like`].
+    static DELTA: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// Emptied vectors of the last MTR of this thread, so that the next one allocates nothing.
     static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
@@ -160,6 +162,30 @@ impl<'p> Mtr<'p> {
         ops.push(op);
         self.ops_bytes += ops.len_bytes() - len_before;
         assert!(self.ops_bytes <= self.budget_bytes, "the MTR has more bytes than it reserved");
+    }
+
+    /// Inserts an item without shifting slots, and records its difference from the item in `source` if that is shorter.
+    ///
+    /// # Panics
+    /// As [`Mtr::change`].
+    pub fn insert_like(&mut self, page: Latched, slot: u16, source: u16, bytes: &[u8]) {
+        DELTA.with_borrow_mut(|delta| {
+            delta.clear();
+            encode_delta(self.page(page).item(source).unwrap_or_default(), bytes, delta);
+            if delta.len() + size_of_val(&source) < bytes.len() {
+                self.change(page, &Op::CopyItem { slot, source, delta });
+            } else {
+                self.change(page, &Op::InsertItem { slot, bytes, shift: false });
+            }
+        });
+    }
+
+    /// Latches a page and makes it blank. Its record, with any changes that follow, needs no earlier version.
+    pub(crate) fn discard(&mut self, pin: &PinnedPage) -> Latched {
+        let page = self.latch(pin);
+        self.change(page, &Op::Discard);
+        self.changes[self.used - 1].prev_page_lsn = Lsn::ZERO;
+        page
     }
 
     /// Whether anything was changed.

@@ -24,6 +24,7 @@ use crate::{Count, Wait};
 mod clock;
 mod filtered;
 mod replay;
+mod unread;
 
 /// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.
 const MAX_USAGE: u8 = 4;
@@ -530,7 +531,12 @@ impl BufferPool {
     fn see_off(&self, slot: Slot) -> Option<Unwritten> {
         self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
         let cache = self.inner.file_cache.get()?;
-        cache.admit(Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner())
+        let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner();
+        if page.is_blank() {
+            cache.forget(slot.id);
+            return None;
+        }
+        cache.admit(page)
     }
 
     /// Unlocks the table, then writes.

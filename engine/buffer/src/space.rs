@@ -17,6 +17,7 @@
 mod backtrack;
 mod control;
 mod directory;
+mod discard;
 mod extents;
 mod relation;
 mod replay;
@@ -207,6 +208,10 @@ impl Space {
         let root = self.pool.pin(root)?;
         // Latched until the directory has the handle: replay either finds it there, or has changed the page before.
         let root = root.read();
+        if root.is_blank() {
+            // It was freed since the directory was asked.
+            return Ok(None);
+        }
         let opened = Arc::new(Relation::new(key, root.page_id()));
         opened.load(&root)?;
         // Two may open it at once; all must use the same handle, for its length is kept there.
@@ -326,10 +331,13 @@ impl Space {
         let fresh = extents::ensure_extent(self, relation, block)?;
         let id = relation.page_of_unchecked(&self.pool, block)?;
         let untouched = fresh && block >= relation.high_water();
-        let page = if untouched { self.pool.pin_untouched(id)? } else { self.pool.pin(id)? };
+        let untouched = untouched.then(|| self.pool.pin_untouched(id)).transpose()?;
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(2, 128 + special.len())?;
-        let (root, latched) = (mtr.latch(&root), mtr.latch(&page));
+        let is_reused = untouched.is_none();
+        let page = untouched.unwrap_or_else(|| self.pool.pin_unread(&mtr, id, Access::Normal));
+        let root = mtr.latch(&root);
+        let latched = if is_reused { mtr.discard(&page) } else { mtr.latch(&page) };
         let length = relation.encode_length(block + 1);
         let target = PatchTarget::Special;
         mtr.change(root, &Op::PatchBytes { target, offset: relation::AT_NBLOCKS, bytes: &length });
@@ -337,27 +345,6 @@ impl Space {
         mtr.commit();
         relation.set_length(block + 1);
         Ok((block, page))
-    }
-
-    /// Cuts a relation to `nblocks` blocks. Its extents stay its own. The caller sees to it that nobody
-    /// uses the blocks that go.
-    ///
-    /// # Errors
-    /// What the volume says.
-    pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<()> {
-        let _tail = relation.tail.lock();
-        if nblocks >= relation.nblocks() {
-            return Ok(());
-        }
-        let root = self.pool.pin(relation.root())?;
-        let mut mtr = self.pool.begin_mtr(1, 64)?;
-        let root = mtr.latch(&root);
-        let length = relation.encode_length(nblocks);
-        let target = PatchTarget::Special;
-        mtr.change(root, &Op::PatchBytes { target, offset: relation::AT_NBLOCKS, bytes: &length });
-        mtr.commit();
-        relation.set_length(nblocks);
-        Ok(())
     }
 
     /// Frees the relations that belong to nobody any more; see [`Fate`]. Returns how many went.

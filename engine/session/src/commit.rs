@@ -88,6 +88,9 @@ impl Session {
         }
         let level = u32::from(self.block.state() != State::Idle);
         self.large_objects.take();
+        let frees_space =
+            self.freeing_xid.take().is_some_and(|xid| self.facts.backend.top_xid() == Some(xid));
+        let _freeing = frees_space.then(redoubt_buffer::FreeingSpace::begin);
         let pending = self.catalog.begin_commit();
         let changed_catalogs = pending.is_some();
         // After deferred triggers, which may set it, and before SET LOCAL ends.

@@ -21,8 +21,12 @@ impl Session {
         if let Some(action) = lasting_action(utility) {
             self.tx().check_not_restricted(action)?;
         }
+        let freeing = frees_space(utility).then(redoubt_buffer::FreeingSpace::begin);
         let watch = if defines_nothing(utility) { None } else { Watch::begin(self.tx(), utility)? };
         let result = self.carry_out(utility, text, bound, client);
+        if freeing.is_some() && result.is_ok() {
+            self.freeing_xid.set(self.facts.backend.top_xid());
+        }
         Watch::end(watch, self.tx(), utility, result)
     }
 
@@ -49,4 +53,10 @@ fn lasting_action(utility: &UtilityStatement) -> Option<&'static str> {
         UtilityStatement::Unlisten { .. } => "execute UNLISTEN",
         _ => return None,
     })
+}
+
+/// Whether a statement is one that has to work on a full disk.
+fn frees_space(utility: &UtilityStatement) -> bool {
+    use UtilityStatement::{Drop, DropDatabase, DropOwned, Truncate};
+    matches!(utility, Drop(_) | DropDatabase { .. } | DropOwned { .. } | Truncate { .. })
 }

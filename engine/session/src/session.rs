@@ -50,6 +50,8 @@ pub struct EncryptionFacts {
 /// what it writes to its [`Client`] is held there until they are durable.
 pub struct Session {
     pub(crate) large_objects: RefCell<crate::functions::large_objects::Descriptors>,
+    /// The last transaction that dropped or truncated something. It may commit on a full disk.
+    pub(crate) freeing_xid: std::cell::Cell<Option<redoubt_txn::Xid>>,
     pub(crate) instance: Arc<Instance>,
     /// Those of the startup packet.
     pub(crate) parameters: Vec<(String, String)>,
@@ -145,18 +147,14 @@ impl Session {
         settings.set_fact(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
         let replication =
             crate::replication::admit(instance, &registration, &start.parameters, found.may_replicate)?;
+        let activity = registration.activity.clone();
         let session = Session {
             instance: instance.clone(),
             parameters: start.parameters,
             state: StatementState::new(&settings, registration.process_id),
             said: RefCell::default(),
             foreign: Default::default(),
-            subject: crate::log::Subject::new(
-                &backend,
-                registration.activity.clone(),
-                user.clone(),
-                database_name.clone(),
-            ),
+            subject: crate::log::Subject::new(&backend, activity, user.clone(), database_name.clone()),
             facts: SessionFacts {
                 shared: instance.shared.clone(),
                 backend,
@@ -191,6 +189,7 @@ impl Session {
             notices: crate::notices::Notices::beginning_with(warnings),
             sequences: RefCell::default(),
             large_objects: RefCell::default(),
+            freeing_xid: std::cell::Cell::new(None),
             long_text: RefCell::default(),
             routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,

@@ -245,7 +245,7 @@ impl TxnManager {
     /// # Errors
     /// What the volume says.
     pub fn load_status(&self, missing: StatusMissing) -> PgResult<()> {
-        self.inner.status.load(&self.inner.space, missing.xid).map(drop)
+        self.inner.status.load(&self.inner.space, missing.xid)
     }
 
     /// Frees relations that belong to nobody any more. Returns how many.
@@ -270,14 +270,6 @@ impl TxnManager {
                 }
             })
         })
-    }
-
-    /// When the last transaction on the status page of `xid` committed, in microseconds since 2000-01-01.
-    ///
-    /// # Errors
-    /// What the volume says.
-    pub fn last_commit_time_us(&self, xid: Xid) -> PgResult<i64> {
-        self.inner.status.last_commit_time_us(&self.inner.space, xid)
     }
 
     /// Waits until `xid` has finished; at once when it has. Not to be called under a latch.

@@ -2,22 +2,30 @@
 //!
 //! Only commits are written. A number below the ceiling without a commit is of a transaction that failed or
 //! that a crash ended; that is all the recovery transactions need (storage.md, Recovery).
+//!
+//! Old pages are replaced by summaries (`status/summary.rs`) and cut (`status/history.rs`).
+
+mod history;
+mod summary;
 
 use std::sync::Arc;
 
-use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{
     BlockNo, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
 };
-use redoubt_error::PgResult;
-use redoubt_page::{MAX_MTR_PAGES, Op, PatchTarget};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{MAX_MTR_PAGES, Op, Page, PatchTarget};
 
 use crate::changes::NewItem;
 use crate::xid::Xid;
+use history::History;
+use summary::{Summary, SummaryCache};
 
 /// Bytes before the bits: when the last transaction on the page committed.
 const AT_BITS: usize = 8;
 const BITS_BYTES: usize = 8000;
+/// Behind the bits: which block the page is, since pages are used again. Formats 2 and 3 wrote none.
+const AT_BLOCK: usize = AT_BITS + BITS_BYTES;
 /// Transactions on one page.
 pub(crate) const PAGE_XIDS: u64 = BITS_BYTES as u64 * 4;
 
@@ -33,6 +41,8 @@ pub struct StatusMissing {
 /// The status pages.
 pub(crate) struct StatusLog {
     relation: Arc<Relation>,
+    history: History,
+    cache: SummaryCache,
 }
 
 impl StatusLog {
@@ -43,13 +53,14 @@ impl StatusLog {
             Some(relation) => relation,
             None => space.create_relation(key, 0)?,
         };
-        Ok(Self { relation })
+        Ok(Self { relation, history: History::default(), cache: SummaryCache::default() })
     }
 
     /// Makes sure that there is a page for `xid`.
     pub(crate) fn ensure_page(&self, space: &Space, xid: Xid) -> PgResult<()> {
         while self.relation.nblocks() <= block_of(xid) {
-            space.extend(&self.relation, kinds::TRANSACTION_STATUS, &[0; AT_BITS + BITS_BYTES])?;
+            let special = [&[0; AT_BLOCK][..], &self.relation.nblocks().to_le_bytes()].concat();
+            space.extend(&self.relation, kinds::TRANSACTION_STATUS, &special)?;
         }
         Ok(())
     }
@@ -61,15 +72,39 @@ impl StatusLog {
             // Below the ceiling, but none of its neighbours was ever used.
             return Ok(false);
         }
-        let pin = space.pin_cached(&self.relation, block_of(xid)).ok_or(missing)?;
-        let (byte, shift) = place_of(xid);
-        let bits = pin.read().special().get(byte).copied().unwrap_or(0);
-        Ok(bits >> shift & 0b11 == COMMITTED)
+        let (block, index) = (block_of(xid), (xid.get() % PAGE_XIDS) as u16);
+        if let Some(has_committed) = self.cache.has_committed(block, index) {
+            return Ok(has_committed);
+        }
+        if block < self.relation.first_block() {
+            let summary = self.history.cached(space, block).ok_or(missing)?;
+            let has_committed = summary.has_committed(index);
+            self.cache.put(block, summary, true);
+            return Ok(has_committed);
+        }
+        let pin = space.pin_cached(&self.relation, block).ok_or(missing)?;
+        let page = pin.read();
+        let bits = bits_of(&page, block).ok_or(missing)?;
+        let has_committed = is_committed(bits, index);
+        if has_committed && self.cache.is_worth_making(block) {
+            self.cache.put(block, Summary::of(bits), false);
+        }
+        Ok(has_committed)
     }
 
-    /// Brings the page of `xid` into memory. May block.
-    pub(crate) fn load(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
-        space.pin(&self.relation, block_of(xid))
+    /// Brings the page that knows of `xid` into memory. May block.
+    pub(crate) fn load(&self, space: &Space, xid: Xid) -> PgResult<()> {
+        let block = block_of(xid);
+        if block >= self.relation.first_block() {
+            if bits_of(&space.pin(&self.relation, block)?.read(), block).is_some() {
+                return Ok(());
+            }
+            space.reload(&self.relation)?;
+            if block >= self.relation.first_block() {
+                return Err(damaged(block));
+            }
+        }
+        self.history.load(space, block)
     }
 
     /// Records that `xids` (sorted, the first being the transaction itself) have committed at `time_us`
@@ -101,13 +136,21 @@ impl StatusLog {
         }
         Ok(mtr.commit_stamped(on_cpl))
     }
+}
 
-    /// When the last commit on the page of `xid` happened.
-    pub(crate) fn last_commit_time_us(&self, space: &Space, xid: Xid) -> PgResult<i64> {
-        let pin = self.load(space, xid)?;
-        let time = u64_at(pin.read().special(), 0).cast_signed();
-        Ok(time)
-    }
+/// The bits of `block`; nothing when the page has been cut since.
+fn bits_of(page: &Page, block: BlockNo) -> Option<&[u8]> {
+    let (bits, number) = page.special().get(AT_BITS..)?.split_at_checked(BITS_BYTES)?;
+    (number.is_empty() || number == block.to_le_bytes()).then_some(bits)
+}
+
+fn is_committed(bits: &[u8], index: u16) -> bool {
+    bits[usize::from(index / 4)] >> (index % 4 * 2) & 0b11 == COMMITTED
+}
+
+fn damaged(block: BlockNo) -> PgError {
+    let first = u64::from(block) * PAGE_XIDS;
+    PgError::new(code::DATA_CORRUPTED, format!("could not access status of transaction {first}"))
 }
 
 /// Whether one mini-transaction can record transactions that lie so far apart.

@@ -166,7 +166,7 @@ impl Update<'_> {
         let infomask = self.infomask | if hot { mask::HEAP_ONLY } else { 0 };
         stamp_new(row, self.xid, self.txn.command_for_write(), infomask);
         let slot = free_slot(mtr.page(page));
-        mtr.change(page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
+        mtr.insert_like(page, slot - 1, self.tid.slot - 1, row);
         let tid = Tid::new(self.tid.block, slot);
         self.end_old(&mut mtr, page, tid, hot);
         target.changed(&mut mtr, page);

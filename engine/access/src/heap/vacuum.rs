@@ -165,8 +165,9 @@ impl Heap {
         if end < before {
             // First, so that a block that is added later does not find a bit set.
             self.forget_all_visible(end, before)?;
-            self.space.truncate(&self.main, end)?;
-            self.free.truncate(end);
+            let truncated = self.space.truncate(&self.main, end);
+            self.free.truncate(self.nblocks());
+            truncated?;
             self.save_free_space()?;
         }
         Ok(before - end)

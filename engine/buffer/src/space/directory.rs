@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
-use crate::pool::BufferPool;
+use crate::pool::{Access, BufferPool};
 use crate::space::control::patch_u64;
 use crate::space::extents::{TAKING_BYTES, TAKING_RECORDS, Taking};
 use crate::space::relation::{FRESH, ROOT_SPECIAL_BYTES, Relation};
@@ -162,11 +162,11 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
     let taking = Taking::plan(pool, &allocator, 1)?;
     let extent = taking.entries[0];
     let root = Space::first_page(extent & !FRESH);
-    let root_pin = if extent & FRESH != 0 { pool.pin_untouched(root)? } else { pool.pin(root)? };
     let entry_pin = pool.pin(directory_page)?;
     let mut mtr = pool.begin_mtr(TAKING_RECORDS + 2, TAKING_BYTES + 256)?;
+    let root_pin = pool.pin_unread(&mtr, root, Access::Normal);
     taking.apply(&mut mtr, &space.control);
-    let (entry_page, root_page) = (mtr.latch(&entry_pin), mtr.latch(&root_pin));
+    let (entry_page, root_page) = (mtr.latch(&entry_pin), mtr.discard(&root_pin));
     let slot = mtr.page(entry_page).first_unused_slot().unwrap_or(mtr.page(entry_page).slot_count());
     let mut special = [0; ROOT_SPECIAL_BYTES];
     special[..4].copy_from_slice(&key.node.0.to_le_bytes());

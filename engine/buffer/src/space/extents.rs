@@ -2,20 +2,26 @@
 //!
 //! Taking and attaching is one mini-transaction: an extent always has exactly one owner.
 
-use redoubt_error::{PgError, PgResult, code};
-use redoubt_page::{Op, PageId};
+use std::collections::BTreeSet;
 
-use crate::fields::u64_at;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Op, PageId, PatchTarget};
+
+use crate::fields::{u32_at, u64_at};
 use crate::kinds;
 use crate::latch::PinnedPage;
 use crate::mtr::{Latched, Mtr};
 use crate::pool::BufferPool;
 use crate::space::control::{self, Control, patch_u64};
-use crate::space::relation::{FANOUT, FRESH, Place, Relation, extent_entry};
+use crate::space::relation::{AT_RECYCLED, FANOUT, FRESH, Place, Relation, extent_entry};
 use crate::space::{BlockNo, EXTENT_PAGES, Space, damaged};
 
 /// Extent numbers that one page of the free list holds.
 pub(super) const FREE_PAGE_EXTENTS: u16 = FANOUT as u16;
+
+/// Set in an entry of the free list when the extent's pages are blank. In a list page's pointer to the next one, it says
+/// that of the rest of the page's own extent.
+pub(super) const DISCARDED: u64 = FRESH;
 
 /// What the control page says about free extents, kept in memory under the allocator's lock.
 pub(super) struct Allocator {
@@ -23,6 +29,10 @@ pub(super) struct Allocator {
     pub(super) frontier: u64,
     /// The first page of the free list; 0 when there is none.
     pub(super) free_head: u64,
+    /// The page of the list from which on it has not been searched for extents to discard since the opening; 0 at its end.
+    pub(super) unsearched: u64,
+    /// Pages of the list that have gained extents since.
+    pub(super) undiscarded: BTreeSet<u64>,
 }
 
 impl Allocator {
@@ -31,6 +41,8 @@ impl Allocator {
         Self {
             frontier: u64_at(page.special(), control::AT_FRONTIER),
             free_head: u64_at(page.special(), control::AT_FREE_HEAD),
+            unsearched: u64_at(page.special(), control::AT_FREE_HEAD),
+            undiscarded: BTreeSet::new(),
         }
     }
 }
@@ -59,7 +71,7 @@ impl Taking {
             free_head: allocator.free_head,
             shortened: None,
         };
-        if taking.free_head != 0 {
+        if taking.free_head != 0 && count > 0 {
             taking.plan_from_free_list(pool, count)?;
         }
         while taking.entries.len() < count {
@@ -86,13 +98,13 @@ impl Taking {
         if page.slot_count() == 0 {
             // The list's page itself is the first page of a free extent.
             self.entries.push(head.get() / EXTENT_PAGES);
-            self.free_head = u64_at(page.special(), 0);
+            self.free_head = u64_at(page.special(), 0) & !DISCARDED;
             return Ok(());
         }
         let mut left = page.slot_count();
         while self.entries.len() < count && left > 0 {
             left -= 1;
-            self.entries.push(extent_entry(&page, left)? & !FRESH);
+            self.entries.push(extent_entry(&page, left)? & !DISCARDED);
         }
         drop(page);
         self.shortened = Some((pin, left));
@@ -119,6 +131,12 @@ impl Taking {
 
     /// Makes the taking known to the next one.
     pub(super) fn finish(&self, allocator: &mut Allocator) {
+        if allocator.free_head != self.free_head {
+            allocator.undiscarded.remove(&allocator.free_head);
+            if allocator.unsearched == allocator.free_head {
+                allocator.unsearched = self.free_head;
+            }
+        }
         allocator.frontier = self.frontier;
         allocator.free_head = self.free_head;
     }
@@ -149,7 +167,9 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
     let mut allocator = space.allocator.lock();
     let path = existing_path(pool, relation, place)?;
     let missing = path_slots(place).len() - path.len();
-    let taking = Taking::plan(pool, &allocator, 1 + missing)?;
+    let recycling = cut_extent(pool, relation, &path[0])?;
+    let mut taking = Taking::plan(pool, &allocator, usize::from(recycling.is_none()) + missing)?;
+    taking.entries.extend(recycling.map(|(_, extent)| extent));
     let mut new_maps = Vec::with_capacity(missing);
     for entry in &taking.entries[..missing] {
         let first = Space::first_page(entry & !FRESH);
@@ -163,6 +183,10 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
         mtr.change(map, &Op::Initialise { kind: kinds::EXTENT_MAP, special: &[] });
         holders.push(map);
     }
+    if let Some((index, _)) = recycling {
+        let target = PatchTarget::Special;
+        mtr.change(holders[0], &Op::PatchBytes { target, offset: AT_RECYCLED, bytes: &index.to_le_bytes() });
+    }
     // From the deepest page that existed on, each page gets one entry: the next page's extent, and the last
     // page the extent itself.
     let slots = path_slots(place);
@@ -173,6 +197,15 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
     mtr.commit();
     taking.finish(&mut allocator);
     Ok(*taking.entries.last().expect("at least one extent was taken"))
+}
+
+/// The index and the number of the next extent that [`Space::cut_front`] has left to be used again.
+fn cut_extent(pool: &BufferPool, relation: &Relation, root: &PinnedPage) -> PgResult<Option<(u32, u64)>> {
+    let index = u32_at(root.read().special(), usize::from(AT_RECYCLED)) + 1;
+    if u64::from(index) >= (u64::from(relation.first_block()) + 1) / EXTENT_PAGES {
+        return Ok(None);
+    }
+    Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !FRESH)))
 }
 
 /// The slots on the way from the root to the entry at `place`.

@@ -35,6 +35,9 @@ const AT_NODE: usize = 0;
 const AT_FORK: usize = 4;
 pub(super) const AT_NBLOCKS: u16 = 8;
 const AT_HIGH_WATER: usize = 12;
+pub(super) const AT_FIRST_BLOCK: u16 = 16;
+/// How many extents behind the root's were cut and have been attached again at the end.
+pub(super) const AT_RECYCLED: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
 /// An open relation fork. All users of one volume share one handle per fork, through [`Space::relation`].
@@ -46,6 +49,7 @@ pub struct Relation {
     nblocks: AtomicU32,
     /// Blocks from here on were never written through this relation.
     high_water: AtomicU32,
+    pub(super) first_block: AtomicU32,
     extents: ExtentTable,
     /// Held by whoever makes the relation longer or shorter; README, rule 5.
     pub(super) tail: Mutex<()>,
@@ -93,6 +97,7 @@ impl Relation {
             root,
             nblocks: AtomicU32::new(0),
             high_water: AtomicU32::new(0),
+            first_block: AtomicU32::new(0),
             extents: ExtentTable::default(),
             tail: Mutex::new(()),
             reads: crate::Reads::default(),
@@ -116,6 +121,7 @@ impl Relation {
         for slot in 0..page.slot_count().min(DIRECT as u16) {
             self.extents.set(u64::from(slot), extent_entry(page, slot)?);
         }
+        self.first_block.store(u32_at(special, usize::from(AT_FIRST_BLOCK)), Ordering::Release);
         self.high_water.store(u32_at(special, AT_HIGH_WATER), Ordering::Release);
         self.nblocks.store(u32_at(special, usize::from(AT_NBLOCKS)), Ordering::Release);
         Ok(())
@@ -130,6 +136,12 @@ impl Relation {
     #[inline]
     pub fn nblocks(&self) -> BlockNo {
         self.nblocks.load(Ordering::Acquire)
+    }
+
+    /// Blocks below this one were cut by [`Space::cut_front`].
+    #[inline]
+    pub fn first_block(&self) -> BlockNo {
+        self.first_block.load(Ordering::Acquire)
     }
 
     pub(super) fn root(&self) -> PageId {

@@ -3,12 +3,20 @@
 use redoubt_error::PgResult;
 use redoubt_page::PageId;
 
-use super::Space;
 use super::control::CONTROL_PAGE;
 use super::directory::Directory;
 use super::extents::Allocator;
+use super::{Relation, Space};
 
 impl Space {
+    /// Reads a relation's bounds again. A reader's pages are ahead of them until [`Space::after_replay`].
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn reload(&self, relation: &Relation) -> PgResult<()> {
+        relation.reload(&self.pool)
+    }
+
     /// Records have been applied to these pages (sorted). Called before a snapshot can see them. Returns whether relations
     /// may have come or gone.
     ///

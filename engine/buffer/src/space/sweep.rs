@@ -83,7 +83,7 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let page = mtr.latch(&entry_pin);
     mtr.change(page, &Op::DeleteItem { slot, shift: false });
     mtr.commit();
-    allocator.free_head = head;
+    allocator.note_freed(head);
     space.directory.write().remove(key);
     Ok(true)
 }
@@ -110,7 +110,7 @@ fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<b
     let page = mtr.latch(&holder);
     mtr.change(page, &Op::TruncateItems { from_slot: left });
     mtr.commit();
-    allocator.free_head = head;
+    allocator.note_freed(head);
     Ok(true)
 }
 

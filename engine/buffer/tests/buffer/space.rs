@@ -53,6 +53,7 @@ fn extend(space: &Space, node: u32) {
 fn check_labels(space: &Space) {
     for (page, (node, block)) in blocks(space) {
         let pin = space.pool().pin(page).unwrap();
+        assert_eq!(pin.read().kind(), kinds::HEAP, "{page}");
         // The label is a mini-transaction of its own, so a crash may have come before it.
         if let Some(label) = pin.read().item(0) {
             assert_eq!(label, [node.to_le_bytes(), block.to_le_bytes()].concat(), "{page}");
@@ -129,6 +130,7 @@ fn a_truncated_relation_grows_again() {
     space.truncate(&space.existing_relation(key(1)).unwrap(), 5).unwrap();
     let space = open(&volume);
     assert_eq!(space.existing_relation(key(1)).unwrap().nblocks(), 5);
+    assert_only_blocks_have_rows(&space);
     (0..60).for_each(|_| extend(&space, 1));
     check_labels(&space);
     volume.assert_pool_matches(space.pool());
@@ -150,6 +152,7 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
         }
         if node % 5 == 0 {
             space.sweep(&mut fate).unwrap();
+            discard(&space);
         }
     }
     let cpls = volume.cpls();
@@ -158,6 +161,8 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
         let space = open(&left);
         check_labels(&space);
         space.sweep(&mut fate).unwrap();
+        discard(&space);
+        assert_only_blocks_have_rows(&space);
         space.create_relation(key(99), 0).unwrap();
         (0..100).for_each(|_| extend(&space, 99));
         check_labels(&space);
@@ -184,6 +189,7 @@ fn threads_extend_and_create_without_sharing_a_page() {
                     if round % 2 == 0 {
                         space.drop_relation(key(own), 5).unwrap();
                         space.sweep(&mut |_| Ok(Fate::Settled)).unwrap();
+                        discard(space);
                     }
                 }
             });
@@ -249,4 +255,39 @@ fn ceilings_precede_their_use() {
     let space = open(&volume);
     assert_eq!((space.ceiling(Ceiling::Oid), space.register(Register::CatalogVersion)), (99_999, 5));
     assert_eq!(space.system_identifier(), 42);
+}
+
+fn discard(space: &Space) {
+    while space.discard_free_extents().unwrap() {}
+}
+
+fn assert_only_blocks_have_rows(space: &Space) {
+    let end = redoubt_buffer::pages_in_use(&space.pool().pin(PageId::new(0)).unwrap().read());
+    let has_rows = |id: &PageId| space.pool().pin(*id).unwrap().read().kind() == kinds::HEAP;
+    assert!((0..end).map(PageId::new).filter(has_rows).eq(blocks(space).into_keys()));
+}
+
+#[test]
+fn free_extents_are_discarded_once_and_never_read() {
+    let volume = MemVolume::new();
+    let space = open(&volume);
+    space.create_relation(key(1), 7).unwrap();
+    (0..800 * 16).for_each(|_| extend(&space, 1));
+    space.sweep(&mut |_| Ok(Fate::Aborted)).unwrap();
+    // A free list of two pages as earlier releases left it. Its first page is used up before anything is discarded.
+    let space = open(&volume);
+    space.create_relation(key(2), 0).unwrap();
+    (0..200 * 16).for_each(|_| extend(&space, 2));
+    discard(&space);
+    (0..20 * 16 - 1).for_each(|_| extend(&space, 2));
+    assert!(space.pool().stats().pages_fetched < 50, "{:?}", space.pool().stats());
+    check_labels(&space);
+    let end = volume.vdl();
+    discard(&open(&volume));
+    assert_eq!(volume.vdl(), end);
+    space.drop_relation(key(2), 8).unwrap();
+    space.sweep(&mut |_| Ok(Fate::Settled)).unwrap();
+    discard(&space);
+    assert_only_blocks_have_rows(&space);
+    volume.assert_pool_matches(space.pool());
 }

@@ -1,4 +1,5 @@
 //! Locks and visibility.
 
+mod age;
 mod locks;
 mod visibility;

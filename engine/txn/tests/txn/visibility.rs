@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use redoubt_buffer::{BufferPool, Lsn, MemVolume, PageVolume, RelKey, RelNode, Space};
 use redoubt_txn::{CommandId, Isolation, Snapshot, Stamps, Txn, TxnManager, View, ViewCache, Xid, XidState};
 
-fn open(volume: &MemVolume) -> TxnManager {
+pub(crate) fn open(volume: &MemVolume) -> TxnManager {
     let pool = BufferPool::new(Arc::new(volume.clone()), 256);
     let space =
         if Space::is_formatted(&pool).unwrap() { Space::open(&pool) } else { Space::create(&pool, 1) };
@@ -25,7 +25,7 @@ fn view(txns: &TxnManager, snapshot: &Snapshot, xid: Xid) -> View {
     }
 }
 
-fn begin(txns: &TxnManager) -> Txn {
+pub(crate) fn begin(txns: &TxnManager) -> Txn {
     txns.begin(&txns.connect(1), Isolation::ReadCommitted)
 }
 

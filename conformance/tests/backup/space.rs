@@ -1,0 +1,61 @@
+//! What was dropped takes no space, and is still there for whoever goes back to it.
+
+use crate::regions::{OFTEN, catch_up, standby_of};
+use crate::{Home, ask_restored, clone, list, redoubt, start, verify, wait_until};
+use std::path::Path;
+
+/// Twelve megabytes that cannot be packed.
+const BIG: &str = "CREATE TABLE big AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
+                   FROM generate_series(1, 4000) n, generate_series(1, 47) m GROUP BY n";
+const SUM: &str = "SELECT count(*), sum(hashtext(md5(bytes))) FROM big";
+
+fn full_backup_bytes(dir: &Path) -> u64 {
+    redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
+    list(dir)["base_backups"].as_array().and_then(|all| all.last()?["bytes"].as_u64()).expect("a size")
+}
+
+fn wait_until_discarded(dir: &Path) {
+    wait_until("a backup leaves the table out", || full_backup_bytes(dir) < 3 << 20);
+}
+
+#[test]
+fn a_dropped_table_is_left_out_of_backups_and_can_be_had_back() {
+    let home = Home::new("dropped");
+    let server = start(&home.0, &[OFTEN, "--segment-pages=1024"]);
+    let refill = format!("{BIG}; {SUM}");
+    let sum = server.psql(&refill);
+    assert!(full_backup_bytes(&home.0) > 10 << 20);
+    let before = server.psql("SELECT pg_switch_wal()");
+    let (child, (_there, standby)) = (clone(&home.0, &[]), standby_of(&home.0, &[]));
+    server.psql("DROP TABLE big");
+    let server = start(&server.kill(), &[OFTEN]);
+    wait_until_discarded(&home.0);
+    // The last protection group of the restored volume has only free pages.
+    assert_eq!(ask_restored(&home.0, &[], &refill), sum);
+    server.psql("CREATE TABLE other AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)");
+    catch_up(&server, &standby);
+    assert_eq!(standby.psql("SELECT count(*) FROM other"), "2000");
+    drop(standby);
+    redoubt(&["backtrack", "--lsn", &before], &home.0).expect("backtracked");
+    assert_eq!(server.psql(SUM), sum);
+    verify(&home.0).expect("a sound archive");
+
+    // The clone discards pages that it has only inherited.
+    let server = start(&child.0, &[]);
+    assert_eq!(server.psql(&format!("{SUM}; DROP TABLE big")), sum);
+    wait_until_discarded(&child.0);
+    server.psql(BIG);
+    assert_eq!(start(&server.kill(), &[]).psql(SUM), sum);
+}
+
+#[test]
+fn an_update_logs_what_it_changes() {
+    let home = Home::new("updated");
+    let server = start(&home.0, &[]);
+    server.psql("CREATE TABLE t AS SELECT 1 a, repeat('x', 900) b, 'y' c");
+    let plan = server.psql("EXPLAIN (ANALYZE, WAL, FORMAT JSON) UPDATE t SET a = 1000000, c = 'z'");
+    let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
+    assert!(plan[0]["Plan"]["WAL Bytes"].as_u64().is_some_and(|bytes| (1..120).contains(&bytes)), "{plan}");
+    let server = start(&server.kill(), &[]);
+    assert_eq!(server.psql("SELECT a, b = repeat('x', 900), c FROM t"), "1000000|t|z");
+}

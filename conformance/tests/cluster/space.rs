@@ -1,0 +1,36 @@
+//! Readers beside a writer that discards pages and cuts commit status.
+
+use crate::{Cluster, WHO, wait};
+
+#[test]
+fn a_reader_that_lags_keeps_dropped_rows_and_old_outcomes() {
+    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    let mut writer = cluster.writer().after(
+        "CREATE TABLE t (n int); CREATE TABLE doomed AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)",
+    );
+    let mut reader = cluster
+        .reader()
+        .after("TABLE t")
+        .after("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
+    wait("it pauses", || reader.run("SELECT pg_get_wal_replay_pause_state()") == "paused");
+    writer.run("DROP TABLE doomed");
+    writer.run(
+        "DO 'BEGIN FOR n IN 1..100000 LOOP
+           BEGIN INSERT INTO t VALUES (n); ASSERT n % 100 > 0; EXCEPTION WHEN assert_failure THEN END;
+         END LOOP; END'",
+    );
+    let committed = writer.run("SELECT pg_current_wal_lsn()");
+    reader.check("SELECT count(*) FROM doomed", "2000");
+    reader.run("SELECT pg_wal_replay_resume()");
+    let is_discarded = format!("SELECT pg_last_wal_replay_lsn() - '{committed}' > 290");
+    wait("the reader has the discards", || reader.run(&is_discarded) == "t");
+    let count = "SELECT count(*), min(n % 100) FROM t";
+    reader.check(count, "99000|1");
+    // An instance that starts knows the outcomes from pages alone.
+    cluster.kill("writer");
+    cluster.writer().check(WHO, "instance-2|f");
+    cluster.wait_until_whole();
+    cluster.reader().check(count, "99000|1");
+    let refill = "CREATE TABLE again AS TABLE t; SELECT count(*) FROM again";
+    cluster.writer().check(refill, "99000");
+}

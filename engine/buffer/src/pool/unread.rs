@@ -1,0 +1,42 @@
+//! Pages whose contents are about to be discarded, and so need not be fetched.
+
+use redoubt_page::{Page, PageId};
+
+use super::{Access, BufferPool, new_frame};
+use crate::Wait;
+use crate::latch::PinnedPage;
+use crate::mtr::Mtr;
+
+impl BufferPool {
+    /// Pins a page without fetching it: one that is not here is installed as absent. The caller must [`Mtr::discard`] it.
+    /// That cannot fail any more, since it has begun the mini-transaction. May block, so it has no latch yet.
+    pub(crate) fn pin_unread(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
+        loop {
+            let table = self.shard(id).table.write();
+            if let Some(&place) = table.places.get(&id) {
+                return table.slots[place].pin();
+            }
+            let Some(loading) = table.loading.get(&id).cloned() else {
+                let frame = new_frame(Page::absent(id));
+                self.install(table, id, frame.clone(), access, false);
+                return PinnedPage::new(id, frame);
+            };
+            drop(table);
+            Wait::BufferIo.blocking(|| loading.wait());
+        }
+    }
+
+    /// Drops those of these pages that are blank and may be dropped.
+    pub(crate) fn drop_blank(&self, ids: &[PageId]) {
+        let vdl = self.vdl();
+        for id in ids {
+            let mut table = self.shard(*id).table.write();
+            let Some(&place) = table.places.get(id) else { continue };
+            let slot = &table.slots[place];
+            if slot.is_droppable(vdl) && slot.frame.try_read().is_some_and(|page| page.is_blank()) {
+                let leaving = self.see_off(table.remove(place));
+                self.write_to_file(table, leaving.into_iter().collect());
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The summaries of status pages that were cut, in a second fork of their relation.
+//!
+//! A page's special area names a status block. Its items are the summaries of that block and the following ones.
+
+use std::collections::BTreeMap;
+
+use parking_lot::{Mutex, RwLock};
+use redoubt_buffer::{
+    Access, BlockNo, Fork, PageId, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
+};
+use redoubt_error::PgResult;
+use redoubt_page::{Op, Page};
+
+use super::summary::Summary;
+use super::{bits_of, block_of, damaged};
+use crate::manager::TxnManager;
+
+const KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
+/// Settled status pages that stay, so that a salvage finds the time of the last commit.
+const KEPT_BLOCKS: BlockNo = 2;
+/// Status pages that one call cuts.
+const BATCH: BlockNo = 256;
+
+#[derive(Default)]
+pub(super) struct History {
+    /// The pages that were asked for, by their first status block.
+    pages: RwLock<BTreeMap<BlockNo, PageId>>,
+    cutting: Mutex<()>,
+}
+
+impl TxnManager {
+    /// Replaces some status pages whose transactions have all ended by summaries. Returns whether more are left.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn cut_status(&self) -> PgResult<bool> {
+        let (space, status) = (&*self.inner.space, &self.inner.status);
+        let _turn = status.history.cutting.lock();
+        self.inner.settle_all();
+        let watermark = block_of(self.settled()).min(status.relation.nblocks()).saturating_sub(KEPT_BLOCKS);
+        let end = watermark.min(status.relation.first_block().saturating_add(BATCH));
+        if end <= status.relation.first_block() {
+            return Ok(false);
+        }
+        let history = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        // A crash may have left summaries of pages that are not cut yet.
+        let blocks = next_block(space, &history)?..end;
+        space.fetch_ahead(&status.relation, blocks.clone(), Access::Once)?;
+        for block in blocks {
+            let pin = space.pin_for(&status.relation, block, Access::Once)?;
+            let summary = bits_of(&pin.read(), block).map(Summary::of);
+            append(space, &history, block, &summary.ok_or_else(|| damaged(block))?)?;
+        }
+        space.cut_front(&status.relation, end)?;
+        Ok(end < watermark)
+    }
+}
+
+impl History {
+    /// The summary of a block, if its page is in memory. Never blocks.
+    pub(super) fn cached(&self, space: &Space, block: BlockNo) -> Option<Summary> {
+        let id = *self.pages.read().range(..=block).next_back()?.1;
+        summary_on(&space.pool().pin_cached(id, Access::Normal)?.read(), block)
+    }
+
+    /// Finds that page by bisection. May block.
+    pub(super) fn load(&self, space: &Space, block: BlockNo) -> PgResult<()> {
+        let Some(history) = space.relation(KEY)? else {
+            // A reader's directory follows its pages in a moment, and the caller asks again.
+            return if space.pool().is_replaying() { Ok(()) } else { Err(damaged(block)) };
+        };
+        space.reload(&history)?;
+        let (mut low, mut high) = (0, history.nblocks());
+        while low < high {
+            let middle = low.midpoint(high);
+            let pin = space.pin(&history, middle)?;
+            let page = pin.read();
+            let first = first_block(&page).ok_or_else(|| damaged(block))?;
+            if summary_on(&page, block).is_some() {
+                self.pages.write().insert(first, pin.id());
+                return Ok(());
+            }
+            (low, high) = if block < first { (low, middle) } else { (middle + 1, high) };
+        }
+        Err(damaged(block))
+    }
+}
+
+fn first_block(page: &Page) -> Option<BlockNo> {
+    page.special().try_into().ok().map(BlockNo::from_le_bytes)
+}
+
+fn summary_on(page: &Page, block: BlockNo) -> Option<Summary> {
+    let slot = block.checked_sub(first_block(page)?)?.try_into().ok()?;
+    Some(Summary(page.item(slot)?.into()))
+}
+
+/// The first status block that has no summary.
+fn next_block(space: &Space, history: &Relation) -> PgResult<BlockNo> {
+    let Some(last) = history.nblocks().checked_sub(1) else { return Ok(0) };
+    let pin = space.pin(history, last)?;
+    let page = pin.read();
+    first_block(&page).and_then(|first| first.checked_add(page.slot_count().into())).ok_or_else(|| damaged(0))
+}
+
+fn append(space: &Space, history: &Relation, block: BlockNo, Summary(bytes): &Summary) -> PgResult<()> {
+    let last = history.nblocks().checked_sub(1).map(|last| space.pin(history, last)).transpose()?;
+    let pin = match last.filter(|pin| pin.read().fits(bytes.len())) {
+        Some(pin) => pin,
+        None => space.extend(history, kinds::STATUS_SUMMARY, &block.to_le_bytes())?.1,
+    };
+    let mut mtr = space.pool().begin_mtr(1, bytes.len() + 16)?;
+    let page = mtr.latch(&pin);
+    let slot = mtr.page(page).slot_count();
+    mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
+    mtr.commit();
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! A status page in few bytes, and the summaries that are kept in memory.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use parking_lot::RwLock;
+use redoubt_buffer::BlockNo;
+
+use super::{BITS_BYTES, COMMITTED, PAGE_XIDS, is_committed};
+
+const BITMAP_BYTES: usize = BITS_BYTES / 2;
+/// Half a billion transactions: 512 KiB if all have committed, 64 MiB at worst.
+const CACHE_ENTRIES: usize = 16384;
+/// Making a summary costs as much as many visits of its page, so only one visit in so many makes it.
+const VISITS_PER_SUMMARY: u8 = 32;
+
+/// The ascending places (`u16`) at which a page changes between committed and not, beginning with committed. Where that
+/// would be no shorter, it is one bit for each transaction.
+pub(super) struct Summary(pub(super) Box<[u8]>);
+
+impl Summary {
+    pub(super) fn of(bits: &[u8]) -> Self {
+        let (mut changes, mut has_committed) = (Vec::new(), true);
+        for (first, word) in (0..PAGE_XIDS as u16).step_by(32).zip(bits.as_chunks::<8>().0) {
+            if *word == [u8::from(has_committed) * COMMITTED * 0b0101_0101; 8] {
+                continue;
+            }
+            for index in first..first + 32 {
+                if is_committed(bits, index) != has_committed {
+                    has_committed = !has_committed;
+                    changes.extend(index.to_le_bytes());
+                }
+            }
+        }
+        if changes.len() < BITMAP_BYTES {
+            return Self(changes.into());
+        }
+        let byte = |pair| (0..8).map(|index| u8::from(is_committed(pair, index)) << index).sum::<u8>();
+        Self(bits.chunks(2).map(byte).collect())
+    }
+
+    pub(super) fn has_committed(&self, index: u16) -> bool {
+        if self.0.len() == BITMAP_BYTES {
+            return self.0[usize::from(index / 8)] >> (index % 8) & 1 == 1;
+        }
+        self.0.as_chunks().0.partition_point(|change| u16::from_le_bytes(*change) <= index).is_multiple_of(2)
+    }
+}
+
+/// Direct-mapped by block.
+#[derive(Default)]
+pub(super) struct SummaryCache(OnceLock<Box<[Slot]>>);
+
+#[derive(Default)]
+struct Slot {
+    entry: RwLock<Option<Entry>>,
+    visits: AtomicU8,
+}
+
+struct Entry {
+    block: BlockNo,
+    summary: Summary,
+    /// Whether the page was cut. Until then more of its transactions may commit.
+    is_final: bool,
+}
+
+impl SummaryCache {
+    pub(super) fn has_committed(&self, block: BlockNo, index: u16) -> Option<bool> {
+        let entry = self.slot(block).entry.read();
+        let entry = entry.as_ref().filter(|entry| entry.block == block)?;
+        Some(entry.summary.has_committed(index)).filter(|has_committed| *has_committed || entry.is_final)
+    }
+
+    /// Counts a visit of a status page that a summary would have spared.
+    pub(super) fn is_worth_making(&self, block: BlockNo) -> bool {
+        self.slot(block).visits.fetch_add(1, Ordering::Relaxed).is_multiple_of(VISITS_PER_SUMMARY)
+    }
+
+    pub(super) fn put(&self, block: BlockNo, summary: Summary, is_final: bool) {
+        *self.slot(block).entry.write() = Some(Entry { block, summary, is_final });
+    }
+
+    fn slot(&self, block: BlockNo) -> &Slot {
+        &self.0.get_or_init(|| (0..CACHE_ENTRIES).map(|_| Slot::default()).collect())
+            [block as usize % CACHE_ENTRIES]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_says_what_its_page_says() {
+        for (fails_one_in, bytes) in [(1, 2), (2, 4000), (31, 4000), (32, 3998), (1000, 126), (40_000, 0)] {
+            let commits = |index: u16| !(index + 1).is_multiple_of(fails_one_in);
+            let mut bits = [0; BITS_BYTES];
+            for index in (0..PAGE_XIDS as u16).filter(|index| commits(*index)) {
+                bits[usize::from(index / 4)] |= COMMITTED << (index % 4 * 2);
+            }
+            let summary = Summary::of(&bits);
+            assert_eq!(summary.0.len(), bytes);
+            assert!((0..PAGE_XIDS as u16).all(|index| summary.has_committed(index) == commits(index)));
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Commit status is cut behind a watermark, and every outcome stays known.
+
+use redoubt_buffer::{Ceiling, MemVolume, PageId, PageVolume, RelKey, TRANSACTION_STATUS_NODE, pages_in_use};
+use redoubt_txn::{Isolation, TxnManager, Xid, XidState};
+
+use crate::visibility::{begin, open};
+
+const PAGE_XIDS: u64 = 32_000;
+
+/// Opens the volume with its counter so many status pages further on.
+fn skip(volume: &MemVolume, pages: u64) -> TxnManager {
+    let txns = open(volume);
+    txns.space()
+        .raise_ceiling(Ceiling::Xid, (txns.next_xid().get() / PAGE_XIDS + pages) * PAGE_XIDS - 5)
+        .unwrap();
+    open(volume)
+}
+
+/// Runs transactions of which some fail, and returns which have committed.
+fn run(txns: &TxnManager, count: usize) -> Vec<(Xid, bool)> {
+    let backend = txns.connect(1);
+    let one = |_| {
+        let txn = txns.begin(&backend, Isolation::ReadCommitted);
+        let xid = txn.xid().unwrap();
+        let commits = xid.get() % 7 > 1;
+        if commits {
+            txn.commit().unwrap();
+        } else {
+            txn.abort();
+        }
+        (xid, commits)
+    };
+    (0..count).map(one).collect()
+}
+
+fn check(txns: &TxnManager, outcomes: &[(Xid, bool)]) {
+    for (xid, commits) in outcomes {
+        assert_eq!(matches!(txns.state_blocking(*xid).unwrap(), XidState::Committed(_)), *commits, "{xid}");
+    }
+}
+
+/// Returns the status pages that are left.
+fn cut(txns: &TxnManager) -> u32 {
+    while txns.cut_status().unwrap() {}
+    let status = txns.space().existing_relation(RelKey::main(TRANSACTION_STATUS_NODE)).unwrap();
+    status.nblocks() - status.first_block()
+}
+
+#[test]
+fn a_hundred_million_transactions_take_few_pages() {
+    let (volume, mut outcomes) = (MemVolume::new(), Vec::new());
+    for round in 0..80 {
+        let txns = skip(&volume, 40);
+        outcomes.extend(run(&txns, if round % 20 == 0 { 8000 } else { 50 }));
+        assert_eq!(cut(&txns), 3);
+    }
+    let txns = open(&volume);
+    let pool = txns.space().pool();
+    assert!(pages_in_use(&pool.pin(PageId::new(0)).unwrap().read()) < 200);
+    check(&txns, &outcomes);
+    assert!(pool.stats().hits < 500, "old transactions are answered from memory: {:?}", pool.stats());
+    volume.assert_pool_matches(pool);
+}
+
+#[test]
+fn a_crash_anywhere_in_a_cut_loses_no_outcome() {
+    let volume = MemVolume::new();
+    let outcomes: Vec<_> = [8000, 8000, 8000, 20, 20]
+        .iter()
+        .flat_map(|count| run(&skip(&volume, 8), *count))
+        .step_by(5)
+        .collect();
+    let start = volume.vdl();
+    cut(&open(&volume));
+    run(&skip(&volume, 12), 1);
+    for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > start) {
+        let left = volume.crashed_at(cpl);
+        let txns = open(&left);
+        check(&txns, &outcomes);
+        assert!(cut(&txns) <= 3);
+        check(&open(&left), &outcomes);
+    }
+}
+
+#[test]
+fn a_running_transaction_holds_the_watermark() {
+    let volume = MemVolume::new();
+    let txns = skip(&volume, 1);
+    let old = begin(&txns);
+    let xid = old.xid().unwrap();
+    run(&txns, 2 * PAGE_XIDS as usize + 10);
+    assert_eq!(cut(&txns), 4);
+    old.commit().unwrap();
+    assert_eq!(cut(&txns), 3);
+    check(&open(&volume), &[(xid, true)]);
+}
