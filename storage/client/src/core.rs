@@ -474,7 +474,7 @@ impl Core {
             self.note_disk_full(message.address());
             return true;
         }
-        if request == redoubt_protocol::DISK_LOW_NOTICE {
+        if crate::disk_full::is_low_notice(message) {
             self.note_disk_low();
             return true;
         }

@@ -11,7 +11,7 @@ use std::marker::PhantomData;
 use std::time::{Duration, Instant};
 
 use redoubt_page::Lsn;
-use redoubt_protocol::{Address, AskStatus, Message, USE_RESERVE_FOR, USE_RESERVE_REQUEST};
+use redoubt_protocol::{Address, AskStatus, DISK_LOW_NOTICE, Message, USE_RESERVE_FOR, USE_RESERVE_REQUEST};
 
 use crate::core::Core;
 
@@ -105,6 +105,10 @@ impl DiskFull {
     fn reserve_may_help(&self) -> bool {
         self.freeing.is_some_and(|(_, since)| since.elapsed() < RESERVE_PATIENCE)
     }
+}
+
+pub(crate) fn is_low_notice(message: &Message) -> bool {
+    matches!(message, Message::Refused(refused) if refused.request == DISK_LOW_NOTICE)
 }
 
 impl Core {

@@ -102,6 +102,8 @@ impl Receiver {
             messages.clear();
             return;
         }
+        // It answers nothing that an opening has asked, and is repeated.
+        messages.retain(|message| !crate::disk_full::is_low_notice(message));
         self.shared.early.lock().extend(messages.drain(..));
         self.shared.arrived.notify_all();
     }
