@@ -16,15 +16,12 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) fn unreachable_nodes(dir: &Path) -> Result<Vec<NodeId>> {
     let cluster = Cluster::read(dir)?;
     let own_node = cluster.machine.as_ref().filter(|machine| machine.is_node);
-    let identity = cluster
-        .identity(own_node.map_or(MemberName::Writer, |node| MemberName::Node(NodeId::new(node.id))))?;
+    let name = own_node.map_or(MemberName::Writer, |node| MemberName::Node(NodeId::new(node.id)));
+    let endpoints = cluster.endpoints()?;
+    let identity = cluster.dialling_identity(name, &endpoints.0)?;
     let mut silent = cluster.node_ids();
-    let transport = QuicTransport::start(
-        &identity,
-        &silent,
-        Arc::new(FromAnywhere(cluster.endpoints()?)),
-        &Receiver::new(),
-    )?;
+    let transport =
+        QuicTransport::start(&identity, &silent, Arc::new(FromAnywhere(endpoints)), &Receiver::new())?;
     let begun = Instant::now();
     while !silent.is_empty() && begun.elapsed() < PATIENCE {
         std::thread::park_timeout(Duration::from_millis(10));

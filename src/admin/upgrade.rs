@@ -6,6 +6,7 @@ use crate::cluster::{Overview, Recipient, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::owner::{Description, Request};
+use crate::datadir::registry::Registry;
 use crate::datadir::requests::Call;
 use crate::datadir::topology::Topology;
 use crate::datadir::{control, directory, settings};
@@ -26,6 +27,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// How long one member may take to be back.
 const LIMIT: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(20);
+
+/// The outcome of an upgrade.
+pub(crate) struct Upgraded {
+    pub(crate) version: String,
+    /// The instances that are members and were not heard. One that is cut off still runs the old binary.
+    pub(crate) silent: Vec<u16>,
+}
 
 /// What two binaries must agree in to be members of one cluster.
 pub(crate) fn formats() -> String {
@@ -48,13 +56,13 @@ pub(crate) fn check_server(start: &Start) -> Result<String> {
 }
 
 /// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
-/// `upgraded` gets the name of each that has. Returns the version that all run.
-pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<String> {
+/// `upgraded` gets the name of each that has.
+pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<Upgraded> {
     let topology = Topology::of(dir)?;
     if matches!(topology, Topology::Standby(_)) {
         let (old, version) = (standby::current_run(dir)?, standby::upgrade(dir)?);
         return wait("the standby", || standby::current_run(dir).ok().filter(|new| *new != old))
-            .map(|_| version);
+            .map(|_| Upgraded { version, silent: Vec::new() });
     }
     let owner = describe(dir, None)?;
     // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
@@ -62,14 +70,19 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<S
     check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
     let version: String = Recipient::Owner(None).ask(dir, &Request::CheckBinary, Some(PATIENCE))?;
     if matches!(topology, Topology::Embedded) {
-        return upgrade_server(dir).map(|()| version);
+        return upgrade_server(dir).map(|()| Upgraded { version, silent: Vec::new() });
     }
     for member in Overview::of(dir)?.instances.unwrap_or_default() {
         let installed = Recipient::Owner(Some(member.id)).ask(dir, &Request::CheckBinary, Some(PATIENCE));
         expect_version(&member.name(), installed, &version)?;
     }
     upgrade_nodes(dir, &version, &upgraded)?;
-    match Overview::of(dir)?.instances {
+    let (instances, mut silent) = (Overview::of(dir)?.instances, Vec::new());
+    if let Topology::Machine(machine) = &topology {
+        silent.extend(Registry::read(&machine.store()?)?.instances());
+        silent.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
+    }
+    match instances {
         Some(instances) => upgrade_instances(dir, instances, is_machine, &upgraded)?,
         None => {
             upgrade_server(&dir.join(MemberName::Writer.to_string())).and_then(|()| upgraded("writer"))?
@@ -78,7 +91,7 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<S
     if !is_machine {
         upgrade_supervisor(dir, None)?;
     }
-    Ok(version)
+    Ok(Upgraded { version, silent })
 }
 
 fn describe(dir: &Path, instance: Option<u16>) -> Result<Description> {
@@ -152,13 +165,23 @@ fn upgrade_instances(
                     .filter(|members| is_paused(members) || members.iter().any(is_back))
             })
         };
-        let members = settled(None)?;
-        if let Some(current) = members.iter().find(|member| member.run == old.run) {
-            match current.role == Role::Writer && members.iter().any(|member| member.role == Role::Reader) {
-                true => cluster::failover(dir, None).map(drop)?,
-                false => cluster::restart_instance(dir, old.id)?,
+        let begun = Instant::now();
+        loop {
+            let members = settled(None)?;
+            let Some(current) = members.iter().find(|member| member.run == old.run) else { break };
+            let asked = match current.role == Role::Writer
+                && members.iter().any(|member| member.role == Role::Reader)
+            {
+                true => cluster::failover(dir, None).map(drop),
+                false => cluster::restart_instance(dir, old.id),
+            };
+            match asked {
+                // A router that has just started again may not have been heard yet.
+                Err(error) if error.class() == Class::Unavailable && begun.elapsed() < PATIENCE => {
+                    std::thread::park_timeout(LOOK)
+                }
+                asked => drop(asked.and_then(|()| settled(Some(old.run)))?),
             }
-            settled(Some(old.run))?;
         }
         // By now its instance is a reader if it can be, so a slow start of the router causes no failover.
         if have_own_supervisors {

@@ -93,8 +93,15 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Request { encoded } => output::line(console::answer(&encoded)?),
         Command::Promote(arguments) => restore::promote(arguments),
         Command::Upgrade { directory } => {
-            let version = upgrade::run(&directory, |member| output::line(format!("{member} is upgraded")))?;
-            output::line(format!("all members run {version}"))
+            let upgrade::Upgraded { version, silent } =
+                upgrade::run(&directory, |member| output::line(format!("{member} is upgraded")))?;
+            for id in &silent {
+                output::line(format!("instance-{id} does not answer, and is not upgraded"))?;
+            }
+            output::line(format!(
+                "all {}members run {version}",
+                if silent.is_empty() { "" } else { "other " }
+            ))
         }
     }
 }

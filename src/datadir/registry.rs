@@ -70,6 +70,11 @@ impl Registry {
         Ok(serde_json::from_slice(without_version(stored))?)
     }
 
+    /// The instances that have joined and were not removed.
+    pub(crate) fn instances(&self) -> impl Iterator<Item = u16> {
+        (1..=self.last_instance).filter(|id| !self.removed_instances.contains(id))
+    }
+
     /// Those of all members' certificates.
     pub(crate) fn fingerprints(self) -> BTreeSet<String> {
         self.certificates.into_iter().map(|listed| listed.fingerprint).collect()

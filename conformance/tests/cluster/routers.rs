@@ -174,7 +174,7 @@ fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
 
 #[test]
 fn all_machines_are_upgraded_from_a_node_s() {
-    let all = Machines::start("");
+    let mut all = Machines::start("");
     let binary = all.home.join("redoubt");
     install(&redoubt_binary(), &binary);
     let settings = all.home.join("n3/postgresql.local.conf");
@@ -203,4 +203,9 @@ fn all_machines_are_upgraded_from_a_node_s() {
             all.command(&format!("{option} ctl failover --to 9 -D n1")).output().expect("it starts");
         assert_eq!(refused.status.code(), Some(code), "{refused:?}");
     }
+    output(Command::new("kill").arg(all.running["i2"].id().to_string())).expect("signalled");
+    all.running.get_mut("i2").expect("it was started").wait().expect("it ends");
+    wait("it is missed", || members::status(&all.home.join("i1"))["instances"][1].is_null());
+    let said = all.run("ctl upgrade -D i2").expect("upgraded from a stopped instance's directory");
+    assert!(said.contains("instance-2 does not answer") && said.contains("all other members run"), "{said}");
 }

@@ -155,7 +155,7 @@ impl Campaign {
         }
         if round.activity == Activity::Upgrade {
             let (at, directory) = self.site.draw_member(&mut dice);
-            if outcome.is_err() {
+            if !outcome.as_ref().is_ok_and(|said| said.contains("all members run")) {
                 self.site.insist(at, &manual::command("ctl upgrade", &[("-D", &directory)]));
             }
             self.check_cluster(at);
@@ -166,6 +166,7 @@ impl Campaign {
         self.site.check_restored("restored", self.archived);
         let (rows, groups) =
             (self.archived, members::groups(&wait_for("status", || self.site.status(1))).len());
+        let outcome = outcome.as_ref().map(|said| said.lines().last().unwrap_or_default());
         eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub const TABLE: &str = "CREATE TABLE noted (client int, n bigint, digest text, PRIMARY KEY (client, n))";
 /// The load leaves the processors to the repairs.
-const PACE: Duration = Duration::from_millis(25);
+const PACE: Duration = Duration::from_millis(100);
 
 /// Each client's last acknowledged number.
 pub type Acknowledged = [u64; 3];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use redoubt_client::Receiver;
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
-use redoubt_quic::{Addresses, Identity, MemberName, QuicTransport, tls};
+use redoubt_quic::{Addresses, Admitted, Identity, MemberName, QuicTransport, tls};
 
 use crate::model::Model;
 use crate::nodes::{Nodes, all, eventually};
@@ -54,6 +54,21 @@ fn a_member_that_is_taken_off_the_list_is_cut_off() {
     eventually("no node answers it", || volume.unconfirmed_for().as_secs() >= 2);
     admit(&members);
     volume.wait_durable_blocking(model.put(&volume, &[PageId::new(1)], b"back")).expect("durable");
+}
+
+/// The authority has signed its certificate, which is not enough.
+#[test]
+fn a_node_that_is_not_on_the_list_is_not_used() {
+    let (nodes, admitted, last) = (Nodes::start(), Admitted::default(), NodeId::new(6));
+    let identity = nodes.identity(MemberName::Writer).admitting(admitted.clone());
+    let addresses = Arc::new(nodes.listening.clone());
+    let transport = QuicTransport::start(&identity, &all(), addresses, &Receiver::new()).expect("sockets");
+    for count in [6, 5, 6] {
+        let listed =
+            all().into_iter().take(count).map(|node| nodes.identity(MemberName::Node(node)).fingerprint());
+        admitted.set(listed.collect(), std::thread::current());
+        eventually("it follows the list", || transport.is_connected(last) == (count == 6));
+    }
 }
 
 /// A node's certificate does not make a writer: its promise is never made.
