@@ -55,18 +55,21 @@ pub(crate) fn told_to_reload() -> Option<Signal> {
     }
 }
 
-async fn standard_input_ends() {
-    let Ok(mut input) = standard_input().map(std::fs::File::from) else {
-        return std::future::pending().await;
-    };
-    let (ended, wait) = oneshot::channel();
+/// Calls `then` on a thread of its own when standard input ends.
+pub(crate) fn when_orphaned(then: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+    let mut input = std::fs::File::from(standard_input()?);
     let watch = move || {
         let mut bytes = [0; 64];
         while input.read(&mut bytes).is_ok_and(|count| count > 0) {}
-        // Nobody waits any more when the process is ending anyway.
-        let _ = ended.send(());
+        then();
     };
-    match std::thread::Builder::new().name("redoubt-owner".into()).spawn(watch) {
+    std::thread::Builder::new().name("redoubt-owner".into()).spawn(watch).map(drop)
+}
+
+async fn standard_input_ends() {
+    let (ended, wait) = oneshot::channel();
+    // Nobody waits any more when the process is ending anyway.
+    match when_orphaned(move || _ = ended.send(())) {
         Ok(_) => {
             let _ = wait.await;
         }

@@ -11,7 +11,7 @@ use redoubt_protocol::{Floors, Roster};
 use redoubt_session::cluster::{Cluster as _, Goal, Sender, now_us};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_txn::{TxnManager, Xid};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::{BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -108,8 +108,6 @@ struct Feed {
     outlets: BTreeMap<u64, Outlet>,
     /// Asks [`log_barriers`] for one.
     barriers: mpsc::Sender<()>,
-    /// For each that is not in the log yet, the floors that hold vacuum until it is.
-    held: VecDeque<Floors>,
     /// The last frame.
     head: Floors,
     shipped: Instant,
@@ -140,7 +138,6 @@ pub(super) fn start(
     });
     let mut feed = Feed {
         barriers,
-        held: VecDeque::new(),
         state: state.clone(),
         log: Arc::new(log),
         txns: txns.clone(),
@@ -150,16 +147,12 @@ pub(super) fn start(
         head,
         shipped: Instant::now(),
     };
-    // For readers that the router did not know of.
-    feed.hold_until_barrier(Floors::default());
+    feed.hold_vacuum();
     // If this thread fails, its holds must outlive it: the readers may go on with the next writer.
     std::mem::forget(feed.log.clone());
     state.spawn("redoubt-feed", move || feed.run(&events.1));
 }
 
-/// A barrier is a record that a reader may pass only in the stream of the writer that logged it. So a reader that was given up
-/// cannot go on under a later writer, whatever the routers and the metadata store remember.
-///
 /// On a thread of its own, because the log may be full until the feed has raised the read floor.
 fn log_barriers(
     state: &State,
@@ -199,8 +192,7 @@ impl Feed {
             if Instant::now() >= due || self.outlets.values().any(|outlet| outlet.question.is_some()) {
                 self.ship()?;
             }
-            let floors = self.held.iter().copied().fold(self.roster.floors(), Floors::lowest);
-            self.txns.hold_for_readers(floors.snapshot, Xid::new(floors.xmin));
+            self.hold_vacuum();
         }
     }
 
@@ -233,7 +225,7 @@ impl Feed {
                     self.evict(reader);
                 }
             }
-            Event::BarrierLogged => _ = self.held.pop_front(),
+            Event::BarrierLogged => self.roster.on_barrier_logged(),
         }
         Ok(())
     }
@@ -242,15 +234,17 @@ impl Feed {
     fn evict(&mut self, reader: u64) {
         if self.outlets.remove(&reader).is_some() {
             self.state.tell_router(&Request::Evict { reader });
-            self.hold_until_barrier(self.roster.floors());
             self.roster.remove(reader);
             self.state.update(|status| status.senders.retain(|run, _| *run != reader));
         }
     }
 
-    fn hold_until_barrier(&mut self, floors: Floors) {
-        self.held.push_back(floors);
-        let _stopping = self.barriers.send(());
+    fn hold_vacuum(&mut self) {
+        while self.roster.poll_barrier() {
+            let _stopping = self.barriers.send(());
+        }
+        let floors = self.roster.vacuum_floors();
+        self.txns.hold_for_readers(floors.snapshot, Xid::new(floors.xmin));
     }
 
     fn listen_to(&mut self, reader: u64, socket: Arc<UnixStream>) {

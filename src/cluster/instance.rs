@@ -89,7 +89,8 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
         services,
     )?;
     let cluster = Cluster::read(&start.directory)?;
-    let nodes = Nodes::dial(&cluster)?;
+    let nodes =
+        Nodes::dial(&cluster)?.for_server(options.owned, Duration::from_millis(state.read_lease_ms()))?;
     let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
     let server = run.take_first_role(front, &found, assignments)?;
     match run.serve(server, options.owned)? {

@@ -116,8 +116,7 @@ impl State {
 
     /// For who has just opened the volume: waits until it may write.
     pub(super) fn complete_takeover(&self, epoch: VolumeEpoch) -> Result<()> {
-        let takeover =
-            Takeover::new(epoch, self.now_ms(), if self.admission.is_alone { READ_LEASE_MS } else { 0 });
+        let takeover = Takeover::new(epoch, self.now_ms(), self.read_lease_ms());
         let renewal = || Renewal {
             sent_ms: self.renewed_ms.load(Ordering::Acquire),
             fenced_epoch: self.fenced_epoch.load(Ordering::Acquire),
@@ -133,6 +132,10 @@ impl State {
         }
         self.epoch.store(epoch.get(), Ordering::Release);
         Ok(())
+    }
+
+    pub(super) fn read_lease_ms(&self) -> u64 {
+        if self.admission.is_alone { READ_LEASE_MS } else { 0 }
     }
 
     pub(super) fn heartbeat_interval(&self) -> Duration {

@@ -7,7 +7,7 @@ use crate::datadir::registry::Registry;
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
-    MetadataStore, Placement, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
+    MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
 };
 use redoubt_embedded::{EmbeddedCluster, random};
 use redoubt_node::ShardHandle;
@@ -60,6 +60,8 @@ pub(crate) struct Nodes {
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<QuicTransport>,
     receiver: Receiver,
+    /// See [`OpenOptions::early_reads`].
+    early_reads: Option<Duration>,
 }
 
 impl Nodes {
@@ -69,7 +71,16 @@ impl Nodes {
         let metadata = addresses.0.clone();
         let identity = cluster.dialling_identity(MemberName::Writer, &metadata)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
-        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver })
+        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_reads: None })
+    }
+
+    /// For a server: it answers queries while an opening lacks its write quorum. If it is `owned`, its owner's stop ends an opening.
+    pub(crate) fn for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
+        if owned {
+            let receiver = self.receiver.clone();
+            crate::signals::when_orphaned(move || receiver.cancel_opening()).map_err(Error::Threads)?;
+        }
+        Ok(Self { early_reads: Some(read_lease), ..self })
     }
 
     /// For a writer on several machines: each call tells its volume which nodes are active, and which are spares.
@@ -106,8 +117,8 @@ impl Nodes {
         if cluster.machine.is_some() {
             nodes = Registry::read(&*metadata)?.nodes;
         }
+        let known: Vec<_> = nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect();
         if *found == Found::Cluster || cluster.machine.is_some() {
-            let known: Vec<_> = nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect();
             Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
         }
         // A directory that has joined does not know whether any other has made the volume.
@@ -116,7 +127,10 @@ impl Nodes {
         }
         let options = WriterOptions::default();
         let volume = match found {
-            Found::Cluster => Volume::open(options, metadata, Arc::clone(&transport) as _, receiver),
+            Found::Cluster => {
+                let options = OpenOptions { writer: options, nodes: known, early_reads: self.early_reads };
+                Volume::open(options, metadata, Arc::clone(&transport) as _, receiver)
+            }
             Found::Empty | Found::Unfinished => {
                 let shape = VolumeShape {
                     volume: VolumeId::new(random()?),

@@ -40,8 +40,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 const RESTART_AFTER: Duration = Duration::from_millis(300);
 /// up to this. A member that has run for so long, or was killed from outside, begins anew.
 const MAX_RESTART_AFTER: Duration = Duration::from_secs(5);
-/// A volume opens without so many of its nodes.
-const DISPENSABLE_NODES: usize = 2;
+/// A volume serves reads without so many of its nodes.
+const DISPENSABLE_NODES: usize = 3;
 /// How often it is looked whether the writer is ready, or somebody has ended.
 const LOOK: Duration = Duration::from_millis(50);
 

@@ -60,7 +60,7 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
         false => MemberLock::shared(&home)?,
     };
     serve(start, &found, Mode::Processes, owned, &home, |found, settings| {
-        let nodes = Nodes::dial(&cluster)?;
+        let nodes = Nodes::dial(&cluster)?.for_server(owned, std::time::Duration::ZERO)?;
         let open = || nodes.open(found, start.segment_pages, Lsn::ZERO, settings);
         // An owner starts it again.
         if owned || *found != Found::Cluster { open() } else { waiting::for_nodes(open) }

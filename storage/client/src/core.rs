@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, Append, AskStatus, Budget, DISK_FULL_NOTICE, Message, NodeId, Refusal, RequestId, SegmentId,
-    SegmentView, Status, VolumeId, WriterCore, WriterEvent,
+    SegmentView, VolumeId, WriterCore, WriterEvent,
 };
 
 use crate::confirmation::Confirmation;
@@ -56,9 +56,11 @@ pub(crate) struct Core {
     is_rung: AtomicBool,
     /// Held while the volume grows, so that one group is made at a time. Keeps a growth that the store interrupted.
     pub(crate) growing: Mutex<Option<Growth>>,
-    /// Answers to requests to make segments.
-    pub(crate) created: Mutex<HashMap<RequestId, Option<Status>>>,
+    /// Answers that growth has not taken yet.
+    pub(crate) created: Mutex<Vec<Message>>,
     pub(crate) creation_answered: Condvar,
+    /// The volume serves reads early: it sends nothing else, and the other messages are still the opening's.
+    pub(crate) is_recovering: AtomicBool,
     /// Changes of membership.
     pub(crate) changes: Changes,
     pub(crate) volume: VolumeId,
@@ -235,6 +237,7 @@ impl Core {
             growing: Mutex::new(None),
             created: Mutex::default(),
             creation_answered: Condvar::new(),
+            is_recovering: AtomicBool::new(false),
             changes,
             volume,
             segment_pages,
@@ -461,13 +464,14 @@ impl Core {
     }
 
     /// Takes an answer to a read, or to a request for records or to make a segment. Returns whether it was one.
-    fn take_answer(&self, message: &Message) -> bool {
+    pub(crate) fn take_answer(&self, message: &Message) -> bool {
         let request = match message {
             Message::PageReply(reply) => reply.request,
             Message::RangeReply(reply) => reply.request,
             Message::Refused(refused) => refused.request,
             Message::Status(status) => status.request,
             Message::Records(records) => records.request,
+            Message::HistoryWritten(written) => written.request,
             _ => return false,
         };
         if request == DISK_FULL_NOTICE {
@@ -489,8 +493,7 @@ impl Core {
             return true;
         }
         if request.get() & CREATE_REQUEST != 0 {
-            let status = if let Message::Status(status) = message { Some(*status) } else { None };
-            self.created.lock().insert(request, status);
+            self.created.lock().push(message.clone());
             self.creation_answered.notify_all();
             return true;
         }

@@ -1,14 +1,13 @@
 //! The driver of the protocol's growth machine, and the layout's records in the metadata store.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, GrowthCore, GrowthError, GrowthStep, History, Membership, Message,
-    PROTOCOL_VERSION, RequestId, SegmentId, SharedBytes, VolumeCounters, VolumeLayout, WriteMembership,
+    Address, GrowthCore, GrowthError, GrowthStep, History, Membership, Message, PROTOCOL_VERSION, RequestId,
+    SharedBytes, VolumeCounters, VolumeLayout, WriteMembership,
 };
 
 use crate::core::{CREATE_REQUEST, Core};
@@ -25,14 +24,9 @@ pub(crate) fn next_create_request() -> RequestId {
     RequestId::new(CREATE_REQUEST | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
 }
 
-/// The requests to create a group's segments.
-pub(crate) type Requests = BTreeMap<SegmentId, RequestId>;
-
 /// A protection group that is being added.
 pub(crate) struct Growth {
     machine: GrowthCore,
-    history: Arc<History>,
-    requests: Requests,
     begun: Instant,
 }
 
@@ -44,22 +38,30 @@ impl Growth {
         has_tails: bool,
     ) -> Result<Self, VolumeError> {
         restore_if_behind(metadata, layout)?;
-        let machine = GrowthCore::new(layout.counters, Placement::read(metadata)?.for_new_group(), has_tails);
-        Ok(Self { machine, history, requests: Requests::new(), begun: Instant::now() })
+        let machine = GrowthCore::new(
+            layout,
+            history,
+            next_create_request(),
+            Placement::read(metadata)?.for_new_group(),
+            has_tails,
+        );
+        Ok(Self { machine, begun: Instant::now() })
     }
 
-    /// Runs the machine to its end. After the outer error it has not ended, and is to be run again. `wait` returns segments
-    /// that have been created, by a deadline.
+    /// Runs the machine to its end. After the outer error it has not ended, and is to be run again. `wait` returns the
+    /// answers that have come by a deadline.
     pub(crate) fn run(
         &mut self,
         metadata: &dyn MetadataStore,
         transport: &dyn Transport,
         layout: &VolumeLayout,
-        wait: impl Fn(&Requests, Instant) -> Result<Vec<SegmentId>, VolumeError>,
+        keep_up: impl Fn(&mut GrowthCore),
+        wait: impl Fn(Instant) -> Result<Vec<Message>, VolumeError>,
     ) -> Result<Result<Arc<Membership>, GrowthError>, VolumeError> {
         let pg = PgId::new(layout.counters.groups);
         let (mut volume, mut group_revision) = (None, None);
         loop {
+            keep_up(&mut self.machine);
             match self.machine.next_step(self.begun.elapsed().as_millis() as u64) {
                 GrowthStep::ReadVolume => {
                     volume = find_volume(metadata)?;
@@ -80,10 +82,12 @@ impl Growth {
                 GrowthStep::WriteGroup(membership) => {
                     self.on_written(put_group(metadata, pg, group_revision, &membership))?
                 }
-                GrowthStep::Create(membership) => self.send_creates(transport, layout, &membership),
+                GrowthStep::Send(messages) => {
+                    messages.into_iter().for_each(|(node, message)| transport.send(node, message))
+                }
                 GrowthStep::Wait(until_ms) => {
-                    for segment in wait(&self.requests, self.begun + Duration::from_millis(until_ms))? {
-                        self.machine.on_created(segment);
+                    for message in wait(self.begun + Duration::from_millis(until_ms))? {
+                        self.machine.on_message(&message);
                     }
                 }
                 GrowthStep::RestoreLayout => {
@@ -100,26 +104,6 @@ impl Growth {
     fn on_written(&mut self, result: Result<(), MetadataError>) -> Result<(), MetadataError> {
         self.machine.on_written(result.is_ok());
         if result == Err(MetadataError::Conflict) { Ok(()) } else { result }
-    }
-
-    fn send_creates(
-        &mut self,
-        transport: &dyn Transport,
-        layout: &VolumeLayout,
-        membership: &Arc<Membership>,
-    ) {
-        for member in membership.members() {
-            let create = CreateSegment {
-                to: Address { pg: PgId::new(layout.counters.groups), segment: member.segment },
-                request: *self.requests.entry(member.segment).or_insert_with(next_create_request),
-                volume: layout.volume,
-                segment_pages: layout.segment_pages,
-                volume_epoch: layout.counters.volume_epoch,
-                history: Arc::clone(&self.history),
-                membership: Arc::clone(membership),
-            };
-            transport.send(member.node, Message::CreateSegment(Box::new(create)));
-        }
     }
 }
 
@@ -259,10 +243,12 @@ impl Core {
                 unfinished.insert(Growth::begin(metadata, &layout, history, has_tails)?)
             }
         };
-        let outcome = growth.run(metadata, &*self.transport, &layout, |requests, deadline| {
-            self.wait_for_segments(requests, deadline)
-        })?;
-        self.created.lock().retain(|known, _| growth.requests.values().all(|request| request != known));
+        let keep_up = |growth: &mut GrowthCore| {
+            let mut members = self.changes.machine.lock();
+            growth.keep_up(&self.writing.lock().writer, &mut members);
+        };
+        let outcome = growth
+            .run(metadata, &*self.transport, &layout, keep_up, |deadline| self.wait_for_answers(deadline))?;
         *unfinished = None;
         if outcome == Err(GrowthError::Overtaken) {
             // Only an opening can take that group in.
@@ -277,22 +263,15 @@ impl Core {
         Ok(())
     }
 
-    fn wait_for_segments(
-        &self,
-        requests: &Requests,
-        deadline: Instant,
-    ) -> Result<Vec<SegmentId>, VolumeError> {
+    fn wait_for_answers(&self, deadline: Instant) -> Result<Vec<Message>, VolumeError> {
         if let Some(error) = self.waiters.ended() {
             return Err(error);
         }
         let mut created = self.created.lock();
-        if !requests.values().any(|request| created.contains_key(request)) {
+        if created.is_empty() {
             self.creation_answered.wait_until(&mut created, deadline);
         }
-        Ok(requests
-            .iter()
-            .filter_map(|(segment, request)| created.remove(request)?.map(|_| *segment))
-            .collect())
+        Ok(std::mem::take(&mut created))
     }
 }
 

@@ -28,7 +28,7 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
 impl Volume {
     /// Asks the cluster's `nodes` what they hold, and corrects a store that is stale or empty. To be called before
-    /// deciding between [`Volume::create`] and [`Volume::open`], which both believe the store.
+    /// deciding between [`Volume::create`] and [`Volume::open`].
     ///
     /// # Errors
     /// When too few nodes answer to tell, the store describes another volume, or it fails.
@@ -49,7 +49,8 @@ impl Volume {
             if has_changed || begun.elapsed() > CONFIRM_AFTER && !is_confirmed {
                 continue;
             }
-            match layout.map_or(Ok(()), |layout| restore(metadata, found, &stored, &layout)) {
+            let Some(layout) = layout else { return Ok(()) };
+            match restore(metadata, found, &stored, &layout, layout.correction_of(stored.counters)) {
                 Err(MetadataError::Conflict) => {}
                 restored => return Ok(restored?),
             }
@@ -89,7 +90,7 @@ pub(crate) fn restore_if_behind(
             return Ok(());
         }
         let stored = stored_layout(metadata, found.as_ref())?;
-        match restore(metadata, found, &stored, layout) {
+        match restore(metadata, found, &stored, layout, Some(counters.raised_to(layout.counters))) {
             Err(MetadataError::Conflict) => {}
             restored => return Ok(restored?),
         }
@@ -145,12 +146,13 @@ fn run_survey(
     }
 }
 
-/// Only ever moves the store forward. The record comes last, so a restore that is cut short is done again.
+/// The record comes last, so a restore that is cut short is done again.
 fn restore(
     metadata: &dyn MetadataStore,
     found: Option<(VolumeRecord, u64)>,
     stored: &StoredLayout,
     layout: &VolumeLayout,
+    corrected: Option<VolumeCounters>,
 ) -> Result<(), MetadataError> {
     if found.as_ref().is_some_and(|(record, _)| record.groups > 0 && record.volume != layout.volume) {
         return Err(MetadataError::Damaged(
@@ -160,15 +162,12 @@ fn restore(
     for (pg, membership) in (0..).zip(&layout.groups) {
         if stored.groups.get(pg as usize).and_then(Option::as_ref) != Some(membership) {
             let before = find_group(metadata, pg)?;
-            if before.as_ref().is_none_or(|before| membership.supersedes(&before.membership)) {
+            if before.as_ref().is_none_or(|before| membership.corrects(&before.membership)) {
                 put_group(metadata, PgId::new(pg), before.map(|before| before.revision), membership)?;
             }
         }
     }
-    if !stored.counters.is_behind(layout.counters) {
-        return Ok(());
-    }
-    let VolumeCounters { volume_epoch, next_segment, groups } = stored.counters.raised_to(layout.counters);
+    let Some(VolumeCounters { volume_epoch, next_segment, groups }) = corrected else { return Ok(()) };
     let record = VolumeRecord {
         volume: layout.volume,
         segment_pages: layout.segment_pages,

@@ -32,7 +32,7 @@ pub use following::{Follower, STRETCH_BYTES, Stretch};
 pub use inheriting::{Inherited, OpenOrigin};
 pub use metadata::{MemoryMetadata, MetadataStore, Revised};
 pub use mirrored::{MIRRORED_KEYS, MirroredMetadata, without_version};
-pub use opening::{Receiver, VolumeShape, WriterOptions};
+pub use opening::{OpenOptions, Receiver, VolumeShape, WriterOptions};
 pub use placement::Placement;
 pub use ranges::Filtering;
 pub use read_only::ReadOnlyVolume;

@@ -33,7 +33,7 @@ pub(crate) type Unreachable = HashSet<NodeId>;
 #[derive(Debug)]
 pub(crate) struct Changes {
     /// Never held during I/O.
-    machine: Mutex<MembershipCore>,
+    pub(crate) machine: Mutex<MembershipCore>,
     /// Held while the metadata store is asked.
     store_turn: Mutex<StoreTurn>,
     begun: Instant,
@@ -56,6 +56,7 @@ impl Changes {
             request: RequestId::new(0),
         };
         let machine = Mutex::new(MembershipCore::new(record.volume_epoch, new, PATIENCE_MS));
+        machine.lock().reserve_segments_below(record.next_segment);
         Self { machine, store_turn: Mutex::default(), begun: Instant::now() }
     }
 

@@ -1,31 +1,32 @@
 //! Making and opening a volume: the driver of the protocol's opening machine.
 
 mod headway;
+mod recovering;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, Undecided, VoidedRange, VolumeCounters,
-    VolumeGeometry, VolumeId, VolumeLayout, WriterCore, Zone,
+    History, Message, NodeId, VoidedRange, VolumeCounters, VolumeGeometry, VolumeId, VolumeLayout,
+    WriterCore, Zone,
 };
 
 use crate::core::Core;
 use crate::error::{MetadataError, OpenError, VolumeError};
-use crate::growth::{Growth, Requests, read_groups, read_volume};
+use crate::growth::{Growth, read_volume};
 use crate::membership::{self, Changes};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::read_only::ReadOnlyVolume;
 use crate::transport::{Load, Transport};
 use crate::volume::Volume;
+use recovering::Recovery;
 
-/// What is unanswered for this long is asked again.
-const TICK: Duration = Duration::from_millis(250);
-/// How long a volume is waited for that too few segments answer for.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+/// An opening that the metadata store has misled begins again at most so often.
+const RETRIES: usize = 4;
 
 /// What a volume is made with; fixed for good.
 #[derive(Clone, Debug)]
@@ -56,6 +57,24 @@ pub struct WriterOptions {
 impl Default for WriterOptions {
     fn default() -> Self {
         Self { max_unacked_bytes: 32 << 20, max_straggler_bytes: 64 << 20 }
+    }
+}
+
+/// How a volume is opened.
+#[derive(Clone, Debug, Default)]
+pub struct OpenOptions {
+    /// How it is written.
+    pub writer: WriterOptions,
+    /// The nodes that have joined the cluster. Those that the volume's record names need not be among them.
+    pub nodes: Vec<(NodeId, Zone)>,
+    /// An opening that takes long returns as soon as pages can be read, and goes on in the background. Commits wait for it, and
+    /// for this time more: the read lease that silent segments may have given to the writer before.
+    pub early_reads: Option<Duration>,
+}
+
+impl From<WriterOptions> for OpenOptions {
+    fn from(writer: WriterOptions) -> Self {
+        Self { writer, ..Self::default() }
     }
 }
 
@@ -98,9 +117,12 @@ impl Receiver {
             messages.retain(|message| !reader.take(message));
         }
         if let Some(core) = self.shared.core.get() {
-            core.take(messages);
-            messages.clear();
-            return;
+            if !core.is_recovering.load(Ordering::Acquire) {
+                core.take(messages);
+                messages.clear();
+                return;
+            }
+            messages.retain(|message| !core.take_while_recovering(message));
         }
         // It answers nothing that an opening has asked, and is repeated.
         messages.retain(|message| !crate::disk_full::is_low_notice(message));
@@ -110,7 +132,10 @@ impl Receiver {
 
     /// Hands `send` what is to be sent, under the volume's lock. Returns whether `max_bytes` kept something back.
     pub fn load(&self, load: Load<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
-        self.shared.core.get().is_some_and(|core| core.load(load, send))
+        self.shared
+            .core
+            .get()
+            .is_some_and(|core| !core.is_recovering.load(Ordering::Acquire) && core.load(load, send))
     }
 
     /// The lowest read point that may still be asked for.
@@ -157,6 +182,18 @@ impl Receiver {
         if let Some(core) = self.shared.core.get() {
             core.end(VolumeError::Unavailable(reason));
         }
+    }
+
+    /// Ends an opening that has not returned, and every later one.
+    pub fn cancel_opening(&self) {
+        if self.shared.core.get().is_none() {
+            self.fail("the opening was cancelled".into());
+        }
+    }
+
+    /// For when the core can be found: who comes or goes from here on tells it.
+    fn tell_unreachable(&self, core: &Core) {
+        self.shared.unreachable.lock().iter().for_each(|node| core.set_reachable(*node, false));
     }
 
     /// Waits for a message until the deadline.
@@ -216,41 +253,55 @@ impl Volume {
         Self::open(options, metadata, transport, receiver)
     }
 
+    /// Whether the opening goes on in the background, so that nothing becomes durable yet.
+    pub fn is_recovering(&self) -> bool {
+        self.core.is_recovering.load(Ordering::Acquire)
+    }
+
     /// Opens a volume: takes the next epoch, seals, recovers, voids. There is no redo replay.
     ///
     /// # Errors
     /// When there is no volume, another opener is faster, or too few segments answer.
     pub fn open(
-        options: WriterOptions,
+        options: impl Into<OpenOptions>,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
         receiver: &Receiver,
     ) -> Result<Self, OpenError> {
-        let record = take_epoch(&*metadata)?;
-        let memberships = read_groups(&*metadata, record.groups)?;
-        if memberships.is_empty() {
-            return Err(OpenError::Absent);
-        }
-        let changes = Changes::new(&record);
-        let mut opening = OpeningCore::start(record.volume_epoch, record.allocation_limit, memberships);
-        run_opening(&mut opening, &changes, &*metadata, &*transport, receiver)?;
+        let (options, mut retries): (OpenOptions, _) = (options.into(), 0..RETRIES);
+        let (record, changes, recovery) = loop {
+            let record = take_epoch(&*metadata)?;
+            let changes = Changes::new(&record);
+            let mut recovery =
+                Recovery::begin(&record, &options, metadata.clone(), transport.clone(), receiver.clone())?;
+            match recovery.run(&changes, options.early_reads.is_some()) {
+                Ok(()) => break (record, changes, recovery),
+                Err(error) if recovery.was_misled() && retries.next().is_some() => {
+                    tracing::warn!(%error, "the opening begins again");
+                    Self::verify_layout(&options.nodes, &*metadata, &*transport, receiver)?;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        let WriterOptions { max_unacked_bytes, max_straggler_bytes } = options.writer;
         let geometry = VolumeGeometry::new(record.segment_pages)
             .ok_or_else(|| MetadataError::Damaged("the volume's segments have no pages".into()))?;
-        let start = opening.writer_start(geometry, options.max_unacked_bytes, options.max_straggler_bytes);
-        let writer = WriterCore::open(start.expect("the opening is done"));
+        let start = recovery.opening.writer_start(geometry, max_unacked_bytes, max_straggler_bytes);
+        let writer = WriterCore::open(start.expect("the volume is readable"));
         let core = Arc::new(Core::new(writer, &record, transport, metadata, changes));
+        core.is_recovering.store(!recovery.is_done(), Ordering::SeqCst);
         if receiver.shared.core.set(Arc::clone(&core)).is_err() {
             panic!("a receiver serves one volume");
         }
-        // Looked at after the core can be found: who comes or goes from here on tells it.
-        let unreachable = receiver.shared.unreachable.lock();
-        unreachable.iter().for_each(|node| core.set_reachable(*node, false));
-        drop(unreachable);
+        receiver.tell_unreachable(&core);
         if let Some(reason) = receiver.failure() {
             core.end(VolumeError::Unavailable(reason));
         }
         core.ring();
-        membership::start(&core);
+        match recovery.is_done() {
+            true => membership::start(&core),
+            false => recovery.finish_behind(Arc::clone(&core), options.early_reads.unwrap_or_default())?,
+        }
         Ok(Self::new(core))
     }
 }
@@ -277,15 +328,19 @@ fn create_first_group(
         counters,
         groups: Vec::new(),
     };
-    let wait = |_: &Requests, deadline| match (receiver.next(deadline), receiver.failure()) {
-        (Some(Message::Status(status)), _) => Ok(vec![status.from.segment]),
+    let wait = |deadline| match (receiver.next(deadline), receiver.failure()) {
         (Some(Message::Refused(refused)), _) => Err(VolumeError::Unavailable(refused.reason.to_string())),
         (_, Some(reason)) => Err(VolumeError::Unavailable(reason)),
-        _ => Ok(Vec::new()),
+        (message, None) => Ok(Vec::from_iter(message)),
     };
     let grow = || {
-        Ok(Growth::begin(metadata, &layout, history, has_tails)?
-            .run(metadata, transport, &layout, wait)??)
+        Ok(Growth::begin(metadata, &layout, history, has_tails)?.run(
+            metadata,
+            transport,
+            &layout,
+            |_| (),
+            wait,
+        )??)
     };
     grow().map(drop).map_err(into_open_error)
 }
@@ -294,82 +349,10 @@ fn create_first_group(
 fn take_epoch(metadata: &dyn MetadataStore) -> Result<VolumeRecord, OpenError> {
     let stored = metadata.read(VOLUME_KEY)?.ok_or(OpenError::Absent)?;
     let mut record = VolumeRecord::decode(&stored.value)?;
-    record.volume_epoch = record.volume_epoch.next();
+    VolumeCounters { volume_epoch: record.volume_epoch, next_segment: record.next_segment, .. } =
+        record.counters().for_next_writer();
     metadata.compare_and_set(VOLUME_KEY, Some(stored.revision), &record.encode())?;
     Ok(record)
-}
-
-/// Carries the opening machine's messages until it is done.
-fn run_opening(
-    opening: &mut OpeningCore,
-    changes: &Changes,
-    metadata: &dyn MetadataStore,
-    transport: &dyn Transport,
-    receiver: &Receiver,
-) -> Result<(), OpenError> {
-    let mut headway = headway::Headway::new(Instant::now());
-    let mut nodes = nodes_of(opening);
-    let mut next_tick = Instant::now() + TICK;
-    loop {
-        while let Some((to, message)) = opening.poll_output() {
-            if let Some(node) = nodes.get(&to.segment) {
-                transport.send(*node, message);
-            }
-        }
-        match opening.state() {
-            OpeningState::Open => return Ok(()),
-            OpeningState::Fenced(by) => return Err(OpenError::Overtaken { by: *by }),
-            // The next tick adopts it.
-            OpeningState::Stuck(Undecided::NewerMembership(_)) => {}
-            OpeningState::Stuck(undecided) => return Err(undecided.clone().into()),
-            OpeningState::Sealing | OpeningState::Copying | OpeningState::Voiding => {}
-        }
-        if receiver.failure().is_some() || headway.moved_at.elapsed() >= GIVE_UP_AFTER {
-            return Err(unavailable(receiver, &describe_standstill(opening)));
-        }
-        match receiver.next(next_tick) {
-            Some(message) => {
-                headway.note(&message, Instant::now());
-                changes.on_message(&message);
-                opening.on_message(&message);
-            }
-            None => {
-                opening.on_tick();
-                let unreachable = receiver.shared.unreachable.lock().clone();
-                if changes.tick_opening(opening, &unreachable, metadata, transport) {
-                    (nodes, headway.moved_at) = (nodes_of(opening), Instant::now());
-                }
-                next_tick = Instant::now() + TICK;
-            }
-        }
-    }
-}
-
-fn nodes_of(opening: &OpeningCore) -> HashMap<SegmentId, NodeId> {
-    let members = opening.reports().into_iter().flat_map(|group| group.membership.members());
-    members.map(|member| (member.segment, member.node)).collect()
-}
-
-/// What an opening waits for, and what the operator can do about it.
-fn describe_standstill(opening: &OpeningCore) -> String {
-    let Some((pg, group)) = opening.short_groups().next() else {
-        return format!("recovery stands at {:?}", opening.state());
-    };
-    let votes = |segment| group.reports.iter().any(|r| r.from.segment == segment && r.joined && r.is_sound());
-    let missing = group.membership.members().iter().filter(|member| !votes(member.segment));
-    let missing: Vec<String> = missing.map(|member| member.node.to_string()).collect();
-    let remedy = match group.membership.read().is_met(votes) {
-        true => "start them with empty disks, or add other nodes and drain these (redoubt ctl node)",
-        false => "restore a backup, or see redoubt salvage",
-    };
-    format!(
-        "recovery stands at Sealing: protection group {pg} lacks its segments on nodes {}; if they are lost for good, {remedy}",
-        missing.join(", ")
-    )
-}
-
-fn unavailable(receiver: &Receiver, what: &str) -> OpenError {
-    OpenError::Unavailable(receiver.failure().unwrap_or_else(|| what.to_owned()))
 }
 
 fn into_open_error(error: VolumeError) -> OpenError {

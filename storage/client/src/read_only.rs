@@ -43,7 +43,7 @@ struct Layout {
 impl Layout {
     /// Whether it comes from a stale store.
     fn is_behind(&self, known: &Self) -> bool {
-        self.volume_epoch < known.volume_epoch || self.groups.len() < known.groups.len()
+        (self.volume_epoch, self.groups.len()) < (known.volume_epoch, known.groups.len())
     }
 
     fn read(metadata: &dyn MetadataStore) -> Result<Self, VolumeError> {

@@ -353,7 +353,11 @@ impl Source for Core {
         let mut views: Vec<_> = writer.segments(pg).collect();
         // Who is known to be complete goes first; the rest may still be asked. Among equals take turns.
         let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
-        take_turns(&mut views, stripe, |view| (!view.ready, is_tail(view.segment), view.scl < needed));
+        let is_away =
+            |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable.contains(node));
+        take_turns(&mut views, stripe, |view| {
+            ((!view.ready).then(|| is_away(view.segment)), is_tail(view.segment), view.scl < needed)
+        });
         let targets = views.iter().filter_map(|view| {
             let address = Address { pg, segment: view.segment };
             let node = *writing.nodes.get(&view.segment)?;

@@ -1,16 +1,25 @@
-//! Adding a protection group: reserve segment numbers, create the segments, store the membership, count the group.
+//! Adding a protection group: reserve segment numbers, create the segments, activate them, have group 0 confirm the writer's
+//! epoch, store the membership, count the group.
 //!
-//! The group exists once the volume's record counts it. After a write whose outcome is unknown the machine reads the store
-//! again. Such a write may also land later, so the driver keeps the machine until it has ended.
+//! After the confirmation every later opener finds the group, whatever the store says (rule 26). After a write whose outcome is
+//! unknown the machine reads the store again. Such a write may also land later, so the driver keeps the machine until it has ended.
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
+use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
 use crate::geometry::{Member, Membership};
-use crate::ids::{NodeId, SegmentId, Zone};
+use crate::history::History;
+use crate::ids::{NodeId, RequestId, SegmentId, Zone};
+use crate::membership::MembershipCore;
+use crate::message::{Address, AskStatus, CreateSegment, Message, WriteHistory};
 use crate::planted::{Bugs, Planted};
 use crate::quorum::QuorumError;
+use crate::replacement::NewSegment;
+use crate::survey::VolumeLayout;
+use crate::writer::WriterCore;
 
 const RESEND_MS: u64 = 1000;
 /// How long the remaining nodes are waited for once a write quorum has its segments.
@@ -18,6 +27,8 @@ const STRAGGLERS_MS: u64 = 2000;
 const GIVE_UP_MS: u64 = 30_000;
 /// Segment numbers skipped when a stale record is corrected: nodes that are down may hold some that nobody has reported.
 const SKIPPED_SEGMENTS: u64 = 1 << 20;
+/// Each volume epoch has its own segment numbers, so that a store that went back gives two writers different ones.
+const SEGMENTS_PER_EPOCH: u64 = 1_000_000_000;
 
 /// The numbers in the volume's record that only rise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,12 +52,19 @@ impl VolumeCounters {
             || self.groups < known.groups
     }
 
+    /// What an opener writes to take its epoch.
+    pub fn for_next_writer(self) -> Self {
+        let volume_epoch = self.volume_epoch.next();
+        let next_segment = self.next_segment.max(volume_epoch.get().saturating_mul(SEGMENTS_PER_EPOCH));
+        Self { volume_epoch, next_segment, ..self }
+    }
+
     /// What a store that is behind is corrected to.
     pub fn raised_to(self, known: Self) -> Self {
         Self {
             volume_epoch: self.volume_epoch.max(known.volume_epoch),
             next_segment: self.next_segment.max(known.next_segment).saturating_add(SKIPPED_SEGMENTS),
-            groups: self.groups.max(known.groups),
+            groups: (self.volume_epoch, self.groups).max((known.volume_epoch, known.groups)).1,
         }
     }
 }
@@ -62,9 +80,9 @@ pub enum GrowthStep {
     WriteVolume(VolumeCounters),
     /// Write the group's key, then call [`GrowthCore::on_written`].
     WriteGroup(Arc<Membership>),
-    /// Ask every member's node to create its segment.
-    Create(Arc<Membership>),
-    /// Wait for [`GrowthCore::on_created`], at most until this time.
+    /// Send these.
+    Send(Vec<(NodeId, Message)>),
+    /// Wait for [`GrowthCore::on_message`], at most until this time.
     Wait(u64),
     /// The store is stale: write the writer's own layout back.
     RestoreLayout,
@@ -79,43 +97,80 @@ pub enum GrowthError {
     Fenced(VolumeEpoch),
     /// Another process has counted a group of this number.
     Overtaken,
-    /// Too few nodes created their segments. Another machine may try again.
+    /// Too few nodes have answered. Another machine may try again.
     TooFewNodes,
     /// The nodes do not make a membership.
     Nodes(QuorumError),
+}
+
+/// What the segments are being asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Round {
+    Create,
+    Activate,
+    Confirm,
 }
 
 /// See the module.
 #[derive(Debug)]
 pub struct GrowthCore {
     known: VolumeCounters,
+    new: NewSegment,
+    history: Arc<History>,
     nodes: Vec<(NodeId, Zone)>,
+    /// The nodes that hold segments of other groups.
+    holders: BTreeSet<NodeId>,
+    /// Nothing in a new volume.
+    first_group: Option<Arc<Membership>>,
     has_tails: bool,
     step: GrowthStep,
     /// The record as last read.
     stored: VolumeCounters,
     membership: Option<Arc<Membership>>,
-    created: Vec<SegmentId>,
-    creating_since_ms: Option<u64>,
+    round: Round,
+    round_since_ms: Option<u64>,
+    answered: BTreeSet<SegmentId>,
     is_named: bool,
     bugs: Bugs,
 }
 
 impl GrowthCore {
-    /// Adds group number `known.groups` on these nodes. `known` is what the writer knows without asking the store.
-    pub fn new(known: VolumeCounters, nodes: Vec<(NodeId, Zone)>, has_tails: bool) -> Self {
+    /// Adds a group on these nodes to the layout that the writer knows. No other machine has used `request`.
+    pub fn new(
+        layout: &VolumeLayout,
+        history: Arc<History>,
+        request: RequestId,
+        nodes: Vec<(NodeId, Zone)>,
+        has_tails: bool,
+    ) -> Self {
         Self {
-            known,
+            known: layout.counters,
+            new: NewSegment { volume: layout.volume, segment_pages: layout.segment_pages, request },
+            history,
             nodes,
+            holders: layout
+                .groups
+                .iter()
+                .flat_map(|group| group.members())
+                .map(|member| member.node)
+                .collect(),
+            first_group: layout.groups.first().cloned(),
             has_tails,
             step: GrowthStep::ReadVolume,
-            stored: known,
+            stored: layout.counters,
             membership: None,
-            created: Vec::new(),
-            creating_since_ms: None,
+            round: Round::Create,
+            round_since_ms: None,
+            answered: BTreeSet::new(),
             is_named: false,
             bugs: Bugs::default(),
         }
+    }
+
+    /// To be called before each step in an open volume: group 0 may change, and both machines take segment numbers.
+    pub fn keep_up(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
+        self.first_group = writer.membership(PgId::new(0)).cloned();
+        self.known.next_segment = members.reserve_segments_below(self.known.next_segment);
     }
 
     /// Switches a wrong variant on.
@@ -133,18 +188,13 @@ impl GrowthCore {
     pub fn next_step(&mut self, now_ms: u64) -> GrowthStep {
         match (&self.step, self.membership.clone()) {
             (&GrowthStep::Wait(resend_ms), Some(membership)) => {
-                let waited_ms = now_ms.saturating_sub(*self.creating_since_ms.get_or_insert(now_ms));
-                // A new volume starts with all its copies.
-                let has_quorum = self.known.groups > 0
-                    && (membership.write().is_met(|segment| self.created.contains(&segment))
-                        || self.bugs.has(Planted::GroupCountedWithoutQuorum));
-                if self.created.len() == self.nodes.len() || has_quorum && waited_ms >= STRAGGLERS_MS {
-                    self.step = GrowthStep::ReadGroup;
-                } else if waited_ms >= GIVE_UP_MS {
-                    self.step = GrowthStep::Done(Err(GrowthError::TooFewNodes));
+                let waited_ms = now_ms.saturating_sub(*self.round_since_ms.get_or_insert(now_ms));
+                if self.end_round(&membership, waited_ms) {
+                    (self.round_since_ms, self.answered) = (None, BTreeSet::new());
+                    return self.next_step(now_ms);
                 } else if now_ms >= resend_ms {
                     self.step = GrowthStep::Wait(now_ms + RESEND_MS);
-                    return GrowthStep::Create(membership);
+                    return GrowthStep::Send(self.questions(&membership));
                 }
             }
             (GrowthStep::RestoreLayout, _) => {
@@ -195,12 +245,92 @@ impl GrowthCore {
         };
     }
 
-    /// A node has durably created a segment.
-    pub fn on_created(&mut self, segment: SegmentId) {
-        let is_member = self.membership.as_ref().is_some_and(|own| own.member(segment).is_some());
-        if is_member && !self.created.contains(&segment) {
-            self.created.push(segment);
+    /// Takes a segment's answer.
+    pub fn on_message(&mut self, message: &Message) {
+        let (from, request, epoch) = match (self.round, message) {
+            (Round::Create | Round::Confirm, Message::Status(m)) => (m.from, m.request, m.volume_epoch),
+            (Round::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
+            _ => return,
+        };
+        if request != self.new.request
+            || from.pg != self.asked_group()
+            || !matches!(self.step, GrowthStep::Wait(_))
+        {
+            return;
         }
+        if epoch > self.known.volume_epoch {
+            self.step = GrowthStep::Done(Err(GrowthError::Fenced(epoch)));
+        }
+        self.answered.insert(from.segment);
+    }
+
+    fn asked_group(&self) -> PgId {
+        PgId::new(if self.round == Round::Confirm { 0 } else { self.known.groups })
+    }
+
+    fn questions(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
+        let (NewSegment { volume, segment_pages, request }, volume_epoch) =
+            (self.new, self.known.volume_epoch);
+        let question = |to| match self.round {
+            Round::Create => {
+                let history = match self.first_group {
+                    Some(_) => Arc::new(History::new(VolumeEpoch::ZERO)),
+                    None => Arc::clone(&self.history),
+                };
+                let membership = Arc::clone(new_group);
+                let create =
+                    CreateSegment { to, request, volume, segment_pages, volume_epoch, history, membership };
+                Message::CreateSegment(Box::new(create))
+            }
+            Round::Activate => Message::WriteHistory(WriteHistory {
+                to,
+                request,
+                volume_epoch,
+                history: Arc::clone(&self.history),
+            }),
+            Round::Confirm => Message::AskStatus(AskStatus { to, request }),
+        };
+        let asked = self.first_group.as_ref().filter(|_| self.round == Round::Confirm).unwrap_or(new_group);
+        let silent = asked.members().iter().filter(|member| !self.answered.contains(&member.segment));
+        silent.map(|m| (m.node, question(Address { pg: self.asked_group(), segment: m.segment }))).collect()
+    }
+
+    /// Returns whether the round is over.
+    fn end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
+        let has_answered = |segment| self.answered.contains(&segment);
+        let is_complete = new_group.members().iter().all(|member| has_answered(member.segment));
+        let is_holder =
+            |m: &Member| self.holders.contains(&m.node) || self.bugs.has(Planted::GrowthHiddenOnSpares);
+        let has_quorum = is_complete
+            || new_group.write().is_met(|s| has_answered(s) && new_group.member(s).is_some_and(is_holder))
+            || self.bugs.has(Planted::GroupCountedWithoutQuorum);
+        let (is_late, ask) = (waited_ms >= STRAGGLERS_MS, GrowthStep::Wait(0));
+        (self.round, self.step) = match (self.round, &self.first_group) {
+            // A new volume starts with all its copies, and its first opening activates them.
+            (round, None) if is_complete => (round, GrowthStep::ReadGroup),
+            (Round::Create, Some(_)) if is_complete || has_quorum && is_late => (Round::Activate, ask),
+            (Round::Activate, _) if has_quorum => (Round::Confirm, ask),
+            (Round::Confirm, Some(first))
+                if first.write().is_met(has_answered) || self.bugs.has(Planted::GrowthUnconfirmed) =>
+            {
+                (Round::Confirm, GrowthStep::ReadGroup)
+            }
+            // New nodes cannot stand in for silent ones. The group goes where group 0 is, and is balanced later.
+            (Round::Create | Round::Activate, Some(first))
+                if is_late && !new_group.members().iter().all(is_holder) =>
+            {
+                let mut members = first.members().to_vec();
+                members.retain(|member| first.alternatives()[0].write.names(member.segment));
+                members.sort_by_key(|member| !first.is_full(member.segment));
+                self.nodes = members.iter().map(|member| (member.node, member.zone)).collect();
+                self.holders.extend(members.iter().map(|member| member.node));
+                self.membership = None;
+                (Round::Create, GrowthStep::ReadVolume)
+            }
+            (round, _) if waited_ms >= GIVE_UP_MS => (round, GrowthStep::Done(Err(GrowthError::TooFewNodes))),
+            _ => return false,
+        };
+        true
     }
 
     fn first_read(&self) -> GrowthStep {

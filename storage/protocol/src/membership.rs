@@ -32,6 +32,8 @@ use repair::Repair;
 
 /// Segments that are moved at a time although they serve.
 const MOVES: usize = 4;
+/// No segment of an absent node is replaced while so many changes are under way. The node may return before their turn.
+const REBUILDS: usize = 16;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,6 +102,8 @@ struct Change {
     swaps: Vec<(SegmentId, Member)>,
     step: ChangeStep,
     begun_ms: u64,
+    /// The member whose node was away, if that is the only reason.
+    absent: Option<Member>,
 }
 
 /// See the module. One serves one volume epoch: first its opener, then its writer.
@@ -123,6 +127,10 @@ pub struct MembershipCore {
     /// Identities taken from the store for the next tick, and how many more the present one needs.
     identities: Range<u64>,
     identities_wanted: u64,
+    /// No lower identity may be taken, whatever the store says.
+    next_segment: u64,
+    /// The spares that this machine has made active.
+    activated: BTreeSet<NodeId>,
     /// Work for the store, which gets one request at a time.
     jobs: VecDeque<Job>,
     is_asking: bool,
@@ -151,6 +159,8 @@ impl MembershipCore {
             changes: BTreeMap::new(),
             identities: 0..0,
             identities_wanted: 0,
+            next_segment: 0,
+            activated: BTreeSet::new(),
             jobs: VecDeque::new(),
             is_asking: false,
             is_deposed: false,
@@ -174,6 +184,12 @@ impl MembershipCore {
                 .retain(|node, _| before.active.contains_key(node) || !now.active.contains_key(node));
         }
         self.pool = pool;
+    }
+
+    /// Notes that the segment numbers below this one are taken. Returns the lowest that is not known to be.
+    pub fn reserve_segments_below(&mut self, next_segment: u64) -> u64 {
+        self.next_segment = self.next_segment.max(next_segment);
+        self.next_segment
     }
 
     /// Tells the time, and to which nodes there is no connection. To be called before each tick.
@@ -280,15 +296,20 @@ impl MembershipCore {
             Some((reason, *member, self.destination(pg, newest, member, &[], loads)?))
         });
         if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason)
-            && (reason < ChangeReason::Drained || self.may_move())
+            && self.may_begin(reason)
         {
             loads.shift(leaving.node, node, newest.is_full(leaving.segment));
             self.begin_replacement(writer, pg, leaving, node, reason);
         }
     }
 
-    fn may_move(&self) -> bool {
-        self.changes.len() + (self.identities_wanted as usize) < MOVES
+    fn may_begin(&self, reason: ChangeReason) -> bool {
+        let under_way = self.changes.len() + self.identities_wanted as usize;
+        match reason {
+            ChangeReason::Lost => true,
+            ChangeReason::Away => under_way < REBUILDS,
+            ChangeReason::Drained | ChangeReason::Rebalanced => under_way < MOVES,
+        }
     }
 
     fn begin_replacement(
@@ -305,10 +326,13 @@ impl MembershipCore {
         let swaps = alloc::vec![(leaving.segment, Member { join_point: core.join_point(), ..joining })];
         self.outputs.push_back(MembershipOutput::Replacing(pg, leaving, joining, reason));
         self.add_change(pg, Kind::Replacement(core), swaps, ChangeStep::Creating);
+        self.changes
+            .entry(pg)
+            .and_modify(|change| change.absent = (reason == ChangeReason::Away).then_some(leaving));
     }
 
     fn add_change(&mut self, pg: PgId, kind: Kind, swaps: Vec<(SegmentId, Member)>, step: ChangeStep) {
-        self.changes.insert(pg, Change { kind, swaps, step, begun_ms: self.now_ms });
+        self.changes.insert(pg, Change { kind, swaps, step, begun_ms: self.now_ms, absent: None });
     }
 
     /// Returns whether the change goes on.
@@ -323,6 +347,10 @@ impl MembershipCore {
         let is_drained = change.step == ChangeStep::Filling && self.is_drained(joining.node);
         if is_late || is_lost || is_drained || self.is_away_for(joining.node, self.patience_ms) {
             self.failed_at_ms.insert(joining.node, self.now_ms);
+            core.give_up();
+        }
+        let is_back = |old: Member| self.reason_to_leave(pg, &old).is_none() && writer.has_joined(pg, &old);
+        if change.absent.is_some_and(is_back) {
             core.give_up();
         }
         change.step = match core.next_step(writer) {

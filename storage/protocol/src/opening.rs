@@ -4,6 +4,8 @@
 //! carries messages; everything else is decided here and in `recovery`. Every message is idempotent and is
 //! sent again by `on_tick` until it is answered.
 
+mod checking;
+mod early_reads;
 mod sealing;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -17,7 +19,7 @@ use crate::message::*;
 use crate::planted::Bugs;
 #[cfg(any(test, feature = "planted-bugs"))]
 use crate::planted::Planted;
-use crate::recovery::{Decision, GroupReports, Undecided, decide_with, live_scl};
+use crate::recovery::{Decision, GroupReports, Promises, Undecided, decide_with, live_scl};
 use crate::refusal::Refusal;
 use crate::writer::{GroupStart, WriterStart};
 
@@ -38,7 +40,7 @@ pub enum OpeningState {
     Voiding,
     /// Done: a writer may start.
     Open,
-    /// A newer epoch exists: another opener has overtaken this one.
+    /// Another opener has a newer epoch, or may have the same one.
     Fenced(VolumeEpoch),
     /// Nothing can be decided on these reports; `MembershipCore::tick_opening` resolves `NewerMembership`.
     Stuck(Undecided),
@@ -54,6 +56,8 @@ struct Candidate {
     history_epoch: VolumeEpoch,
     membership_epoch: MembershipEpoch,
     clean: bool,
+    /// Whether it holds a history from this opener.
+    serves_reads: bool,
     /// Whether a copy to it is under way since the last tick.
     busy: bool,
     /// For how many ticks it is left alone, because it is being given images.
@@ -76,6 +80,11 @@ pub struct OpeningCore {
     decision: Option<Decision>,
     is_sealed: bool,
     is_held: bool,
+    check: Option<checking::Check>,
+    wants_early_reads: bool,
+    /// The decision is final, sealed or not.
+    reads_early: bool,
+    is_history_held: bool,
     /// Which segment the records asked for with a request are to be sent to.
     copies: BTreeMap<RequestId, Address>,
     next_request: u64,
@@ -95,12 +104,18 @@ impl OpeningCore {
         allocation_limit: u64,
         memberships: Vec<Arc<Membership>>,
     ) -> OpeningCore {
+        let mut core = Self::new(epoch, allocation_limit, memberships);
+        core.send_missing();
+        core
+    }
+
+    fn new(epoch: VolumeEpoch, allocation_limit: u64, memberships: Vec<Arc<Membership>>) -> OpeningCore {
         assert!(!memberships.is_empty(), "a volume has at least one protection group");
         let groups = memberships.into_iter().map(|membership| Group {
             candidates: membership.members().iter().map(|m| Candidate::new(m.segment)).collect(),
             reports: GroupReports { membership, reports: Vec::new() },
         });
-        let mut core = OpeningCore {
+        OpeningCore {
             epoch,
             allocation_limit,
             groups: groups.collect(),
@@ -108,14 +123,16 @@ impl OpeningCore {
             decision: None,
             is_sealed: false,
             is_held: false,
+            check: None,
+            wants_early_reads: false,
+            reads_early: false,
+            is_history_held: false,
             copies: BTreeMap::new(),
             next_request: 1,
             ticks: 0,
             outputs: VecDeque::new(),
             bugs: Bugs::default(),
-        };
-        core.send_missing();
-        core
+        }
     }
 
     /// Plants a wrong variant, for the tests that must notice it.
@@ -148,6 +165,9 @@ impl OpeningCore {
     /// waits for every segment's report until the next tick, then is content with quorums.
     pub fn on_tick(&mut self) {
         self.ticks += 1;
+        self.survey().into_iter().for_each(|survey| survey.on_tick());
+        self.check_groups();
+        self.try_early_reads();
         if self.state == OpeningState::Sealing {
             self.try_decide();
         } else if self.state == OpeningState::Copying && !self.is_sealed {
@@ -167,6 +187,7 @@ impl OpeningCore {
             Message::SealReport(report) => self.on_report(report),
             Message::HistoryWritten(written) => self.on_history_written(written),
             Message::MembershipWritten(written) => self.on_membership_written(written),
+            Message::Held(held) => self.on_held(held),
             Message::Records(records) => self.on_records(records),
             Message::AppendAck(ack) => self.on_copied(ack),
             Message::Refused(refused) => self.on_refused(refused),
@@ -224,7 +245,7 @@ impl OpeningCore {
     }
 
     fn on_report(&mut self, report: &SealReport) {
-        let epoch = self.epoch;
+        let (epoch, is_contested) = (self.epoch, self.is_contested_by(report));
         let base = self.decision.as_ref().map(|d| Arc::clone(&d.base_history));
         let Some(group) = self.groups.get_mut(report.from.pg.get() as usize) else { return };
         let known = group.reports.reports.iter().any(|r| r.from == report.from);
@@ -232,11 +253,18 @@ impl OpeningCore {
             return;
         }
         let Some(candidate) = group.candidate(report.from.segment) else { return };
+        if is_contested {
+            self.state = OpeningState::Fenced(epoch);
+            return self.outputs.clear();
+        }
         candidate.history_epoch = report.history.epoch();
         candidate.membership_epoch = report.membership.epoch();
         candidate.clean = report.is_sound();
         candidate.scl = base.and_then(|base| live_scl(report, &base));
         group.reports.reports.push(report.clone());
+        if report.from.pg == PgId::new(0) {
+            self.check_groups();
+        }
         match self.state {
             OpeningState::Sealing if self.everyone_reported() => self.try_decide(),
             // Too late to be heard, but another place to copy to.
@@ -250,23 +278,34 @@ impl OpeningCore {
     }
 
     fn try_decide(&mut self) {
+        if self.decide(Promises::WriteQuorum) {
+            self.go_on_copying();
+        }
+    }
+
+    /// Returns whether the reports allow a decision.
+    fn decide(&mut self, promises: Promises) -> bool {
         let reports: Vec<GroupReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
-        match decide_with(self.epoch, self.allocation_limit, &reports, self.bugs) {
+        match decide_with(self.epoch, self.allocation_limit, &reports, promises, self.bugs) {
             Ok(decision) => {
                 for group in &mut self.groups {
                     group.read_under(&decision);
                 }
                 self.decision = Some(decision);
                 self.state = OpeningState::Copying;
-                self.go_on_copying();
+                return true;
             }
             Err(Undecided::TooFewReports(_)) => {}
             Err(undecided) => self.state = OpeningState::Stuck(undecided),
         }
+        false
     }
 
     fn go_on_copying(&mut self) {
         if !self.try_end_sealing() {
+            if self.reads_early && self.state == OpeningState::Copying {
+                self.send_copies();
+            }
             return;
         }
         let Some(decision) = &self.decision else { return };
@@ -285,8 +324,15 @@ impl OpeningCore {
             OpeningState::Copying if !self.is_sealed => {
                 self.send_seals();
                 self.send_memberships();
+                if self.reads_early {
+                    self.send_copies();
+                }
             }
-            OpeningState::Copying => self.send_copies(),
+            OpeningState::Copying => {
+                self.send_seals_if_short();
+                self.send_copies();
+            }
+            OpeningState::Voiding if self.is_history_held => {}
             OpeningState::Voiding => self.send_histories(),
             OpeningState::Open | OpeningState::Fenced(_) | OpeningState::Stuck(_) => {}
         }
@@ -295,17 +341,20 @@ impl OpeningCore {
     fn send_seals(&mut self) {
         let volume_epoch = self.epoch;
         for to in self.addresses(|g, c| !g.has_reported(c.segment)) {
-            let request = self.take_request();
+            let request = self.check.as_ref().map(|check| check.claim).unwrap_or_else(|| self.take_request());
             self.outputs.push_back((to, Message::Seal(Seal { to, request, volume_epoch })));
         }
     }
 
-    /// Step 5, rule 11. Segments that have not reported are asked again: they are places to copy to.
+    /// Step 5, rule 11.
     fn send_copies(&mut self) {
-        self.send_seals_if_short();
         let Some(decision) = self.decision.clone() else { return };
         let base = decision.base_history.epoch();
-        for to in self.addresses(|g, c| g.has_reported(c.segment) && !c.busy && c.clean) {
+        // The new segments of a repair get nothing before the sealing is over (rule 20).
+        let may_get = |g: &Group, segment| {
+            g.reports.reports.iter().any(|r| r.from.segment == segment && (r.joined || self.is_sealed))
+        };
+        for to in self.addresses(|g, c| may_get(g, c.segment) && !c.busy && c.clean) {
             let group = &self.groups[to.pg.get() as usize];
             let tail = decision.tails[to.pg.get() as usize];
             let source = group.source(tail, base, self.ticks);
@@ -314,6 +363,7 @@ impl OpeningCore {
             };
             let message = match candidate.scl {
                 scl if candidate.history_epoch < base
+                    || self.reads_early && !candidate.serves_reads
                     || (candidate.history_epoch > base && scl < Some(tail)) =>
                 {
                     // It missed whole writers and must let go of what was voided meanwhile; or it holds the
@@ -339,6 +389,7 @@ impl OpeningCore {
         }
     }
 
+    /// Segments that have not reported are asked again: they are places to copy to.
     fn send_seals_if_short(&mut self) {
         if self.ticks > 0 {
             self.send_seals();
@@ -416,6 +467,9 @@ impl OpeningCore {
             return;
         }
         let Some(candidate) = group.candidate(written.from.segment) else { return };
+        if !core::mem::replace(&mut candidate.serves_reads, true) && self.reads_early {
+            candidate.busy = false;
+        }
         // Once it holds this recovery's history, an answer about the base one is an old answer.
         if written.history_epoch != candidate.history_epoch && candidate.history_epoch < epoch {
             candidate.history_epoch = written.history_epoch;
@@ -447,14 +501,14 @@ impl OpeningCore {
         request
     }
 
-    /// Where a writer begins, once the state is `Open` (step 7); nothing before.
+    /// Where a writer begins, once the volume is readable (step 7). It may send nothing before the state is `Open`.
     pub fn writer_start(
         &self,
         geometry: VolumeGeometry,
         max_unacked_bytes: u64,
         max_straggler_bytes: u64,
     ) -> Option<WriterStart> {
-        let decision = self.decision.as_ref().filter(|_| self.state == OpeningState::Open)?;
+        let decision = self.decision.as_ref().filter(|_| self.is_readable())?;
         let groups = self.groups.iter().zip(&decision.tails).map(|(group, tail)| GroupStart {
             membership: Arc::clone(&group.reports.membership),
             tail: *tail,
@@ -481,6 +535,7 @@ impl Candidate {
             history_epoch: VolumeEpoch::ZERO,
             membership_epoch: MembershipEpoch::default(),
             clean: false,
+            serves_reads: false,
             busy: false,
             patience: 0,
         }

@@ -50,8 +50,30 @@ pub enum Planted {
     SurveyKeepsStoredEpoch,
     /// A survey ends while the silent nodes could hold a write quorum.
     SurveyEndsEarly,
-    /// A survey takes in a group that a later writer has left out.
-    AbandonedGroupAdopted,
+    /// Recovery starts from the history of an empty group that a later writer has left out.
+    AbandonedHistoryBelieved,
+    /// A survey keeps the store's attempt at a group although a later one was used.
+    AbandonedGroupKept,
+    /// An opener relies on the survey that came before its seals.
+    NoSurveyAfterSealing,
+    /// Growth does not ask group 0 whether the writer has been deposed.
+    GrowthUnconfirmed,
+    /// Growth counts on nodes that a survey takes for spares.
+    GrowthHiddenOnSpares,
+    /// A change of membership ignores the segment numbers that its epoch and its growth have reserved.
+    RepairReusesNumbers,
+    /// An opener counts promises that were made to another one with the same epoch.
+    EpochShared,
+    /// An opener serves reads of records that only part of its read quorum holds.
+    ReadBeforeCopied,
+    /// A segment that lacks the new history serves pages with records that it voids.
+    EarlyReadOfVoided,
+    /// A segment takes the images of one peer's range for all of them.
+    RangeTakenForAll,
+    /// Vacuum passes the snapshots of a reader that was given up before the barrier is logged.
+    VacuumBeforeBarrier,
+    /// A new writer logs no barrier for the readers that it does not know of.
+    NoBarrierAtStart,
     /// The voided range ends at the highest LSN seen rather than the highest that could exist.
     VoidOnlySeen,
     /// A segment serves a page although its SCL is below what the read point needs.

@@ -58,6 +58,17 @@ pub enum Undecided {
     /// The reports contradict each other or themselves; nothing may be written on their word.
     #[error("the reports of protection group {0} contradict each other")]
     Contradiction(PgId),
+    /// The nodes hold other groups than the recovery started with. It has to begin again with a survey.
+    #[error("the storage nodes hold other protection groups than recovery started with")]
+    OtherGroups,
+}
+
+/// Who must have promised in group 0 before a decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Promises {
+    WriteQuorum,
+    /// Enough for reads (rule 28).
+    ReadQuorum,
 }
 
 /// A voter's report as it reads under the base history.
@@ -76,17 +87,18 @@ pub fn decide(
     allocation_limit: u64,
     groups: &[GroupReports],
 ) -> Result<Decision, Undecided> {
-    decide_with(epoch, allocation_limit, groups, Bugs::default())
+    decide_with(epoch, allocation_limit, groups, Promises::WriteQuorum, Bugs::default())
 }
 
 pub(crate) fn decide_with(
     epoch: VolumeEpoch,
     allocation_limit: u64,
     groups: &[GroupReports],
+    promises: Promises,
     bugs: Bugs,
 ) -> Result<Decision, Undecided> {
     for (pg, group) in numbered(groups) {
-        check_group(pg, group, epoch, bugs)?;
+        check_group(pg, group, epoch, promises, bugs)?;
     }
     let base = base_history(groups, epoch, bugs);
     let mut voices = Vec::with_capacity(groups.len());
@@ -134,7 +146,13 @@ impl SealReport {
 
 /// Whether enough have reported for this group: a read quorum of voters, and for group 0 promises of a
 /// write quorum, so that two recoveries cannot both get past it (step 2).
-fn check_group(pg: PgId, group: &GroupReports, epoch: VolumeEpoch, bugs: Bugs) -> Result<(), Undecided> {
+fn check_group(
+    pg: PgId,
+    group: &GroupReports,
+    epoch: VolumeEpoch,
+    promises: Promises,
+    bugs: Bugs,
+) -> Result<(), Undecided> {
     if group.reports.iter().any(|r| r.volume_epoch != epoch || r.from.pg != pg) {
         return Err(Undecided::Contradiction(pg));
     }
@@ -146,7 +164,9 @@ fn check_group(pg: PgId, group: &GroupReports, epoch: VolumeEpoch, bugs: Bugs) -
     let votes = |s: SegmentId| voters(group, bugs).any(|r| r.from.segment == s);
     let promised = |s: SegmentId| group.reports.iter().any(|r| r.from.segment == s);
     let enough = group.membership.read().is_met(votes)
-        && (pg != PgId::new(0) || group.membership.write().is_met(promised));
+        && (pg != PgId::new(0)
+            || promises == Promises::ReadQuorum
+            || group.membership.write().is_met(promised));
     if enough { Ok(()) } else { Err(Undecided::TooFewReports(pg)) }
 }
 
@@ -155,7 +175,14 @@ fn check_group(pg: PgId, group: &GroupReports, epoch: VolumeEpoch, bugs: Bugs) -
 /// group; its range must not be believed, for it would kill what a later writer was acknowledged (rule 10).
 fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: Bugs) -> Arc<History> {
     let highest = |g: &GroupReports| voters(g, bugs).map(|r| r.history.epoch()).max();
-    let e = groups.iter().filter_map(highest).min().unwrap_or(VolumeEpoch::ZERO);
+    // An empty last group may be one that writers have opened without.
+    let is_empty =
+        |g| voters(g, bugs).all(|r| r.scl == Lsn::ZERO) && !bugs.has(Planted::AbandonedHistoryBelieved);
+    let witnesses = match groups {
+        [others @ .., last] if !others.is_empty() && is_empty(last) => others,
+        all => all,
+    };
+    let e = witnesses.iter().filter_map(highest).min().unwrap_or(VolumeEpoch::ZERO);
     let all = || groups.iter().flat_map(|g| voters(g, bugs)).map(|r| &r.history);
     if bugs.has(Planted::HistoryForgotten) {
         return Arc::new(History::new(VolumeEpoch::ZERO));

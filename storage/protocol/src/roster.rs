@@ -1,4 +1,7 @@
 //! The writer's list of its readers: what they still need, and when one is given up.
+//!
+//! A *barrier* is a record that a reader may pass only in the stream of the writer that logged it. So a reader that was given up
+//! cannot go on under a later writer, whatever the routers and the metadata store remember.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -45,6 +48,10 @@ pub struct Roster {
     /// Positions that some reader has not passed, with the bytes streamed before them.
     marks: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, Entry>,
+    /// For each barrier that is not in the log yet, the floors that hold vacuum until it is.
+    unlogged_barriers: VecDeque<Floors>,
+    /// How many of them the driver has been asked for.
+    requested_barriers: usize,
     bugs: Bugs,
 }
 
@@ -52,13 +59,28 @@ impl Roster {
     /// No readers, and a stream that begins at `head`.
     pub fn new(head: Floors, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (marks, readers, bugs) = Default::default();
-        Self { timeout_ms, max_lag_bytes, head, streamed_bytes: 0, marks, readers, bugs }
+        // For readers that this writer is not told of.
+        let unlogged_barriers = [Floors::default()].into();
+        Self {
+            timeout_ms,
+            max_lag_bytes,
+            head,
+            streamed_bytes: 0,
+            marks,
+            readers,
+            unlogged_barriers,
+            requested_barriers: 0,
+            bugs,
+        }
     }
 
     /// Plants a wrong variant, for the tests that must notice it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
+        if self.bugs.has(Planted::NoBarrierAtStart) {
+            self.unlogged_barriers.clear();
+        }
     }
 
     /// A new reader begins at the end of the stream.
@@ -117,7 +139,27 @@ impl Roster {
 
     /// A reader gets no further record, from this writer or a later one.
     pub fn remove(&mut self, reader: u64) {
+        self.unlogged_barriers.push_back(self.floors());
         self.readers.remove(&reader);
+    }
+
+    /// Whether the driver has to log one more barrier, and then call [`Roster::on_barrier_logged`].
+    pub fn poll_barrier(&mut self) -> bool {
+        let is_due = self.requested_barriers < self.unlogged_barriers.len();
+        self.requested_barriers += usize::from(is_due);
+        is_due
+    }
+
+    /// The oldest barrier that was asked for has its LSN.
+    pub fn on_barrier_logged(&mut self) {
+        self.unlogged_barriers.pop_front();
+        self.requested_barriers = self.requested_barriers.saturating_sub(1);
+    }
+
+    /// What vacuum must keep. The nodes' log need not wait for a barrier, because a read below the floor fails.
+    pub fn vacuum_floors(&self) -> Floors {
+        let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(Planted::VacuumBeforeBarrier));
+        held.copied().fold(self.floors(), Floors::lowest)
     }
 
     /// What must be kept for the readers, present and to come.

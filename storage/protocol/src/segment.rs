@@ -63,6 +63,8 @@ pub struct SegmentCore {
     promised: ControlState,
     unflushed_control: VecDeque<UnflushedControl>,
     next_control_token: u64,
+    /// The seal that an epoch was first promised to (rule 25). A restart forgets it.
+    first_seal: Option<Seal>,
     links: Links,
     unflushed: VecDeque<Unflushed>,
     next_token: u64,
@@ -105,6 +107,7 @@ impl SegmentCore {
             promised: control,
             unflushed_control: VecDeque::new(),
             next_control_token: 1,
+            first_seal: None,
             links: Links::starting_at(point.linked, point.persisted_vdl),
             unflushed: VecDeque::new(),
             next_token: 1,
@@ -580,4 +583,5 @@ mod outputs;
 mod promises;
 pub use outputs::{Output, Positions, RecordsFor, RestorePoint};
 mod reads;
+mod sources;
 mod tail;

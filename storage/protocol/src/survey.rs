@@ -3,6 +3,9 @@
 //! Every node is asked about every group that the store counts, and about further ones until a group has no segments.
 //! An epoch, a membership or a group that ever took a write is on a write quorum, so the survey waits until the silent
 //! nodes cannot hold one.
+//!
+//! There may have been several attempts to add a group. One that a writer may use is *activated* on a write quorum: its segments
+//! have a history (rule 26). No other attempt has a later history.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -10,7 +13,7 @@ use alloc::vec::Vec;
 use redoubt_page::{PgId, VolumeEpoch};
 
 use crate::SEGMENTS_PER_ZONE;
-use crate::geometry::Membership;
+use crate::geometry::{Member, Membership};
 use crate::growth::VolumeCounters;
 use crate::held::{AskHeld, Held, HeldSegment};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
@@ -61,14 +64,32 @@ impl Membership {
     pub fn supersedes(&self, other: &Membership) -> bool {
         (self.epoch(), self.last_segment()) > (other.epoch(), other.last_segment())
     }
+
+    /// Whether this one, which segments hold, is to be written over a stored one. The store may be a step ahead of them.
+    pub fn corrects(&self, stored: &Membership) -> bool {
+        self != stored && !(self.shares_segment_with(stored) && stored.epoch() > self.epoch())
+    }
+
+    fn shares_segment_with(&self, other: &Membership) -> bool {
+        self.members().iter().any(|member| other.member(member.segment).is_some())
+    }
+}
+
+impl VolumeLayout {
+    /// What the volume's record is corrected to after a survey, if it is wrong.
+    pub fn correction_of(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
+        let groups = self.counters.groups;
+        (stored.is_behind(self.counters) || stored.groups > groups)
+            .then(|| VolumeCounters { groups, ..stored.raised_to(self.counters) })
+    }
 }
 
 /// What the answers say of a group.
 enum Group {
     /// No writer uses it, or any later group.
     Absent,
-    /// It has no records. It is part of the volume if a later group is.
-    Empty(Arc<Membership>),
+    /// The store counts it, and knows as little of it as the nodes.
+    Lost,
     InUse(Arc<Membership>),
 }
 
@@ -78,6 +99,10 @@ pub struct SurveyCore {
     request: RequestId,
     stored: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
+    /// The nodes that a new group can have relied on, unless memberships have changed behind the store's back.
+    holders: BTreeSet<NodeId>,
+    /// Earlier groups are not asked about.
+    first: usize,
     /// By group. Nobody has reported a segment of the last one.
     answers: Vec<BTreeMap<NodeId, Option<HeldSegment>>>,
     asked: BTreeSet<(usize, NodeId)>,
@@ -89,9 +114,21 @@ impl SurveyCore {
     pub fn new(request: RequestId, nodes: &[(NodeId, Zone)], stored: StoredLayout) -> Self {
         let members = stored.groups.iter().flatten().flat_map(|group| group.members());
         let members = members.map(|member| (member.node, member.zone));
-        let nodes = nodes.iter().chain(&stored.active).copied().chain(members).collect();
+        let holders: BTreeMap<NodeId, Zone> = stored.active.iter().copied().chain(members).collect();
+        let nodes = nodes.iter().copied().chain(holders.clone()).collect();
         let answers = alloc::vec![BTreeMap::new(); stored.groups.len() + 1];
-        Self { request, stored, nodes, answers, asked: BTreeSet::new(), bugs: Bugs::default() }
+        let (holders, asked) = (holders.into_keys().collect(), BTreeSet::new());
+        Self { request, stored, nodes, holders, first: 0, answers, asked, bugs: Bugs::default() }
+    }
+
+    /// A survey of the volume's end, for [`SurveyCore::confirms_stored_groups`].
+    pub(crate) fn from_last_group(
+        request: RequestId,
+        nodes: &[(NodeId, Zone)],
+        stored: StoredLayout,
+        bugs: Bugs,
+    ) -> Self {
+        Self { first: stored.groups.len().saturating_sub(1), bugs, ..Self::new(request, nodes, stored) }
     }
 
     /// Switches a wrong variant on.
@@ -103,7 +140,7 @@ impl SurveyCore {
     /// The unanswered questions that have not been sent since the last tick.
     pub fn questions(&mut self) -> Vec<AskHeld> {
         let mut questions = Vec::new();
-        for (pg, answers) in self.answers.iter().enumerate() {
+        for (pg, answers) in self.answers.iter().enumerate().skip(self.first) {
             let to = Address { pg: PgId::new(pg as u32), segment: SegmentId::new(0) };
             for &node in self.nodes.keys() {
                 if !answers.contains_key(&node) && self.asked.insert((pg, node)) {
@@ -134,48 +171,60 @@ impl SurveyCore {
 
     /// The nodes that owe an answer.
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
-        self.nodes.keys().copied().filter(|node| self.answers.iter().any(|of| !of.contains_key(node)))
+        self.nodes
+            .keys()
+            .copied()
+            .filter(|node| self.answers[self.first..].iter().any(|of| !of.contains_key(node)))
     }
 
     /// The result, once enough nodes have answered.
     pub fn outcome(&self) -> Option<Surveyed> {
-        let counted = self.stored.groups.len();
-        let (mut groups, mut in_use) = (Vec::new(), counted);
-        for pg in 0..self.answers.len() {
-            let found = match pg < counted {
-                true => self.newest_membership(pg).map(Group::InUse),
-                false => Some(self.uncounted(pg)?),
+        let (groups, count) = self.groups()?;
+        Some(Surveyed { is_tentative: self.is_tentative(&groups), layout: self.layout(groups, count) })
+    }
+
+    /// Whether the stored last group is the volume's last, once enough nodes have answered.
+    pub(crate) fn confirms_stored_groups(&self, takes_tentative: bool) -> Option<bool> {
+        let (groups, _) =
+            self.groups().filter(|(groups, _)| takes_tentative || !self.is_tentative(groups))?;
+        Some(
+            matches!((&groups[..], self.stored_group(self.first)), ([last], Some(stored)) if last.shares_segment_with(stored)),
+        )
+    }
+
+    /// The memberships from the first group that is asked about, and how many groups the volume has.
+    fn groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
+        let (mut groups, mut has_changed) = (Vec::new(), self.stored.groups.is_empty());
+        for pg in self.first..self.answers.len() {
+            let group = match self.group(pg, has_changed)? {
+                Group::Absent => break,
+                Group::Lost => return Some((groups, self.stored.groups.len())),
+                Group::InUse(group) => group,
             };
-            match found {
-                None if !self.is_complete(pg) => return None,
-                None | Some(Group::Absent) => break,
-                Some(Group::Empty(membership)) => groups.push(membership),
-                Some(Group::InUse(membership)) => {
-                    groups.push(membership);
-                    in_use = groups.len();
-                }
+            let is_witnessed =
+                self.is_complete(pg) || !group.write().is_met(|segment| !self.has_reported(pg, segment));
+            if !is_witnessed && !self.bugs.has(Planted::SurveyEndsEarly) {
+                return None;
             }
+            has_changed |= group.epoch().get() > 1 && self.stored_group(pg) != Some(&group);
+            groups.push(group);
         }
-        groups.truncate(in_use);
-        let is_witnessed = |(pg, group): (usize, &Arc<Membership>)| {
-            self.is_complete(pg) || !group.write().is_met(|segment| !self.has_reported(pg, segment))
-        };
-        if !groups.iter().enumerate().all(is_witnessed) && !self.bugs.has(Planted::SurveyEndsEarly) {
-            return None;
-        }
+        let count = self.first + groups.len();
+        Some((groups, count))
+    }
+
+    fn is_tentative(&self, groups: &[Arc<Membership>]) -> bool {
+        let counted = self.stored.groups.len();
         let has_lost_segment = |(pg, group): (usize, &Arc<Membership>)| {
             group.members().iter().any(|member| self.answers[pg].get(&member.node) == Some(&None))
         };
         let is_unusual = counted == 0
             || self.answers.len() > counted + 1
-            || groups.iter().enumerate().any(has_lost_segment);
-        Some(Surveyed {
-            is_tentative: is_unusual && self.silent().next().is_some(),
-            layout: self.layout(groups),
-        })
+            || (self.first..).zip(groups).any(has_lost_segment);
+        is_unusual && self.silent().next().is_some()
     }
 
-    fn layout(&self, groups: Vec<Arc<Membership>>) -> Option<VolumeLayout> {
+    fn layout(&self, groups: Vec<Arc<Membership>>, count: usize) -> Option<VolumeLayout> {
         let first_group = groups.first()?;
         let first = self.held(0).find(|held| first_group.member(held.id).is_some())?;
         let all = || (0..self.answers.len()).flat_map(|pg| self.held(pg));
@@ -185,7 +234,7 @@ impl SurveyCore {
                 false => all().map(|held| held.volume_epoch).max()?,
             },
             next_segment: all().map(|held| held.membership.last_segment()).max()?.saturating_add(1),
-            groups: groups.len() as u32,
+            groups: count as u32,
         };
         Some(VolumeLayout { volume: first.volume, segment_pages: first.segment_pages, counters, groups })
     }
@@ -202,98 +251,98 @@ impl SurveyCore {
         self.answers[pg].len() == self.nodes.len()
     }
 
-    /// A segment is created with a membership that may never come into force, so a newcomer's word does not count.
-    fn newest_membership(&self, pg: usize) -> Option<Arc<Membership>> {
-        let mut newest = self.stored.groups.get(pg).cloned().flatten();
-        loop {
-            let is_newer = |held: &&HeldSegment| {
-                let own = &held.membership;
-                let is_settled = own.alternatives().iter().all(|pair| pair.write.names(held.id));
-                let Some(newest) = &newest else { return is_settled };
-                let is_unknown_to_store = own.last_segment() >= self.stored.counters.next_segment
-                    || held.has_records && own.epoch().get() == 1
-                    || pg >= self.stored.groups.len();
-                own.supersedes(newest)
-                    && (newest.member(held.id).is_some() || is_settled && is_unknown_to_store)
-            };
-            match self.held(pg).filter(|held| held.joined && !self.is_leftover(pg, held)).find(is_newer) {
-                Some(held) => newest = Some(Arc::clone(&held.membership)),
-                None => return newest,
-            }
-        }
+    fn stored_group(&self, pg: usize) -> Option<&Arc<Membership>> {
+        self.stored.groups.get(pg)?.as_ref()
     }
 
-    /// Whether a segment remains from a failed attempt, while a later writer used another.
-    fn is_leftover(&self, pg: usize, held: &HeldSegment) -> bool {
-        !held.has_records
-            && held.membership.epoch().get() == 1
-            && self.held(pg).any(|other| {
-                other.volume_epoch > held.volume_epoch
-                    && other.membership.member(held.id).is_none()
-                    && other.joined
-            })
-    }
-
-    /// Nothing while the answers leave it open.
-    fn uncounted(&self, pg: usize) -> Option<Group> {
-        if self.bugs.has(Planted::SurveyStopsAtStoredCount) {
+    /// Nothing while the answers leave it open. `has_changed` says that the store has missed a change of an earlier group.
+    fn group(&self, pg: usize, has_changed: bool) -> Option<Group> {
+        let counted = self.stored.groups.len();
+        if pg >= counted && self.bugs.has(Planted::SurveyStopsAtStoredCount) {
             return Some(Group::Absent);
         }
-        let unless_hidden = |found| (!self.silent_could_hold(pg)).then_some(found);
-        let Some(membership) = self.newest_membership(pg) else { return unless_hidden(Group::Absent) };
-        let members = || self.held(pg).filter(|held| membership.member(held.id).is_some());
-        let promised = members().map(|held| held.volume_epoch).max().unwrap_or(VolumeEpoch::ZERO);
-        let has_quorum = membership.write().is_met(|segment| self.has_reported(pg, segment));
-        let has_records = members().any(|held| held.has_records);
-        // A group that a later writer has left out must stay out: its old history would undo that writer's recovery.
-        if !self.bugs.has(Planted::AbandonedGroupAdopted) {
-            if promised < self.stored.counters.volume_epoch {
-                return unless_hidden(Group::Absent);
-            }
-            if self.held(0).any(|held| held.history_epoch > promised) {
-                // A recovery seals a read quorum of each of its groups, which only a write quorum is sure to meet.
-                let is_certain = has_quorum || self.is_complete(pg) || !self.has_records_from(pg);
-                return unless_hidden(Group::Absent).filter(|_| is_certain);
-            }
+        let has_records = self.held(pg).any(|held| held.has_records);
+        if !has_records && self.silent_could_hold(pg, has_changed) {
+            return None;
         }
-        if has_records {
-            return Some(Group::InUse(membership));
-        }
-        // A writer may have pages allocated in an empty group, and be about to write them.
-        let is_silent = |segment| {
-            membership.member(segment).is_some_and(|member| !self.answers[pg].contains_key(&member.node))
+        let Some(group) = self.newest_membership(pg) else {
+            return match pg < counted || has_records {
+                true => self.is_complete(pg).then_some(Group::Lost),
+                false => Some(Group::Absent),
+            };
         };
-        let is_current = |segment| members().any(|held| held.id == segment && held.volume_epoch == promised);
-        let may_have_been_counted = pg > 0
-            && membership.last_segment() >= self.stored.counters.next_segment
-            && membership.write().is_met(|segment| is_current(segment) || is_silent(segment))
-            && (self.held(0).all(|held| held.volume_epoch <= promised)
-                || self.bugs.has(Planted::AbandonedGroupAdopted));
-        match may_have_been_counted {
-            true => membership.read().is_met(is_current).then_some(Group::InUse(membership)),
-            false => unless_hidden(Group::Empty(membership)),
+        let has_successor = pg + 1 < counted || pg + 2 < self.answers.len();
+        let may_exist = |segment| {
+            let is_silent = |member: &Member| !self.answers[pg].contains_key(&member.node);
+            self.has_reported(pg, segment) || group.member(segment).is_some_and(is_silent)
+        };
+        // Only a later attempt shows that a counted group was given up. Its segments might as well have been lost.
+        let is_displaced = |stored: &Arc<Membership>| {
+            self.held(pg)
+                .any(|held| held.membership.epoch().get() == 1 && held.id.get() > stored.last_segment())
+        };
+        let is_counted = pg < counted && !self.stored_group(pg).is_some_and(is_displaced);
+        let is_used = has_records || has_successor || is_counted || group.read().is_met(may_exist);
+        Some(if is_used { Group::InUse(group) } else { Group::Absent })
+    }
+
+    fn newest_membership(&self, pg: usize) -> Option<Arc<Membership>> {
+        let stored = self.stored_group(pg).map(|stored| self.follow_changes(pg, stored));
+        // A segment is created with a membership that may never come into force, so a newcomer's word does not count.
+        let is_witness = |held: &&HeldSegment| {
+            let own = &held.membership;
+            let is_settled = own.member(held.id).is_none() || own.alternatives()[0].write.names(held.id);
+            held.joined && is_settled && held.history_epoch > VolumeEpoch::ZERO
+        };
+        let witness = self.held(pg).filter(is_witness).max_by_key(|held| {
+            (held.has_records, held.history_epoch, held.membership.epoch(), held.membership.last_segment())
+        });
+        let Some(witness) = witness else { return stored };
+        let found = self.follow_changes(pg, &witness.membership);
+        let is_ahead = |stored: &Arc<Membership>| match stored.shares_segment_with(&found) {
+            true => stored.epoch() > found.epoch(),
+            false if self.bugs.has(Planted::AbandonedGroupKept) => true,
+            // Every segment has moved since the witness last heard.
+            false => {
+                witness.has_records
+                    && stored.epoch() > found.epoch()
+                    && stored.last_segment() > found.last_segment()
+            }
+        };
+        stored.filter(is_ahead).or(Some(found))
+    }
+
+    /// The newest membership that the members of one after the other lead to.
+    fn follow_changes<'a>(&'a self, pg: usize, mut newest: &'a Arc<Membership>) -> Arc<Membership> {
+        while let Some(held) = self.held(pg).find(|held| {
+            held.joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
+        }) {
+            newest = &held.membership;
         }
+        Arc::clone(newest)
     }
 
-    fn has_records_from(&self, pg: usize) -> bool {
-        (pg..self.answers.len()).flat_map(|pg| self.held(pg)).any(|held| held.has_records)
-    }
-
-    /// Whether a write quorum of a new group fits on the nodes that have not answered. Drained nodes get no new groups.
-    /// Those that joined after the active ones may have become active since.
-    fn silent_could_hold(&self, pg: usize) -> bool {
-        let active = &self.stored.active;
-        let last_active = active.iter().map(|(node, _)| *node).max();
-        let places = |only_silent: bool| {
+    /// Whether a group that a writer uses could be on silent nodes only. It began with a write quorum on nodes that held other
+    /// groups, or with all its segments (rule 26).
+    fn silent_could_hold(&self, pg: usize, has_changed: bool) -> bool {
+        let places = |counts: &dyn Fn(&NodeId) -> bool| {
             let mut zones = BTreeMap::<Zone, usize>::new();
-            for (&node, &zone) in &self.nodes {
-                let is_eligible = active.contains(&(node, zone)) || Some(node) > last_active;
-                if is_eligible && !(only_silent && self.answers[pg].contains_key(&node)) {
-                    *zones.entry(zone).or_default() += 1;
-                }
+            for (_, zone) in self.nodes.iter().filter(|(node, _)| counts(node)) {
+                *zones.entry(*zone).or_default() += 1;
             }
             zones.values().map(|count| SEGMENTS_PER_ZONE.min(*count)).sum::<usize>()
         };
-        places(true) > places(false) / 2 && !self.bugs.has(Planted::SurveyEndsEarly)
+        let is_silent = |node: &NodeId| !self.answers[pg].contains_key(node);
+        // Groups that the store does not count have holders too.
+        let is_holder = |node: &NodeId| {
+            let mut uncounted = (self.stored.groups.len().saturating_sub(1)..pg).flat_map(|pg| self.held(pg));
+            has_changed
+                || self.holders.contains(node)
+                || uncounted.any(|held| held.membership.members().iter().any(|member| member.node == *node))
+        };
+        let copies = places(&is_holder);
+        (places(&|node| is_silent(node) && is_holder(node)) > copies / 2
+            || places(&is_silent) >= copies.max(1))
+            && !self.bugs.has(Planted::SurveyEndsEarly)
     }
 }

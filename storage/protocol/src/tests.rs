@@ -4,6 +4,7 @@ mod batch_tables;
 mod changes;
 mod checkers;
 mod codec_tables;
+mod early_read_tables;
 mod history_tables;
 mod hostile;
 mod image_tables;

@@ -537,6 +537,11 @@ impl WriterCore {
         self.groups[pg.get() as usize].repair_membership(membership);
     }
 
+    /// Only before anything was sent. The segments have to be connected again.
+    pub(crate) fn reset_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
+        self.groups[pg.get() as usize].reset_membership(membership);
+    }
+
     /// A membership is about to be named whose join point is the group's PGCL: what becomes durable from here on
     /// meets its write quorum too, long before `change_membership`. None when that came to nothing.
     pub(crate) fn expect_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {

@@ -1,7 +1,8 @@
 //! Readers under one seed: their machine and the writer's roster, over a model of the volume. Frames, reports and fetched
-//! pages arrive late, readers stand still, and writers end with records that are not durable.
+//! pages arrive late, readers stand still, and writers end with records that are not durable. A reader that is given up
+//! may not hear of it, and a new writer may be told of any reader or not.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader};
 use redoubt_page::{apply, decode_record, encode_record};
@@ -25,6 +26,8 @@ struct Reader {
     frames: VecDeque<Frame>,
     reports: VecDeque<Floors>,
     paused_until_ms: u64,
+    /// Its oldest snapshot.
+    snapshot: Lsn,
 }
 
 /// The records that were not voided.
@@ -34,6 +37,9 @@ struct Log {
     allocated: Lsn,
     vdl: Lsn,
     read_floor: Lsn,
+    barriers: BTreeSet<Lsn>,
+    /// Vacuum's records, each with the oldest snapshot that it spares.
+    cleanups: BTreeMap<Lsn, Lsn>,
 }
 
 impl Log {
@@ -88,6 +94,10 @@ impl Reader {
     fn check(&self, log: &Log, at: Lsn) -> Result<(), String> {
         ensure(at <= log.vdl, "a reader shows what is not durable")?;
         ensure(
+            log.cleanups.range(..=at).all(|(_, spared)| *spared <= self.snapshot),
+            "a reader's snapshot has lost rows",
+        )?;
+        ensure(
             log.records.get(&at).is_none_or(|(header, _)| header.flags.is_cpl()),
             "a reader shows half a mini-transaction",
         )?;
@@ -107,7 +117,8 @@ impl Reader {
             }
             self.check(log, mtr[mtr.len() - 1].lsn())?;
         }
-        self.reports.push_back(floors_at(self.fetches.values().copied().fold(*vdl, Lsn::min)));
+        let read_point = self.fetches.values().copied().fold(*vdl, Lsn::min);
+        self.reports.push_back(Floors { read_point, ..floors_at(self.snapshot) });
         Ok(true)
     }
 
@@ -133,6 +144,8 @@ struct World {
     roster: Roster,
     streamed: Lsn,
     readers: BTreeMap<u64, Reader>,
+    /// Readers that the writer does not count, and that wait for the next one.
+    unaware: BTreeMap<u64, Reader>,
 }
 
 impl World {
@@ -140,14 +153,25 @@ impl World {
     fn change_writer(&mut self, now_ms: u64) -> Result<(), String> {
         let log = &mut self.log;
         log.records.retain(|lsn, _| *lsn <= log.vdl);
+        log.barriers.retain(|lsn| *lsn <= log.vdl);
+        log.cleanups.retain(|lsn, _| *lsn <= log.vdl);
         (self.roster, self.streamed) = (Roster::new(floors_at(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
         #[cfg(feature = "planted-bugs")]
         self.roster.plant(self.wrong.planted);
+        let is_kept = |reader: &Reader| reader.core.applied() >= log.read_floor;
+        ensure(self.readers.values().all(is_kept), "the nodes have dropped a reader's next records")?;
+        // Nodes may still have the records below the floor, though they serve no page there.
+        self.unaware.values_mut().for_each(|reader| reader.fetches.clear());
+        let returning = std::mem::take(&mut self.unaware).into_iter();
+        let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied());
+        for (id, mut reader) in returning.filter(|(_, reader)| may_bridge(reader)) {
+            reader.core = ReaderCore::new(reader.core.applied());
+            reader.take(&(log.between(reader.core.applied(), log.vdl), log.vdl), log)?;
+            self.readers.insert(id, reader);
+        }
+        self.readers.retain(|_, reader| may_bridge(reader));
+        self.unaware.extend(self.readers.extract_if(.., |_, _| self.rng.permille(200)));
         for (id, reader) in &mut self.readers {
-            ensure(
-                reader.core.applied() >= log.read_floor,
-                "the nodes have dropped a reader's next records",
-            )?;
             self.roster.inherit(*id, now_ms);
             reader.frames = [(log.between(reader.core.applied(), log.vdl), log.vdl)].into();
             reader.reports.clear();
@@ -162,7 +186,7 @@ impl World {
         self.roster.on_streamed(floors_at(frame.1), frame.0.len() as u64);
         for id in self.roster.overdue(now_ms) {
             self.roster.remove(id);
-            self.readers.remove(&id);
+            self.unaware.extend(self.readers.remove_entry(&id));
         }
         self.log.read_floor = self.log.read_floor.max(self.roster.floors().read_point);
     }
@@ -171,7 +195,15 @@ impl World {
         let reader = self.readers.entry(id).or_insert_with(|| {
             self.roster.attach(id, now_ms);
             let (pages, fetches, frames, reports, paused_until_ms) = Default::default();
-            Reader { core: ReaderCore::new(self.streamed), pages, fetches, frames, reports, paused_until_ms }
+            Reader {
+                core: ReaderCore::new(self.streamed),
+                pages,
+                fetches,
+                frames,
+                reports,
+                paused_until_ms,
+                snapshot: self.streamed,
+            }
         });
         #[cfg(feature = "planted-bugs")]
         reader.core.plant(self.wrong.planted);
@@ -195,6 +227,7 @@ impl World {
                 .pop_front()
                 .into_iter()
                 .for_each(|floors| self.roster.on_report(id, floors, now_ms)),
+            130..140 => reader.snapshot = reader.core.applied(),
             _ => reader.turn(PageId::new(self.rng.next() % PAGES), log)?,
         }
         Ok(())
@@ -207,8 +240,15 @@ impl World {
 /// What a checker has found.
 pub fn run_readers(seed: u64, wrong: Wrong) -> Result<(), String> {
     let (rng, roster) = (Rng::new(seed, 0), Roster::new(Floors::default(), TIMEOUT_MS, MAX_LAG_BYTES));
-    let mut world =
-        World { wrong, rng, roster, log: Log::default(), streamed: Lsn::ZERO, readers: BTreeMap::new() };
+    let mut world = World {
+        wrong,
+        rng,
+        roster,
+        log: Log::default(),
+        streamed: Lsn::ZERO,
+        readers: BTreeMap::new(),
+        unaware: BTreeMap::new(),
+    };
     for now_ms in 0..STEPS {
         match world.rng.next() % 400 {
             0 => world.change_writer(now_ms)?,
@@ -223,6 +263,15 @@ pub fn run_readers(seed: u64, wrong: Wrong) -> Result<(), String> {
             }
             40..60 => world.log.vdl = world.log.last(),
             60..80 => world.ship(now_ms),
+            80..82 if world.roster.poll_barrier() => {
+                world.log.append(PageId::new(0), RecordFlags::CPL);
+                world.log.barriers.insert(world.log.last());
+                world.roster.on_barrier_logged();
+            }
+            82..90 => {
+                world.log.append(PageId::new(0), RecordFlags::CPL);
+                world.log.cleanups.insert(world.log.last(), world.roster.vacuum_floors().snapshot);
+            }
             other => world.step_reader(other % 3, now_ms)?,
         }
     }

@@ -55,6 +55,8 @@ impl Said {
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Truth {
+    /// The VDL that each recovery found on the fewest reports.
+    first_decisions: BTreeMap<VolumeEpoch, Lsn>,
     /// Every LSN ever given out.
     written: BTreeMap<Lsn, Written>,
     /// The LSNs of each page's records.
@@ -98,6 +100,12 @@ impl Truth {
     /// A writer told its clients that everything up to here is durable. Nothing of it may be void in any volume
     /// opened since. Returns how many mini-transactions over several groups were among what is new.
     pub fn acknowledged(&mut self, epoch: VolumeEpoch, vdl: Lsn) -> u64 {
+        for (later, recovered) in self.first_decisions.range(epoch.next()..) {
+            assert!(
+                vdl <= *recovered,
+                "epoch {epoch} acknowledged {vdl} after epoch {later} had found {recovered}"
+            );
+        }
         assert!(self.cpls.contains_key(&vdl), "VDL {vdl} is inside a mini-transaction");
         for (later, (recovered, history)) in self.opened.range(epoch.next()..) {
             assert!(
@@ -120,7 +128,8 @@ impl Truth {
     }
 
     /// A recovery decided, whether or not it will ever open: everything acknowledged must be in.
-    pub fn decided(&self, epoch: VolumeEpoch, decision: &Decision) {
+    pub fn decided(&mut self, epoch: VolumeEpoch, decision: &Decision) {
+        self.first_decisions.insert(epoch, decision.vdl);
         for (writer, acknowledged) in self.acknowledged.range(..epoch) {
             assert!(
                 *acknowledged <= decision.vdl,

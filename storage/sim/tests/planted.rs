@@ -54,6 +54,16 @@ fn wrong_machines_are_caught() {
 }
 
 #[test]
+fn a_wrong_transfer_from_several_peers_is_caught() {
+    let wrong = Wrong { planted: Planted::RangeTakenForAll, flush: FlushBug::None };
+    let scripts = [Script::ZonePlusOneLost, Script::WipedWhileTwoLag, Script::SparesTakeOver];
+    let found =
+        scripts.into_iter().find_map(|script| Some((script, caught_by(wrong, Some(script), SCRIPT_SEEDS)?)));
+    println!("{found:?}");
+    assert!(found.is_some());
+}
+
+#[test]
 fn wrong_repairs_are_caught() {
     for (planted, script) in [
         (Planted::RepairedVoteAtOnce, Script::ZonePlusOneLost),
@@ -95,6 +105,7 @@ fn wrong_owners_of_an_archive_are_caught() {
 
 #[test]
 fn wrong_growth_and_surveys_are_caught() {
+    let mut missed = Vec::new();
     for planted in [
         Planted::LostAnswerTakenForFailure,
         Planted::DeposedWriterGrows,
@@ -103,13 +114,21 @@ fn wrong_growth_and_surveys_are_caught() {
         Planted::SurveyStopsAtStoredCount,
         Planted::SurveyKeepsStoredEpoch,
         Planted::SurveyEndsEarly,
-        Planted::AbandonedGroupAdopted,
+        Planted::AbandonedHistoryBelieved,
+        Planted::AbandonedGroupKept,
+        Planted::NoSurveyAfterSealing,
+        Planted::GrowthUnconfirmed,
+        Planted::GrowthHiddenOnSpares,
+        Planted::EpochShared,
+        Planted::ReadBeforeCopied,
+        Planted::RepairReusesNumbers,
     ] {
         let wrong = Wrong { planted, flush: FlushBug::None };
-        let found = (0..100).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
+        let found = (0..200).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
         println!("{planted:?}: {found:?}");
-        assert!(found.is_some(), "{planted:?} is not caught");
+        missed.extend(found.is_none().then_some(planted));
     }
+    assert!(missed.is_empty(), "not caught: {missed:?}");
 }
 
 #[test]
@@ -131,6 +150,8 @@ fn wrong_readers_and_leases_are_caught() {
     check(Planted::AppliedAboveVdl, "a reader shows what is not durable");
     check(Planted::FetchedBesideStream, "a reader's page is of another time");
     check(Planted::FloorForgotten, "a reader reads below the floor");
+    check(Planted::VacuumBeforeBarrier, "a reader's snapshot has lost rows");
+    check(Planted::NoBarrierAtStart, "a reader's snapshot has lost rows");
     check(Planted::OldAppointmentBelieved, "a sound writer is deposed");
     check(Planted::AppointedWithoutAnswer, "two instances lead in one term");
     check(Planted::DeposedWithoutChallenge, "a sound writer is deposed");

@@ -72,12 +72,19 @@ fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
 #[test]
 fn an_opening_replaces_three_drained_nodes_which_then_come_back() {
     let mut site = filled_site();
-    site.stop("i1 n1 n2 n3");
+    // The table is left behind, and dropping it takes a commit.
+    let temporary = Client::connect(site.port(1)).after("CREATE TEMP TABLE left_over ()");
+    site.stop("n1 n2 n3 i1");
+    drop(temporary);
     site.start("i1 n7 n8 n9");
+    assert_eq!(site.sql(SUM), FILLED);
+    let mut client = Client::connect(site.port(1));
+    client.send("INSERT INTO t VALUES (1)");
     for step in ["add 7", "add 8", "add 9", "drain 1", "drain 2", "drain 3"] {
         site.run(&format!("ctl node {step} -D i1")).expect(step);
     }
-    site.sql("INSERT INTO t VALUES (1)");
+    client.answer().expect("the commit that waited");
+    client.run("CREATE TEMP TABLE left_over ()");
     wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
     site.stop("i1 n5 n6");
     site.start("n1 n2 n3 i1");
@@ -113,6 +120,40 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
     site.stop("i1 n5 n9");
     site.start("i1");
     assert_eq!(site.sql(SUM), "1125751");
+}
+
+#[test]
+fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
+    let mut site = filled_site();
+    site.start("n7 n8");
+    site.stop("i1 n7 n8 n3 n4");
+    site.start("i1");
+    site.sql("INSERT INTO t VALUES (1)");
+
+    // With two nodes nothing opens, and a stop does not wait for it.
+    site.stop("i1 n1 n2");
+    let appointments = |site: &Site| site.log("i1").matches("is appointed writer").count();
+    let before = appointments(&site);
+    site.start("i1");
+    wait("an opening", || appointments(&site) > before);
+    site.stop("i1");
+    assert!(site.log("i1").contains("the opening was cancelled"));
+
+    // Node 3 has missed the last commit.
+    site.start("n3 i1");
+    assert_eq!(site.sql(SUM), "1125751");
+    let mut client = Client::connect(site.port(1));
+    client.send("INSERT INTO t VALUES (1)");
+    wait("the commit waits", || {
+        site.sql("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'")
+            == "1"
+    });
+    site.start("i2");
+    wait("a reader", || site.run("ctl status -D i1").is_ok_and(|status| status.contains("reader")));
+    assert_eq!(site.sql(SUM), "1125751");
+    site.start("n4");
+    client.answer().expect("the commit that waited");
+    client.check(SUM, "1125752");
 }
 
 #[test]

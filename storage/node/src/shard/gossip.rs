@@ -59,9 +59,7 @@ impl<S: Storage> Shard<S> {
         }
         for node in &self.nodes {
             for core in node.segments.borrow_mut().values_mut() {
-                if !only_behind && round.is_multiple_of(LOOKS_PER_IMAGES) {
-                    self.ask_for_images(core);
-                }
+                self.ask_for_images(core, !only_behind && round.is_multiple_of(LOOKS_PER_IMAGES));
                 if !only_behind {
                     self.ask_full_segments(core);
                 }
@@ -88,18 +86,21 @@ impl<S: Storage> Shard<S> {
         before.is_none_or(|before| before == core.scl())
     }
 
-    /// Asks again for the next of the images that a segment is being given.
-    fn ask_for_images(&self, core: &mut SegmentCore) {
-        let membership = core.control().membership.clone();
-        let Some((by_way_of, question)) = core.image_question() else { return };
-        let source = membership.member(question.to.segment).map(|member| member.node);
-        let is_here = source.is_some_and(|node| self.log.slot_of(node).is_some());
-        let to = by_way_of
-            .or_else(|| if is_here { Some(PEERS) } else { self.outbound.peer(source?, question.to.pg) });
-        match to {
-            Some(to) => self.outgoing.borrow_mut().push(to, Message::AskImages(question)),
-            // Its source has gone. Whoever is there can begin anew.
-            None => core.abandon_images(),
+    /// Invites more peers to give the images that a segment is being given, and with `repeats` asks again for the next ones.
+    fn ask_for_images(&self, core: &mut SegmentCore, repeats: bool) {
+        let repeated = if repeats { core.image_questions() } else { Vec::new() };
+        let invitations = core.image_invitations().into_iter().map(|question| (None, question));
+        for (by_way_of, question) in repeated.into_iter().chain(invitations) {
+            let source = core.control().membership.member(question.to.segment).map(|member| member.node);
+            let is_here = source.is_some_and(|node| self.log.slot_of(node).is_some());
+            let to = by_way_of
+                .or_else(|| if is_here { Some(PEERS) } else { self.outbound.peer(source?, question.to.pg) });
+            match to {
+                // Nodes of one shard read from one disk.
+                Some(_) if is_here && question.at == Lsn::ZERO => {}
+                Some(to) => self.outgoing.borrow_mut().push(to, Message::AskImages(question)),
+                None => core.on_source_gone(question.to.segment),
+            }
         }
     }
 

@@ -81,12 +81,17 @@ impl MembershipCore {
         self.is_asking = false;
         match (self.jobs.pop_front(), answer) {
             (Some(Job::Name(pg, next, stage)), answer) => self.go_on_naming(pg, next, stage, answer),
-            (_, LayoutAnswer::Identities(identities)) => self.identities = identities,
+            (_, LayoutAnswer::Identities(identities)) => {
+                self.reserve_segments_below(identities.end);
+                self.identities = identities;
+            }
             (Some(Job::Single(LayoutRequest::Activate(node, zone))), LayoutAnswer::Written) => {
                 self.pool.iter_mut().for_each(|pool| _ = pool.active.insert(node, zone));
+                self.activated.insert(node);
             }
             (Some(Job::Single(LayoutRequest::Deactivate(node))), LayoutAnswer::Written) => {
                 self.pool.iter_mut().for_each(|pool| _ = pool.active.remove(&node));
+                self.activated.remove(&node);
             }
             // A segment on a node that is not active would be moved off again. Ticks repeat the other requests.
             (Some(job @ Job::Single(LayoutRequest::Activate(..))), _) => self.jobs.push_front(job),
@@ -173,9 +178,10 @@ impl MembershipCore {
             let joining = self.changes.values().flat_map(|change| &change.swaps).map(|(_, member)| member);
             let highest =
                 groups.iter().flat_map(|group| group.members()).chain(joining).map(|m| m.segment.get()).max();
+            let reserved = if self.bugs.has(Planted::RepairReusesNumbers) { 0 } else { self.next_segment };
             self.request(LayoutRequest::TakeIdentities {
                 count,
-                at_least: highest.unwrap_or(0).saturating_add(1),
+                at_least: highest.unwrap_or(0).saturating_add(1).max(reserved),
             });
         }
     }

@@ -109,11 +109,14 @@ impl MembershipCore {
         groups: &[Arc<Membership>],
         loads: &mut Loads,
     ) {
-        let Some(pool) = self.pool.as_ref().filter(|_| self.may_move()) else { return };
+        let Some(pool) = self.pool.as_ref().filter(|_| self.may_begin(ChangeReason::Rebalanced)) else {
+            return;
+        };
         let is_short = |(node, zone): &(&NodeId, &Zone)| {
             pool.active.iter().any(|(other, of)| of == *zone && loads.total(*other) > loads.total(**node) + 1)
                 && !self.is_away_for(**node, 0)
                 && !self.has_failed_lately(**node)
+                && !(self.activated.contains(node) && loads.total(**node) == 0)
         };
         let mut moves = Vec::new();
         for (&to, zone) in pool.active.iter().filter(is_short) {
@@ -141,11 +144,12 @@ impl MembershipCore {
         }
     }
 
-    /// A node that stays away and holds nothing any more must get no new groups. It is a spare when it returns.
+    /// A node that stays away and holds nothing any more must get no new groups. It is a spare when it returns. So is a
+    /// spare that was not needed after all.
     pub(super) fn release_absent_nodes(&mut self, loads: &Loads) {
         let Some(NodePool { active, .. }) = &self.pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {
-            self.stays_away(**node)
+            (self.stays_away(**node) || self.activated.contains(node))
                 && !loads.0.contains_key(node)
                 && active.values().filter(|other| other == zone).count() > SEGMENTS_PER_ZONE
         };

@@ -40,19 +40,21 @@ enum Progress {
 impl MembershipCore {
     /// Helps an opener that cannot seal a write quorum: adopts the newer memberships that segments report, and repairs.
     pub fn tick_opening(&mut self, opening: &mut OpeningCore) {
-        if self.is_deposed || opening.is_sealed() {
+        if self.is_deposed || opening.is_sealed() || opening.has_failed() {
             return;
         }
         while let Some((pg, newer)) = opening.newer_membership() {
+            if !opening.adopt_membership(pg, Arc::clone(&newer)) {
+                return;
+            }
             self.changes.remove(&pg);
             self.name(pg, Arc::clone(&newer));
-            self.outputs.push_back(MembershipOutput::Wake(pg, Arc::clone(&newer)));
-            opening.change_membership(pg, newer);
+            self.outputs.push_back(MembershipOutput::Wake(pg, newer));
         }
         let groups: Vec<_> = opening.reports().iter().map(|group| Arc::clone(&group.membership)).collect();
         let mut loads = self.loads(&groups);
         for (pg, group) in (0_u32..).map(PgId::new).zip(opening.reports()) {
-            if let Some(survey) = self.survey_reports(pg, group) {
+            if let Some(survey) = self.survey_reports(pg, group).filter(|_| opening.has_all_groups()) {
                 self.begin_repair(pg, &group.membership, &survey, &mut loads);
             }
         }

@@ -1,4 +1,4 @@
-//! The end of sealing. Until then an opener changes no record and no history, so it can still take another membership.
+//! The end of sealing. Until then an opener voids nothing, and can take another membership unless it serves reads.
 
 use super::*;
 use crate::planted::Planted;
@@ -27,6 +27,22 @@ impl OpeningCore {
         })
     }
 
+    /// Goes on under a membership that segments have reported. Returns whether it can.
+    pub(crate) fn adopt_membership(&mut self, pg: PgId, membership: Arc<Membership>) -> bool {
+        if self.reads_early {
+            self.state = OpeningState::Stuck(Undecided::OtherGroups);
+            return false;
+        }
+        self.forget_survey();
+        self.change_membership(pg, membership);
+        true
+    }
+
+    /// Whether this opener will never open the volume.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.state, OpeningState::Fenced(_) | OpeningState::Stuck(Undecided::OtherGroups))
+    }
+
     /// Goes on under another membership, and decides again. The reports of those who stay remain true.
     pub(crate) fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         assert!(!self.is_sealed, "an opener keeps the memberships that it has acted on");
@@ -39,7 +55,7 @@ impl OpeningCore {
             }
         }
         group.reports.membership = membership;
-        if !matches!(self.state, OpeningState::Fenced(_)) {
+        if !self.has_failed() && !self.reads_early {
             (self.state, self.decision) = (OpeningState::Sealing, None);
         }
     }
@@ -54,7 +70,9 @@ impl OpeningCore {
         if !self.is_sealed {
             match self.newer_membership() {
                 Some((pg, _)) => self.state = OpeningState::Stuck(Undecided::NewerMembership(pg)),
-                None => self.is_sealed = !self.is_held && self.short_groups().next().is_none(),
+                None if self.is_held || !self.has_all_groups() || self.short_groups().next().is_some() => {}
+                // On the word of write quorums, which include what an earlier opener has let be read (rule 28).
+                None => self.is_sealed = self.reads_early || self.decide(Promises::WriteQuorum),
             }
         }
         self.is_sealed
@@ -86,12 +104,23 @@ impl OpeningCore {
 impl Group {
     /// Whether a write quorum has promised, and a read quorum of voters holds the membership.
     fn is_sealed(&self, bugs: Bugs) -> bool {
-        let membership = &self.reports.membership;
-        let sound = |segment| self.candidates.iter().find(|c| c.segment == segment && c.clean);
-        let holds = |segment| {
-            sound(segment).is_some_and(|c| c.membership_epoch >= membership.epoch())
-                && voters(&self.reports, bugs).any(|report| report.from.segment == segment)
+        let GroupReports { membership, reports } = &self.reports;
+        let is_sound = |segment| self.candidates.iter().any(|c| c.segment == segment && c.clean);
+        // A store that went back may have named two memberships of one epoch.
+        let is_rival =
+            |r: &&SealReport| r.membership.epoch() == membership.epoch() && r.membership != *membership;
+        let holds = |c: &Candidate| {
+            c.membership_epoch >= membership.epoch()
+                && reports.iter().filter(is_rival).all(|r| r.from.segment != c.segment)
         };
-        membership.write().is_met(|segment| sound(segment).is_some()) && membership.read().is_met(holds)
+        membership.write().is_met(is_sound) && self.has_read_quorum(bugs, holds)
+    }
+
+    /// Whether the voters that count make a read quorum.
+    pub(super) fn has_read_quorum(&self, bugs: Bugs, counts: impl Fn(&Candidate) -> bool) -> bool {
+        self.reports.membership.read().is_met(|segment| {
+            self.candidates.iter().any(|c| c.segment == segment && counts(c))
+                && voters(&self.reports, bugs).any(|report| report.from.segment == segment)
+        })
     }
 }

@@ -2,44 +2,41 @@
 //!
 //! All pages are as of one VDL of the source, whose last record in the group is known, so that the segment goes
 //! on from there by records. They count all at once or not at all: half of them would be pages newer than what
-//! the segment can say it holds.
+//! the segment can say it holds. Other peers that have reached that VDL give a part of them (`sources.rs`).
 
 use super::*;
 
+use super::sources::{Source, Sources};
 use crate::bytes::SharedBytes;
 use crate::history::History;
 use crate::ids::SegmentId;
-use redoubt_page::{PAGE_BYTES, PageId};
+use redoubt_page::{PAGE_BYTES, Page, PageId};
 
-/// How many questions in a row may stay unanswered before another source is looked for.
-const PATIENCE: u32 = 4;
 /// The most messages that are asked for or in memory. More come while the first are put aside and flushed.
 const MESSAGES_AT_ONCE: u32 = 4;
 
 /// Images on their way.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Receiving {
-    source: SegmentId,
+    sources: Sources,
+    has_invited: bool,
     behalf: FillSource,
     /// Who sent the newest of them, and is told in the end.
     from: Origin,
     at: Lsn,
     pg_tail: Lsn,
     above: Lsn,
-    /// Everything below this page has come.
-    next_page: PageId,
     /// Messages that have come and are not put aside yet.
     staging: u32,
     /// All have come and are being committed.
     committing: Option<ControlToken>,
     is_committed: bool,
-    unanswered: u32,
 }
 
 /// How far a segment is with images that it is being given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageProgress {
-    /// Whom they come from.
+    /// The first of those whom they come from.
     pub source: SegmentId,
     /// The VDL as of which they are.
     pub at: Lsn,
@@ -93,7 +90,7 @@ impl SegmentCore {
         if let Err(reason) = self.admit_fill(ask.epochs, ask.source) {
             return self.refuse(from, RequestId::new(0), reason);
         }
-        let is_known = ask.at <= self.persisted.vdl && ask.pg_tail <= ask.at;
+        let is_known = ask.at <= self.persisted.vdl && ask.pg_tail <= ask.at.min(self.links.scl());
         // The read floor is no matter: what a page was as of this point is known for as long as no image passes it.
         let is_served = ask.at >= self.coalesced.max(self.collected);
         let is_here = ask.at > Lsn::ZERO && self.durable.pages().contains(&ask.first_page.get());
@@ -126,51 +123,85 @@ impl SegmentCore {
             return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
         }
         let is_first = message.first_page.get() == self.durable.pages().start;
-        let known = self.receiving.filter(|r| r.goes_on_with(&message));
-        let receiving = match known {
-            Some(r) if r.next_page == message.first_page && r.committing.is_none() => r,
-            // It was sent twice.
-            Some(_) => return,
-            None if is_first && self.wants(&message) => Receiving::beginning(&message, from),
+        if is_first && self.take_other_offer(from, &message) {
+            return self.ask_for_next_images();
+        }
+        match self.receiving.as_ref().filter(|r| r.goes_on_with(&message)) {
+            Some(_) => {}
+            None if is_first && self.wants(&message) => {
+                self.receiving = Some(Receiving::beginning(&message, from, self.durable.pages()));
+            }
             // Whoever sends what is here already may not have heard that it is.
             None if message.pg_tail <= self.links.scl() => return self.send_ack(from),
             None if self.is_tail() => return self.note_left_behind(from),
             None => return,
-        };
-        let pages = message.first_page.get()..message.next_page.map_or(self.durable.pages().end, PageId::get);
-        let (upto, images) = (message.pg_tail, message.images);
-        self.outputs.push_back(Output::StageImages { is_first, pages, upto, images });
-        let receiving = Receiving { unanswered: 0, staging: receiving.staging + 1, from, ..receiving };
-        let in_part = self.bugs.has(Planted::ImagesCountInPart);
-        self.receiving = Some(match message.next_page.filter(|_| !in_part) {
-            Some(next_page) => Receiving { next_page, ..receiving },
-            None => self.commit_images(receiving),
-        });
+        }
+        let Some(receiving) = self.receiving.as_mut().filter(|r| r.committing.is_none()) else { return };
+        let sent = message.first_page.get()..message.next_page.map_or(self.durable.pages().end, PageId::get);
+        // Otherwise it was sent twice.
+        let Some(pages) = receiving.sources.on_pages(message.from, from, sent.clone()) else { return };
+        let images = if pages == sent { message.images } else { pages_below(&message.images, pages.end) };
+        self.outputs.push_back(Output::StageImages { is_first, pages, upto: message.pg_tail, images });
+        (receiving.staging, receiving.from) = (receiving.staging + 1, from);
+        if receiving.sources.first_missing().is_none()
+            || self.bugs.has(Planted::ImagesCountInPart)
+            || self.bugs.has(Planted::RangeTakenForAll) && message.next_page.is_none()
+        {
+            self.commit_images();
+        }
         self.ask_for_next_images();
         self.check_order();
+    }
+
+    /// Takes a peer's first images while others are on their way. From a new peer they show that it holds all records up to the
+    /// point. From a source they say that it cannot serve the point any more. Returns whether the transfer goes on.
+    fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
+        let is_shared = |r: &&mut Receiving| {
+            r.has_invited && (r.behalf, r.above) == (offer.source, offer.above) && !r.sources.are_silent()
+        };
+        let Some(receiving) = self.receiving.as_mut().filter(is_shared) else { return false };
+        let sources = &mut receiving.sources;
+        match sources.contains(offer.from) {
+            false if offer.at >= receiving.at => sources.add(offer.from, from),
+            true if sources.all().len() == 1 => return false,
+            true if offer.at != receiving.at => sources.remove(offer.from),
+            _ => {}
+        }
+        true
+    }
+
+    /// Questions that ask the other full segments to share in a transfer from a peer. There are some once for each transfer.
+    pub fn image_invitations(&mut self) -> Vec<AskImages> {
+        let is_due =
+            |r: &&mut Receiving| !r.has_invited && r.behalf == FillSource::Peer && r.committing.is_none();
+        let Some(receiving) = self.receiving.as_mut().filter(is_due) else { return Vec::new() };
+        receiving.has_invited = true;
+        let (own, membership) = (self.durable.address.segment, &self.durable.membership);
+        let mut peers: Vec<_> = membership.members().iter().map(|member| member.segment).collect();
+        peers.retain(|peer| *peer != own && membership.is_full(*peer) && !receiving.sources.contains(*peer));
+        let invite =
+            |peer| Some(AskImages { at: Lsn::ZERO, pg_tail: Lsn::ZERO, ..self.ask_images(peer, 0)? });
+        peers.into_iter().filter_map(invite).collect()
     }
 
     /// The images of the oldest `StageImages` are put aside.
     pub fn on_images_staged(&mut self) {
         let Some(receiving) = self.receiving.as_mut().filter(|r| r.staging > 0) else { return };
         receiving.staging -= 1;
-        // With fewer, the next were asked for when the last came.
-        if receiving.staging + 1 == MESSAGES_AT_ONCE {
-            self.ask_for_next_images();
-        }
+        self.ask_for_next_images();
     }
 
     fn ask_for_next_images(&mut self) {
-        if let Some((receiving, question)) = self.receiving.zip(self.next_images()) {
-            self.send(receiving.from, Message::AskImages(question));
+        for (origin, question) in self.next_images() {
+            self.send(origin, Message::AskImages(question));
         }
     }
 
     /// How far this segment is with images that it is being given, if it is.
     pub fn image_progress(&self) -> Option<ImageProgress> {
-        let r = self.receiving?;
-        let next_page = r.committing.is_none().then_some(r.next_page);
-        Some(ImageProgress { source: r.source, at: r.at, next_page })
+        let r = self.receiving.as_ref()?;
+        let next_page = r.sources.first_missing().and_then(PageId::try_new);
+        Some(ImageProgress { source: r.sources.all().first()?.segment, at: r.at, next_page })
     }
 
     /// Whether a message is what an honest peer could send.
@@ -191,7 +222,8 @@ impl SegmentCore {
         let scl = self.links.scl();
         let is_better = self
             .receiving
-            .is_none_or(|r| r.committing.is_none() && (message.at > r.at || r.unanswered >= PATIENCE));
+            .as_ref()
+            .is_none_or(|r| r.committing.is_none() && (message.at > r.at || r.sources.are_silent()));
         if self.is_tail() {
             // It cannot build on images that it may shed at any time.
             return self.must_stand_in()
@@ -205,7 +237,7 @@ impl SegmentCore {
     /// Whether images that are being committed stand for records that this history voids. No honest peer sends
     /// such images: they are as of a VDL.
     pub(super) fn commits_what_is_voided(&self, history: &History) -> bool {
-        let committing = self.receiving.filter(|r| r.committing.is_some());
+        let committing = self.receiving.as_ref().filter(|r| r.committing.is_some());
         committing.is_some_and(|r| history.is_voided(r.pg_tail) || history.is_voided(r.at))
     }
 
@@ -218,10 +250,11 @@ impl SegmentCore {
 
     /// Whether images are on their way to close a gap. A tail that stands in may have none.
     pub(super) fn waits_for_images(&self) -> bool {
-        self.receiving.is_some_and(|r| !self.is_tail() || r.pg_tail > self.links.scl())
+        self.receiving.as_ref().is_some_and(|r| !self.is_tail() || r.pg_tail > self.links.scl())
     }
 
-    fn commit_images(&mut self, receiving: Receiving) -> Receiving {
+    fn commit_images(&mut self) {
+        let Some(receiving) = &mut self.receiving else { return };
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
         let (at, pg_tail) = (receiving.at, receiving.pg_tail);
@@ -234,32 +267,48 @@ impl SegmentCore {
             collected: pg_tail,
         };
         self.outputs.push_back(Output::CommitImages { token, point });
-        Receiving { committing: Some(token), ..receiving }
+        receiving.committing = Some(token);
     }
 
-    /// The question for the next images, to be put again at an interval of some round trips for as long as
-    /// images are on their way: to their source, or, when a recovery passes them on, to the origin given with it.
+    /// The questions for the next images, to be put again at an interval of some round trips for as long as
+    /// images are on their way: to their sources, or, when a recovery passes them on, to the origin given with each.
     /// After some without an answer another source may take over.
-    pub fn image_question(&mut self) -> Option<(Option<Origin>, AskImages)> {
-        let question = self.next_images()?;
-        let by_way_of = self.receiving.map(|r| r.from).filter(|_| question.source == FillSource::Recovery);
-        if let Some(receiving) = &mut self.receiving {
-            receiving.unanswered += 1;
-            if receiving.unanswered > PATIENCE {
-                self.receiving = None;
-                return None;
-            }
-        }
-        Some((by_way_of, question))
+    pub fn image_questions(&mut self) -> Vec<(Option<Origin>, AskImages)> {
+        self.receiving.iter_mut().filter(|r| r.has_room()).for_each(|r| r.sources.on_tick());
+        self.receiving.take_if(|r| r.sources.all().is_empty());
+        let routed = |(origin, ask): (Origin, AskImages)| {
+            ((ask.source == FillSource::Recovery).then_some(origin), ask)
+        };
+        self.next_images().into_iter().map(routed).collect()
     }
 
-    fn next_images(&self) -> Option<AskImages> {
-        let receiving = self.receiving.filter(|r| r.committing.is_none() && r.staging < MESSAGES_AT_ONCE)?;
-        let Receiving { at, pg_tail, above, .. } = receiving;
-        let to = Address { pg: self.durable.address.pg, segment: receiving.source };
-        let (from, source) = (self.durable.address.segment, receiving.behalf);
+    /// There is no connection to a source. The others take its part, or whoever is there begins anew.
+    pub fn on_source_gone(&mut self, source: SegmentId) {
+        self.receiving.iter_mut().filter(|r| r.committing.is_none()).for_each(|r| r.sources.remove(source));
+        self.receiving.take_if(|r| r.sources.all().is_empty());
+    }
+
+    fn next_images(&mut self) -> Vec<(Origin, AskImages)> {
+        let due = self.receiving.as_mut().filter(|r| r.has_room()).map(|r| r.sources.take_due());
+        let ask =
+            |source: Source| Some((source.origin, self.ask_images(source.segment, source.pages.start)?));
+        due.into_iter().flatten().filter_map(ask).collect()
+    }
+
+    fn ask_images(&self, segment: SegmentId, first_page: u64) -> Option<AskImages> {
+        let &Receiving { at, pg_tail, above, behalf: source, .. } = self.receiving.as_ref()?;
+        let (to, from) = (Address { segment, ..self.durable.address }, self.durable.address.segment);
         let epochs = Epochs { volume: self.promised.volume_epoch, ..self.durable.epochs() };
-        Some(AskImages { to, from, epochs, source, at, pg_tail, above, first_page: receiving.next_page })
+        Some(AskImages {
+            to,
+            from,
+            epochs,
+            source,
+            at,
+            pg_tail,
+            above,
+            first_page: PageId::try_new(first_page)?,
+        })
     }
 
     /// Images that came cannot be used or put aside: they are asked for anew.
@@ -278,8 +327,7 @@ impl SegmentCore {
     /// Positions move once no history is on its way: it was admitted by what they were.
     pub(super) fn take_committed_images(&mut self) {
         let is_settled = self.promised.history == self.durable.history && self.health == Health::Running;
-        let Some(done) = self.receiving.filter(|r| r.is_committed && is_settled) else { return };
-        self.receiving = None;
+        let Some(done) = self.receiving.take_if(|r| r.is_committed && is_settled) else { return };
         for positions in [&mut self.heard, &mut self.persisted] {
             if done.at > positions.vdl {
                 positions.vdl = done.at;
@@ -297,24 +345,37 @@ impl SegmentCore {
 }
 
 impl Receiving {
-    fn beginning(message: &Images, from: Origin) -> Receiving {
+    fn beginning(message: &Images, from: Origin, pages: core::ops::Range<u64>) -> Receiving {
         Receiving {
-            source: message.from,
+            sources: Sources::new(message.from, from, pages),
+            has_invited: false,
             behalf: message.source,
             from,
             at: message.at,
             pg_tail: message.pg_tail,
             above: message.above,
-            next_page: message.first_page,
             staging: 0,
             committing: None,
             is_committed: false,
-            unanswered: 0,
         }
     }
 
-    fn goes_on_with(&self, message: &Images) -> bool {
-        (self.source, self.behalf) == (message.from, message.source)
-            && (self.at, self.pg_tail, self.above) == (message.at, message.pg_tail, message.above)
+    fn has_room(&self) -> bool {
+        self.committing.is_none() && self.staging < MESSAGES_AT_ONCE
     }
+
+    fn goes_on_with(&self, message: &Images) -> bool {
+        self.sources.contains(message.from)
+            && (self.behalf, self.at, self.pg_tail, self.above)
+                == (message.source, message.at, message.pg_tail, message.above)
+    }
+}
+
+/// The images before the first one that belongs to another source. A damaged one stays, for the driver to notice.
+fn pages_below(images: &SharedBytes, end: u64) -> SharedBytes {
+    let is_beyond = |image: &[u8]| {
+        Page::from_slice(image)
+            .is_ok_and(|page| page.page_id().get() >= end && page.verify(page.page_id()).is_ok())
+    };
+    images.slice(0..images.chunks(PAGE_BYTES).position(is_beyond).map_or(images.len(), |at| at * PAGE_BYTES))
 }

@@ -4,10 +4,15 @@ use super::*;
 
 impl SegmentCore {
     /// Promises an epoch; answers with a report taken after the promise's own flush (rules 3 and 4).
-    pub(super) fn on_seal(&mut self, from: Origin, seal: Seal) {
+    pub(super) fn on_seal(&mut self, from: Origin, mut seal: Seal) {
         if let Err(reason) = self.check_promise(seal.volume_epoch) {
             return self.refuse(from, seal.request, reason);
         }
+        if seal.volume_epoch > self.promised.volume_epoch {
+            self.first_seal = Some(seal);
+        }
+        let first = self.first_seal.filter(|first| first.volume_epoch == seal.volume_epoch);
+        seal.request = first.map_or(RequestId::new(0), |first| first.request);
         if seal.volume_epoch == self.durable.volume_epoch {
             // Promised already, durably: whatever flush completes from here on under an older epoch is
             // discarded, so the report is as good as one taken then.

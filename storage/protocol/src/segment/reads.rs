@@ -22,7 +22,10 @@ impl SegmentCore {
     /// # Errors
     /// The reason why another segment must be asked, or why the asker must first renew what it knows.
     pub fn admit_read(&self, read: &ReadPage) -> Result<(), Refusal> {
-        self.admit(read.epochs)?;
+        match self.admit(read.epochs) {
+            Err(Refusal::NeedHistory { .. }) if self.serves_early(read) => {}
+            admitted => admitted?,
+        }
         if self.is_bare() {
             return Err(Refusal::NoPages);
         }
@@ -42,6 +45,19 @@ impl SegmentCore {
             return Err(Refusal::Behind { scl });
         }
         Ok(())
+    }
+
+    /// Whether a recovery's base history is enough for a read (rule 28). The history that follows may void any record above
+    /// the group's tail.
+    fn serves_early(&self, read: &ReadPage) -> bool {
+        let ControlState { history, history_writer, joined, .. } = &self.durable;
+        let has_base = *history_writer == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
+        let linked = self.links.chain().0.into_iter().map(|run| (run.first, run.last));
+        let mut held = linked.chain(self.waiting().map(|(first, last, _)| (first, last)));
+        let is_in_doubt = read.pg_tail < read.read_point
+            && held.any(|(first, last)| last > read.pg_tail && first <= read.read_point)
+            && !self.bugs.has(Planted::EarlyReadOfVoided);
+        has_base && *joined && !self.is_retired() && !is_in_doubt
     }
 
     /// Whether every page of a range may be served.
@@ -96,7 +112,7 @@ impl SegmentCore {
 
     /// The question to put to a peer now, when this segment may ask at all: for the gap above SCL if there
     /// is a known one, else for whatever the peer has above it. When and whom to ask is the driver's choice.
-    /// Nothing while images are on their way, see `image_question`.
+    /// Nothing while images are on their way, see `image_questions`.
     pub fn gap_question(&self, peer: Address) -> Option<AskGaps> {
         let epochs = self.durable.epochs();
         self.admit(epochs).ok()?;

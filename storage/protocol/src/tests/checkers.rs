@@ -22,6 +22,8 @@ struct Written {
 /// The truth about a run.
 #[derive(Debug)]
 pub(crate) struct Truth {
+    /// The VDL that each recovery found on the fewest reports.
+    first_decisions: BTreeMap<VolumeEpoch, Lsn>,
     per_node_checks: bool,
     /// Every LSN ever allocated, and by whom.
     written: BTreeMap<Lsn, Written>,
@@ -46,6 +48,7 @@ impl Truth {
             acknowledged: BTreeMap::new(),
             opened: BTreeMap::new(),
             decisions: 0,
+            first_decisions: BTreeMap::new(),
             served: 0,
         }
     }
@@ -83,6 +86,12 @@ impl Truth {
                 "epoch {epoch} acknowledged {vdl} after epoch {later} had opened at {recovered}"
             );
         }
+        for (later, recovered) in self.first_decisions.range(epoch.next()..) {
+            assert!(
+                vdl <= *recovered,
+                "epoch {epoch} acknowledged {vdl} after epoch {later} had found {recovered}"
+            );
+        }
         let known = self.acknowledged.entry(epoch).or_default();
         assert!(*known <= vdl, "VDL fell from {known} to {vdl}");
         *known = vdl;
@@ -91,6 +100,7 @@ impl Truth {
     /// A recovery decided, whether or not it will ever open: everything acknowledged must be in.
     pub(crate) fn decided(&mut self, epoch: VolumeEpoch, decision: &Decision) {
         self.decisions += 1;
+        self.first_decisions.insert(epoch, decision.vdl);
         for (writer, acknowledged) in self.acknowledged.range(..epoch) {
             assert!(
                 *acknowledged <= decision.vdl,

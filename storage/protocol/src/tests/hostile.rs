@@ -292,7 +292,8 @@ fn a_segment_takes_anything() {
                 core.on_images_committed(token);
                 imaged += 1;
             }
-            core.image_question();
+            core.image_questions();
+            core.image_invitations();
         }
         linked += u32::from(core.scl() > Lsn::ZERO);
     }

@@ -37,7 +37,7 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     check(&mut core, "stage 8192, ask@2 0..2 at 40, stage 8192, ask@2 0..3 at 40");
     core.on_message(OTHER, images_of(3, Some(4)));
     check(&mut core, "stage 8192");
-    assert_eq!(core.image_question(), None, "nothing is asked for while four are put aside");
+    assert_eq!(core.image_questions(), [], "nothing is asked for while four are put aside");
     core.on_images_staged();
     check(&mut core, "ask@2 0..4 at 40");
     (0..3).for_each(|_| core.on_images_staged());
@@ -62,6 +62,30 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     core.on_images_committed(ControlToken::new(1));
     check(&mut core, "ack@2 30, ack@1 30");
     assert_eq!((core.scl(), core.image_progress()), (lsn(30), None));
+}
+
+#[test]
+fn peers_share_the_pages_and_take_over_from_a_silent_one() {
+    let of_helper = |at, first_page, next_page| match images_of(first_page, next_page) {
+        Message::Images(images) => Message::Images(Images { from: SegmentId::new(4), at: lsn(at), ..images }),
+        other => other,
+    };
+    let mut core = segment();
+    core.on_message(OTHER, images_of(0, Some(20)));
+    core.on_images_staged();
+    said(&mut core);
+    assert_eq!((core.image_invitations().len(), core.image_invitations().len()), (4, 0));
+    core.on_message(WRITER, of_helper(39, 0, Some(20)));
+    check(&mut core, "");
+    core.on_message(WRITER, of_helper(45, 0, Some(20)));
+    check(&mut core, "ask@1 0..60 at 40");
+    core.on_message(WRITER, of_helper(40, 60, None));
+    check(&mut core, "stage 8192, ask@1 0..40 at 40");
+    assert_eq!((core.image_questions().len(), core.image_questions().len()), (2, 1));
+    core.on_message(OTHER, images_of(20, Some(45)));
+    check(&mut core, "stage 8192, ask@2 0..40 at 40");
+    core.on_message(OTHER, images_of(40, Some(70)));
+    check(&mut core, "stage 8192, commit 1: 30 at 40");
 }
 
 #[test]

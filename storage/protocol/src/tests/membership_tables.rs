@@ -19,6 +19,7 @@ const REPLACE_AFTER_MS: u64 = 60_000;
 struct Cluster {
     writer: WriterCore,
     core: MembershipCore,
+    requests: Vec<LayoutRequest>,
 }
 
 impl Cluster {
@@ -29,7 +30,11 @@ impl Cluster {
         (1..=6).for_each(|segment| connect(&mut writer, segment, 9));
         let new =
             NewSegment { volume: VolumeId::new([1; 16]), segment_pages: 100, request: RequestId::new(1) };
-        let mut cluster = Self { core: MembershipCore::new(writer.volume_epoch(), new, 10_000), writer };
+        let mut cluster = Self {
+            core: MembershipCore::new(writer.volume_epoch(), new, 10_000),
+            writer,
+            requests: Vec::new(),
+        };
         cluster.set_pool(active, spares);
         cluster
     }
@@ -47,6 +52,7 @@ impl Cluster {
             self.core.observe(now_ms, away.iter().copied().map(NodeId::new));
             self.core.tick_writer(&mut self.writer);
             while let Some(request) = self.core.poll_request() {
+                self.requests.push(request.clone());
                 self.core.on_answer(match request {
                     LayoutRequest::TakeIdentities { count, at_least } => {
                         LayoutAnswer::Identities(at_least..at_least + count)
@@ -75,6 +81,24 @@ fn the_newest_spare_is_taken() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7, 10]);
     assert_eq!(cluster.nodes_at(0, &[1]), [1, 2, 3, 4, 5, 6]);
     assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 10]);
+}
+
+#[test]
+fn a_node_that_returns_keeps_its_segment() {
+    let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
+    cluster.nodes_at(0, &[1]);
+    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS + 100, &[]), [1, 2, 3, 4, 5, 6]);
+    assert!(cluster.requests.contains(&LayoutRequest::Deactivate(NodeId::new(7))));
+}
+
+#[test]
+fn few_segments_of_an_absent_node_are_replaced_at_a_time() {
+    let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
+    (1..40).for_each(|_| _ = cluster.writer.add_group(six(1)));
+    cluster.nodes_at(0, &[1]);
+    cluster.nodes_at(REPLACE_AFTER_MS, &[1]);
+    assert_eq!((0..40).filter_map(|pg| cluster.core.change(PgId::new(pg))).count(), 16);
 }
 
 #[test]

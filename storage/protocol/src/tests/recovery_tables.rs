@@ -201,7 +201,9 @@ fn a_history_that_never_opened_is_not_believed() {
         first[1].chain[0].last = lsn(12);
         let mut second = thrice(report(7, 0, 0, &[], &[]));
         second.iter_mut().for_each(|r| r.history = Arc::clone(in_second));
-        [group(0, first), group(1, second)]
+        // An empty last group has no say: writers may have opened without it.
+        let third = thrice(report(13, 0, 0, &[], &[]));
+        [group(0, first), group(1, second), group(2, third)]
     };
     let decision = decided(&groups(&opened));
     assert_eq!((decision.base_history.epoch(), decision.vdl), (VolumeEpoch::new(2), lsn(15)));

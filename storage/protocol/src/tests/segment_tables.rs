@@ -135,16 +135,16 @@ pub(super) fn persisted(core: &mut SegmentCore, token: u64) {
     core.on_persisted(PersistToken::new(token));
 }
 
-fn control_persisted(core: &mut SegmentCore, token: u64) {
+pub(super) fn control_persisted(core: &mut SegmentCore, token: u64) {
     core.on_control_persisted(ControlToken::new(token));
 }
 
-fn seal(core: &mut SegmentCore, volume_epoch: u64) {
+pub(super) fn seal(core: &mut SegmentCore, volume_epoch: u64) {
     let seal = Seal { to: address(), request: REQUEST, volume_epoch: epoch(volume_epoch) };
     core.on_message(OTHER, Message::Seal(seal));
 }
 
-fn write_history(core: &mut SegmentCore, volume_epoch: u64, history: &History) {
+pub(super) fn write_history(core: &mut SegmentCore, volume_epoch: u64, history: &History) {
     let write = WriteHistory {
         to: address(),
         request: REQUEST,

@@ -452,7 +452,7 @@ impl World {
         let peers: Vec<usize> = (0..self.nodes.len()).filter(|n| self.nodes[*n].address.pg == pg).collect();
         let peer = peers[self.rng.below(peers.len())];
         let to = self.nodes[peer].address;
-        if let Some((_, ask)) = self.nodes[at].core.as_mut().and_then(SegmentCore::image_question) {
+        if let Some((_, ask)) = self.nodes[at].core.as_mut().and_then(|core| core.image_questions().pop()) {
             let source = self.node_at(ask.to);
             return self.send(Party::Segment(at), Party::Segment(source), Message::AskImages(ask));
         }

@@ -367,6 +367,11 @@ impl Group {
         self.send_pending(membership);
     }
 
+    pub(super) fn reset_membership(&mut self, membership: Arc<Membership>) {
+        self.links = membership.members().iter().map(|m| Link::new(m.segment, membership.epoch())).collect();
+        self.membership = membership;
+    }
+
     fn send_pending(&mut self, membership: Arc<Membership>) {
         self.pending = Some(membership);
         for link in &mut self.links {

@@ -1,11 +1,43 @@
 //! Segments move from a drained node to a spare one.
 
+use std::hash::{BuildHasher, RandomState};
+
 use redoubt_client::Placement;
+use redoubt_node::ShardOptions;
+use redoubt_page::PageId;
 use redoubt_protocol::{NodeId, Zone};
 
 use crate::model::Model;
 use crate::nodes::{Nodes, SPARE, eventually};
 use crate::wiped::write;
+
+#[test]
+fn segments_return_to_a_node_that_they_have_left() {
+    let options = ShardOptions { log_bytes: 6 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() };
+    let (mut nodes, mut model, home) = (Nodes::start_with(options), Model::default(), NodeId::new(2));
+    nodes.make(SPARE);
+    let volume = nodes.create();
+    for (from, to) in [(home, SPARE), (SPARE, home)] {
+        // The logs go round, so that the node has images when it leaves and is given images when it returns.
+        let written = volume.status().redo_bytes;
+        while volume.status().redo_bytes < written + options.log_bytes {
+            let pages = [0, 1, 17, 18, 33, 34].map(PageId::new);
+            let noise: Vec<u8> =
+                (0..500).flat_map(|at| RandomState::new().hash_one(at).to_le_bytes()).collect();
+            volume.wait_durable_blocking(model.put(&volume, &pages, &noise)).expect("durable");
+            volume.set_read_floor(volume.vdl());
+        }
+        Placement::add(&*nodes.metadata, to, Zone::new(0)).expect("added");
+        Placement::drain(&*nodes.metadata, from).expect("drained");
+        eventually("the segments have moved", || {
+            volume.follow_placement().expect("read");
+            !Placement::read(&*nodes.metadata).expect("read").segments.contains_key(&from)
+        });
+    }
+    (1..=7).for_each(|node| nodes.kill(NodeId::new(node)));
+    nodes.restart(home);
+    model.check_all(&volume, volume.vdl());
+}
 
 #[test]
 fn a_zone_may_be_lost_as_soon_as_a_dead_node_is_drained() {

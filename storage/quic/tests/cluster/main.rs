@@ -9,6 +9,7 @@ mod model;
 mod nodes;
 mod rot;
 mod shards;
+mod stale_metadata;
 mod strangers;
 mod tails;
 mod traffic;

@@ -1,0 +1,122 @@
+//! Which peer gives a segment which pages. Each has a range of its own, and one that has finished takes half of the largest.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use crate::ids::{Origin, SegmentId};
+
+/// How many questions in a row the only source may leave unanswered before another is looked for.
+const PATIENCE: u32 = 4;
+/// The same for one of several. The others keep the point's versions only while they are asked.
+const SHARED_PATIENCE: u32 = 1;
+/// No range is split into parts smaller than this, or than a sixteenth of a small segment.
+const LEAST_PAGES: u64 = 256;
+
+#[derive(Clone, Debug)]
+pub(super) struct Source {
+    pub(super) segment: SegmentId,
+    pub(super) origin: Origin,
+    /// What it has still to give.
+    pub(super) pages: Range<u64>,
+    is_asked: bool,
+    unanswered: u32,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Sources {
+    sources: Vec<Source>,
+    /// Missing pages that nobody is asked for.
+    unassigned: Vec<Range<u64>>,
+    least_pages: u64,
+}
+
+impl Sources {
+    pub(super) fn new(segment: SegmentId, origin: Origin, pages: Range<u64>) -> Self {
+        let least_pages = (length(&pages) / 16).clamp(1, LEAST_PAGES);
+        let first = Source { segment, origin, pages, is_asked: true, unanswered: 0 };
+        Self { sources: alloc::vec![first], unassigned: Vec::new(), least_pages }
+    }
+
+    pub(super) fn all(&self) -> &[Source] {
+        &self.sources
+    }
+
+    pub(super) fn contains(&self, segment: SegmentId) -> bool {
+        self.sources.iter().any(|source| source.segment == segment)
+    }
+
+    pub(super) fn add(&mut self, segment: SegmentId, origin: Origin) {
+        self.sources.push(Source { segment, origin, pages: 0..0, is_asked: false, unanswered: 0 });
+    }
+
+    pub(super) fn remove(&mut self, segment: SegmentId) {
+        let removed = self.sources.extract_if(.., |source| source.segment == segment);
+        self.unassigned.extend(removed.map(|source| source.pages).filter(|pages| !pages.is_empty()));
+    }
+
+    /// A source has sent these pages. Returns the part of them that was expected from it.
+    pub(super) fn on_pages(
+        &mut self,
+        segment: SegmentId,
+        origin: Origin,
+        sent: Range<u64>,
+    ) -> Option<Range<u64>> {
+        let is_next =
+            |s: &&mut Source| s.segment == segment && s.pages.start == sent.start && !s.pages.is_empty();
+        let source = self.sources.iter_mut().find(is_next)?;
+        source.pages.start = sent.end.clamp(sent.start, source.pages.end);
+        (source.origin, source.is_asked, source.unanswered) = (origin, false, 0);
+        Some(sent.start..source.pages.start)
+    }
+
+    /// The lowest page that has not come.
+    pub(super) fn first_missing(&self) -> Option<u64> {
+        let ranges = self.sources.iter().map(|source| &source.pages).chain(&self.unassigned);
+        ranges.filter(|pages| !pages.is_empty()).map(|pages| pages.start).min()
+    }
+
+    /// The sources to be asked now.
+    pub(super) fn take_due(&mut self) -> Vec<Source> {
+        let mut due = Vec::new();
+        for at in 0..self.sources.len() {
+            if self.sources[at].pages.is_empty() {
+                let Some(pages) = self.unassigned.pop().or_else(|| self.split_largest()) else { continue };
+                self.sources[at].pages = pages;
+            }
+            if !core::mem::replace(&mut self.sources[at].is_asked, true) {
+                due.push(self.sources[at].clone());
+            }
+        }
+        due
+    }
+
+    /// Makes every question due again, and gives up a source that stays silent.
+    pub(super) fn on_tick(&mut self) {
+        for source in &mut self.sources {
+            source.unanswered += u32::from(core::mem::take(&mut source.is_asked));
+        }
+        let patience = if self.sources.len() > 1 { SHARED_PATIENCE } else { PATIENCE };
+        if let Some(silent) = self.sources.iter().rfind(|source| source.unanswered > patience) {
+            self.remove(silent.segment);
+        }
+    }
+
+    /// Whether another peer may begin anew.
+    pub(super) fn are_silent(&self) -> bool {
+        self.sources.iter().all(|source| source.unanswered >= PATIENCE)
+    }
+
+    fn split_largest(&mut self) -> Option<Range<u64>> {
+        let largest =
+            self.sources.iter_mut().map(|source| &mut source.pages).max_by_key(|pages| length(pages))?;
+        let half = length(largest) / 2;
+        (half >= self.least_pages).then(|| {
+            largest.end -= half;
+            largest.end..largest.end + half
+        })
+    }
+}
+
+fn length(pages: &Range<u64>) -> u64 {
+    pages.end.saturating_sub(pages.start)
+}

@@ -1,0 +1,41 @@
+//! The metadata store goes back while a writer lives.
+
+use std::sync::Arc;
+
+use redoubt_client::{MemoryMetadata, MetadataStore};
+use redoubt_page::PageId;
+
+use crate::model::Model;
+use crate::nodes::{Nodes, SEGMENT_PAGES};
+
+/// Of a volume with one group.
+fn backup(nodes: &Nodes) -> Arc<dyn MetadataStore> {
+    let copy = MemoryMetadata::default();
+    for key in ["volume", "group-00000000"] {
+        let stored = nodes.metadata.read(key).expect("read").expect(key);
+        copy.compare_and_set(key, None, &stored.value).expect("set");
+    }
+    Arc::new(copy)
+}
+
+#[test]
+fn an_opening_finds_a_group_that_the_store_has_forgotten() {
+    let (mut nodes, mut model) = (Nodes::start(), Model::default());
+    let first = nodes.create();
+    nodes.metadata = backup(&nodes);
+    let last = model.put(&first, &[PageId::new(SEGMENT_PAGES)], b"in the second group");
+    first.wait_durable_blocking(last).expect("durable");
+    let second = nodes.open();
+    assert_eq!((second.status().groups.len(), second.vdl()), (2, last));
+    model.check_all(&second, last);
+}
+
+#[test]
+fn an_epoch_that_the_store_gives_out_again_is_not_used() {
+    let mut nodes = Nodes::start();
+    drop(nodes.create());
+    let before = backup(&nodes);
+    let first = nodes.open();
+    nodes.metadata = before;
+    assert!(nodes.open().volume_epoch() > first.volume_epoch());
+}

@@ -1,0 +1,119 @@
+//! What must hold, whatever the metadata store says.
+
+use redoubt_protocol::{Epochs, ReadPage, StoredLayout, WriterCore};
+
+use super::process::groups_of;
+use super::*;
+
+/// What a writer found when it opened the volume.
+pub(super) struct Opened {
+    history: Arc<History>,
+    tails: Vec<Lsn>,
+}
+
+impl Opened {
+    fn keeps(&self, lsn: Lsn, pg: PgId) -> bool {
+        !self.history.is_voided(lsn) && self.tails.get(pg.get() as usize) >= Some(&lsn)
+    }
+}
+
+impl World {
+    /// The opening would notice these too, but could not get past them.
+    pub(super) fn check_surveyed(
+        &self,
+        stored: &StoredLayout,
+        (epoch, count): (VolumeEpoch, usize),
+    ) -> Result<(), String> {
+        let is_used =
+            |group: &Arc<Membership>| group.members().iter().any(|m| self.used_segments.contains(&m.segment));
+        ensure(
+            stored.groups.iter().take(count).flatten().all(is_used),
+            "a survey takes an abandoned group for the real one",
+        )?;
+        ensure(stored.counters.volume_epoch > epoch, "a survey leads to a used epoch")
+    }
+
+    pub(super) fn note_segments(&mut self, writer: &WriterCore) {
+        self.used_segments
+            .extend(groups_of(writer).iter().flat_map(|group| group.members()).map(|m| m.segment));
+    }
+
+    pub(super) fn check_opened(&mut self, writer: &WriterCore) -> Result<(), String> {
+        let (epoch, tails) =
+            (writer.volume_epoch(), (0..).map_while(|pg| writer.pg_tail(PgId::new(pg))).collect());
+        self.say(format_args!("epoch {epoch} has opened with {tails:?}"));
+        let opened = Opened { history: Arc::clone(writer.history()), tails };
+        let mut earlier = self.acknowledged.iter().filter(|(_, (by, _))| *by < epoch);
+        ensure(earlier.all(|(lsn, (_, pg))| opened.keeps(*lsn, *pg)), "an opening loses a commit")?;
+        let is_void = |lsn| opened.history.is_voided(lsn);
+        for (_, before) in self.opened.range(..epoch) {
+            ensure(
+                before.history.ranges().iter().all(|r| is_void(r.after.next()) && is_void(r.upto)),
+                "an opening revives records",
+            )?;
+        }
+        ensure(
+            self.group_counts.range(..epoch).all(|(_, count)| *count <= opened.tails.len()),
+            "an opening loses a group",
+        )?;
+        self.group_counts.insert(epoch, opened.tails.len());
+        self.note_segments(writer);
+        self.opened_at = self.now;
+        ensure(self.opened.insert(epoch, opened).is_none(), "two writers have one epoch")
+    }
+
+    pub(super) fn check_acknowledged(
+        &mut self,
+        epoch: VolumeEpoch,
+        lsn: Lsn,
+        pg: PgId,
+    ) -> Result<(), String> {
+        self.committed_at = self.now;
+        ensure(self.acknowledged.insert(lsn, (epoch, pg)).is_none(), "two commits have one LSN")?;
+        ensure(
+            self.opened.range(epoch.next()..).all(|(_, later)| later.keeps(lsn, pg)),
+            "a deposed writer commits",
+        )
+    }
+
+    pub(super) fn check_grown(&mut self, writer: &WriterCore) -> Result<(), String> {
+        let (epoch, count) = (writer.volume_epoch(), writer.group_count());
+        self.say(format_args!("epoch {epoch} has {count} groups"));
+        self.note_segments(writer);
+        self.grown_at = self.now;
+        self.group_counts.insert(epoch, count);
+        ensure(
+            self.opened.range(epoch.next()..).all(|(_, later)| later.tails.len() >= count),
+            "a deposed writer adds a group",
+        )
+    }
+
+    /// What may be read is on a read quorum, unless a disk or a later opener has interfered.
+    pub(super) fn check_readable(&self, writer: &WriterCore) -> Result<(), String> {
+        for (pg, group) in (0..).map(PgId::new).zip(groups_of(writer)) {
+            let holds = |segment| {
+                self.segment(pg, &group, segment).is_none_or(|held| {
+                    Some(held.core.scl()) >= writer.pg_tail(pg)
+                        || held.core.control().volume_epoch > writer.volume_epoch()
+                })
+            };
+            ensure(group.read().is_met(holds), "reads see records that no read quorum holds")?;
+        }
+        Ok(())
+    }
+
+    /// Every segment that admits a read as of VDL serves exactly the records up to its group's tail.
+    pub(super) fn check_reads(&self, writer: &WriterCore) -> Result<(), String> {
+        for (pg, group) in (0..).map(PgId::new).zip(groups_of(writer)) {
+            let epochs = Epochs { volume: writer.volume_epoch(), membership: group.epoch() };
+            let (page, pg_tail) = (PageId::new(pg.get().into()), writer.pg_tail(pg).unwrap_or_default());
+            for held in group.members().iter().filter_map(|member| self.segment(pg, &group, member.segment)) {
+                let (to, request) = (held.core.control().address, RequestId::new(0));
+                let served =
+                    held.read(&ReadPage { to, request, epochs, page, read_point: writer.vdl(), pg_tail });
+                ensure(served.is_none_or(|last| last == pg_tail), "a page is of another time")?;
+            }
+        }
+        Ok(())
+    }
+}

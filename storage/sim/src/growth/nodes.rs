@@ -1,0 +1,122 @@
+//! A node: the protocol's segments on a disk that flushes at once and keeps every record.
+
+use std::collections::BTreeMap;
+
+use redoubt_page::{Lsn, PgId};
+use redoubt_protocol::{
+    Address, ControlState, CreateSegment, Fill, Held, HeldSegment, Message, NodeId, Origin, Output, ReadPage,
+    RecordBatch, Records, RecordsFor, Refusal, Refused, RequestId, RestorePoint, SegmentCore,
+};
+
+use crate::rng::Rng;
+use crate::run::Wrong;
+
+pub(super) struct Segment {
+    pub(super) core: SegmentCore,
+    /// One batch for each record.
+    records: BTreeMap<Lsn, RecordBatch>,
+}
+
+#[derive(Default)]
+pub(super) struct Node {
+    pub(super) segments: BTreeMap<PgId, Segment>,
+    pub(super) down_until: u64,
+}
+
+impl Node {
+    /// Returns the answers.
+    pub(super) fn take(&mut self, from: Origin, message: Message, wrong: Wrong) -> Vec<(Origin, Message)> {
+        let to = message.address();
+        match &message {
+            Message::AskHeld(ask) => {
+                let segment = self.segments.get(&to.pg).map(|segment| HeldSegment::of(&segment.core));
+                return vec![(from, Message::Held(Box::new(Held { ask: *ask, segment })))];
+            }
+            Message::CreateSegment(create) => self.create(create, wrong),
+            message if !message.is_to_segment() => return Vec::new(),
+            _ => {}
+        }
+        let Some(segment) = self.segments.get_mut(&to.pg).filter(|held| held.core.control().address == to)
+        else {
+            let refused = Refused { from: to, request: RequestId::new(0), reason: Refusal::UnknownSegment };
+            return vec![(from, Message::Refused(refused))];
+        };
+        segment.core.on_message(from, message);
+        segment.carry_out()
+    }
+
+    /// Each segment's question to one of its peers.
+    pub(super) fn gossip(&self, rng: &mut Rng) -> Vec<(NodeId, Message)> {
+        let ask = |(pg, Segment { core, .. }): (&PgId, &Segment)| {
+            let peer = rng.pick(core.control().membership.members())?;
+            let to = Address { pg: *pg, segment: peer.segment };
+            Some((
+                peer.node,
+                Message::AskGaps(core.gap_question(to).or_else(|| core.membership_question(to))?),
+            ))
+        };
+        self.segments.iter().filter_map(ask).collect()
+    }
+
+    fn create(&mut self, create: &CreateSegment, wrong: Wrong) {
+        let stays = |segment: &Segment| {
+            let held = HeldSegment::of(&segment.core);
+            let is_member = !segment.core.is_retired() && create.membership.member(held.id).is_some();
+            held.blocks(create)
+                || is_member
+                || held.id >= create.to.segment
+                || held.volume_epoch > create.volume_epoch
+        };
+        if !self.segments.get(&create.to.pg).is_some_and(stays) {
+            let control = ControlState::created(create).expect("a sound request");
+            let core = planted!(SegmentCore::restore(control, RestorePoint::default()), wrong);
+            self.segments.insert(create.to.pg, Segment { core, records: BTreeMap::new() });
+        }
+    }
+}
+
+impl Segment {
+    /// The last record in the page that it would serve.
+    pub(super) fn read(&self, read: &ReadPage) -> Option<Lsn> {
+        self.core.admit_read(read).ok()?;
+        Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))
+    }
+
+    fn carry_out(&mut self) -> Vec<(Origin, Message)> {
+        let mut sent = Vec::new();
+        while let Some(output) = self.core.poll_output() {
+            match output {
+                Output::PersistRecords { token, batch: None, .. } => self.core.on_positions_persisted(token),
+                Output::PersistRecords { token, batch: Some(batch), .. } => {
+                    for lsn in batch.summary().runs().iter().flat_map(|run| run.first.get()..=run.last.get())
+                    {
+                        self.records.extend(
+                            batch.slice(Lsn::new(lsn - 1), Lsn::new(lsn)).map(|one| (Lsn::new(lsn), one)),
+                        );
+                    }
+                    self.core.on_persisted(token);
+                }
+                Output::PersistControl { token, .. } => self.core.on_control_persisted(token),
+                Output::HistoryInForce { history, .. } => {
+                    self.records.retain(|lsn, _| !history.is_voided(*lsn))
+                }
+                Output::ServeRecords { to, answer, epochs, after, upto, .. } => {
+                    let wanted = self.records.range(after.next()..=upto);
+                    let bytes: Vec<u8> = wanted.flat_map(|(_, one)| one.bytes().iter().copied()).collect();
+                    let batch = RecordBatch::parse(bytes.into()).expect("linked records");
+                    let from = self.core.control().address;
+                    let message = match answer {
+                        RecordsFor::Recovery(request) => {
+                            Message::Records(Records { from, request, batch: Some(batch) })
+                        }
+                        RecordsFor::Peer(peer) => Message::Fill(Fill::of_peer(peer, epochs, batch)),
+                    };
+                    sent.push((to, message));
+                }
+                Output::Send { to, message } => sent.push((to, message)),
+                _ => {}
+            }
+        }
+        sent
+    }
+}

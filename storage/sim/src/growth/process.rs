@@ -1,0 +1,360 @@
+//! A compute process: it surveys, opens, writes, grows and repairs, with the machines in the order of `storage/client`.
+
+use redoubt_page::{Op, OpsBuf, PageKind};
+use redoubt_protocol::{
+    GrowthCore, GrowthError, LayoutAnswer, MIN_UNACKED_BYTES, MembershipCore, MembershipOutput, NewRecord,
+    NewSegment, NodePool, OpeningCore, OpeningState, SurveyCore, Undecided, VolumeGeometry, VolumeLayout,
+    WriterCore,
+};
+
+use super::store::{VOLUME_KEY, counters_in, membership_in};
+use super::*;
+
+const ALLOCATION_LIMIT: u64 = 100;
+const PATIENCE_TICKS: u64 = 100;
+const READ_AFTER_TICKS: u64 = 40;
+const GIVE_UP_TICKS: u64 = 500;
+/// The growth machine's clock runs faster than the store's, so that its timeouts pass within a run.
+const GROWTH_MS_PER_TICK: u64 = 100;
+
+#[derive(Default)]
+pub(super) struct Process {
+    pub(super) id: u32,
+    pub(super) paused_until: u64,
+    pub(super) inbox: Vec<Message>,
+    pub(super) answer: Option<(GrowthStep, StoreAnswer<Value>)>,
+    pub(super) frozen: Option<(u64, StoreBackup<Value>)>,
+    /// The newest epoch that had opened when it started, and its groups.
+    earlier: (VolumeEpoch, usize),
+    begun: u64,
+    /// With the record that it began from.
+    survey: Option<(SurveyCore, VolumeCounters)>,
+    pub(super) opening: Option<OpeningCore>,
+    members: Option<MembershipCore>,
+    pub(super) writer: Option<WriterCore>,
+    pub(super) growth: Option<GrowthCore>,
+    is_asking: bool,
+    volume_revision: Option<u64>,
+    group_revision: Option<u64>,
+    unacknowledged: BTreeMap<Lsn, PgId>,
+    pub(super) has_ended: bool,
+}
+
+pub(super) fn groups_of(writer: &WriterCore) -> Vec<Arc<Membership>> {
+    (0..).map_while(|pg| writer.membership(PgId::new(pg)).cloned()).collect()
+}
+
+fn layout_of(writer: &WriterCore) -> VolumeLayout {
+    let groups = groups_of(writer);
+    let next_segment = groups.iter().map(|group| group.last_segment()).max().unwrap_or(0) + 1;
+    let counters =
+        VolumeCounters { volume_epoch: writer.volume_epoch(), next_segment, groups: groups.len() as u32 };
+    VolumeLayout { volume: VOLUME, segment_pages: 1, counters, groups }
+}
+
+fn connect(writer: &mut WriterCore, pg: PgId) {
+    for view in Vec::from_iter(writer.segments(pg)) {
+        writer.on_connected(Address { pg, segment: view.segment });
+    }
+}
+
+impl Process {
+    fn take_messages(&mut self) {
+        for message in self.inbox.drain(..) {
+            self.members.iter_mut().for_each(|members| members.on_message(&message));
+            self.growth.iter_mut().for_each(|growth| growth.on_message(&message));
+            match (&mut self.survey, &mut self.opening, &mut self.writer, message) {
+                (Some((survey, _)), .., Message::Held(held)) => survey.on_held(*held),
+                (_, Some(opening), _, message) => opening.on_message(&message),
+                (.., Some(writer), message) => _ = writer.on_message(&message),
+                _ => {}
+            }
+        }
+        let Some((answer, growth)) = self.answer.take().zip(self.growth.as_mut()) else { return };
+        self.is_asking = false;
+        match answer {
+            (GrowthStep::ReadVolume, StoreAnswer::Read(found)) => {
+                self.volume_revision = found.as_ref().map(|(revision, _)| *revision);
+                growth.on_volume(counters_in(found.as_ref().map(|(_, value)| value)));
+            }
+            (GrowthStep::ReadGroup, StoreAnswer::Read(found)) => {
+                self.group_revision = found.as_ref().map(|(revision, _)| *revision);
+                growth.on_group(membership_in(found.as_ref().map(|(_, value)| value)).as_deref());
+            }
+            (GrowthStep::ReadVolume | GrowthStep::ReadGroup, _) => {}
+            (_, answer) => growth.on_written(matches!(answer, StoreAnswer::Written(_))),
+        }
+    }
+}
+
+impl World {
+    pub(super) fn start_process(&mut self) {
+        let stored = self.stored();
+        let counters = stored.counters;
+        let survey = planted!(SurveyCore::new(RequestId::new(1), &self.joined, stored), self.wrong);
+        self.last_process += 1;
+        self.processes.push(Process {
+            id: self.last_process,
+            earlier: self
+                .group_counts
+                .last_key_value()
+                .map_or_else(Default::default, |(epoch, count)| (*epoch, *count)),
+            survey: Some((survey, counters)),
+            ..Process::default()
+        });
+    }
+
+    pub(super) fn step(&mut self, process: &mut Process) -> Result<(), String> {
+        process.take_messages();
+        if self.is_tick() {
+            self.tick_members(process)?;
+        }
+        match (&process.survey, &process.opening) {
+            (Some(_), _) => self.survey(process)?,
+            (_, Some(_)) => self.open(process)?,
+            _ => {
+                self.write(process)?;
+                self.grow(process)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_tick(&self) -> bool {
+        self.now.is_multiple_of(12)
+    }
+
+    fn survey(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some((survey, began_from)) = process.survey.as_mut().filter(|_| self.now.is_multiple_of(3))
+        else {
+            return Ok(());
+        };
+        if self.is_tick() {
+            survey.on_tick();
+        }
+        survey.questions().into_iter().for_each(|ask| self.ask(process.id, ask.node, Message::AskHeld(ask)));
+        // Tentative results are taken at once: waiting must not be needed for safety.
+        let Some(outcome) = survey.outcome() else { return Ok(()) };
+        process.has_ended = true;
+        let Some(layout) = outcome.layout.filter(|_| self.counters() == *began_from) else { return Ok(()) };
+        let before = self.store.backup();
+        self.correct(layout.correction_of(*began_from), &layout.groups);
+        self.set_counters(self.counters().for_next_writer());
+        let stored = self.stored();
+        self.say(format_args!("process {} opens with {:?}", process.id, stored.counters));
+        self.check_surveyed(&stored, process.earlier)?;
+        let new = NewSegment { volume: VOLUME, segment_pages: 1, request: RequestId::new(0) };
+        let mut members =
+            planted!(MembershipCore::new(stored.counters.volume_epoch, new, PATIENCE_TICKS), self.wrong);
+        members.reserve_segments_below(stored.counters.next_segment);
+        process.has_ended = stored.groups.contains(&None);
+        process.frozen = self.perhaps_freeze(250);
+        if process.frozen.is_some() {
+            self.backups.push(self.store.backup());
+            self.store.restore(before);
+        }
+        let claim = RequestId::new(self.rng.next() | 1);
+        let opening =
+            planted!(OpeningCore::start_checked(claim, ALLOCATION_LIMIT, &self.joined, stored), self.wrong);
+        (process.survey, process.opening, process.members, process.begun) =
+            (None, Some(opening), Some(members), self.now);
+        Ok(())
+    }
+
+    fn open(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some(opening) = &mut process.opening else { return Ok(()) };
+        if self.now >= process.begun + READ_AFTER_TICKS {
+            opening.want_early_reads();
+        }
+        if self.is_tick() {
+            opening.on_tick();
+        }
+        opening.questions().into_iter().for_each(|ask| self.ask(process.id, ask.node, Message::AskHeld(ask)));
+        while let Some((to, message)) = opening.poll_output() {
+            if let Some(member) = opening.reports()[to.pg.get() as usize].membership.member(to.segment) {
+                self.ask(process.id, member.node, message);
+            }
+        }
+        if process.writer.is_none() {
+            let start = opening.writer_start(VolumeGeometry::new(1).expect("a page"), MIN_UNACKED_BYTES, 0);
+            process.writer = start.map(WriterCore::open);
+            process.writer.iter().try_for_each(|writer| self.check_readable(writer))?;
+        }
+        match (opening.state(), &mut process.writer) {
+            (OpeningState::Open, Some(writer)) => {
+                opening.hand_over(writer);
+                (0..writer.group_count() as u32).for_each(|pg| connect(writer, PgId::new(pg)));
+                process.opening = None;
+                self.check_opened(writer)?;
+            }
+            (OpeningState::Stuck(Undecided::NewerMembership(_)), _) => {}
+            (OpeningState::Fenced(_) | OpeningState::Stuck(_), _) => process.has_ended = true,
+            _ => process.has_ended = self.now > process.begun + GIVE_UP_TICKS,
+        }
+        Ok(())
+    }
+
+    fn tick_members(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some(members) = &mut process.members else { return Ok(()) };
+        let active: BTreeMap<_, _> = self.active().into_iter().collect();
+        let spares = self.joined.iter().copied().filter(|(node, _)| !active.contains_key(node)).collect();
+        members.set_pool(Some(NodePool {
+            active,
+            spares,
+            replace_after_ms: process.opening.is_none().then_some(200),
+        }));
+        let nodes = self.joined.iter().map(|(node, _)| *node);
+        members.observe(self.now - process.begun, nodes.filter(|node| !self.is_up(*node)));
+        match (&mut process.opening, &mut process.writer) {
+            (Some(opening), _) => members.tick_opening(opening),
+            (_, writer) => writer.iter_mut().for_each(|writer| members.tick_writer(writer)),
+        }
+        while let Some(output) = members.poll_output() {
+            match output {
+                MembershipOutput::Create(node, create) => {
+                    self.ask(process.id, node, Message::CreateSegment(create))
+                }
+                MembershipOutput::Wake(..) | MembershipOutput::Done(..) => {}
+                begun => self.say(format_args!("process {}: {begun:?}", process.id)),
+            }
+        }
+        while let Some(request) = members.poll_request() {
+            let answer = self.execute(request);
+            if let (LayoutAnswer::Identities(taken), Some(growth)) = (&answer, &process.growth) {
+                let is_reserving =
+                    process.is_asking || growth.known().next_segment > members.reserve_segments_below(0);
+                ensure(
+                    is_reserving || taken.start >= growth.known().next_segment,
+                    "a repair takes the numbers of a new group",
+                )?;
+            }
+            members.on_answer(answer.clone());
+            if answer == LayoutAnswer::Failed {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records go mostly to the last group, so that a deposed writer need not hear of its successor.
+    fn write(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some(writer) = &mut process.writer else { return Ok(()) };
+        for (lsn, pg) in process.unacknowledged.extract_if(..=writer.vdl(), |_, _| true) {
+            self.check_acknowledged(writer.volume_epoch(), lsn, pg)?;
+        }
+        process.has_ended = writer.fenced_by().is_some();
+        let count = writer.group_count();
+        if let Some(budget) = self.rng.permille(25).then(|| writer.reserve(1, 64)).flatten() {
+            let (pg, mut ops) =
+                (if self.rng.permille(700) { count - 1 } else { self.rng.below(count) }, OpsBuf::new());
+            ops.push(&Op::Initialise { kind: PageKind::new(7), special: &[] });
+            let record =
+                NewRecord { page: PageId::new(pg as u64), prev_page_lsn: Lsn::ZERO, ops: ops.as_bytes() };
+            process
+                .unacknowledged
+                .insert(writer.append(budget, [record].into_iter(), |_, _| ()).cpl, PgId::new(pg as u32));
+        }
+        if self.is_tick() {
+            writer.on_tick();
+            self.check_reads(writer)?;
+            self.note_segments(writer);
+        }
+        if self.rng.permille(if self.is_faulty() { 4 } else { 50 }) {
+            connect(writer, PgId::new(self.rng.below(count) as u32));
+            let layout = layout_of(writer);
+            process.has_ended |= !self.restore_if_behind(layout.counters, &layout.groups);
+        }
+        for pg in (0..count as u32).map(PgId::new) {
+            let (old, new) = (writer.membership(pg).cloned(), writer.newest_membership(pg).cloned());
+            for member in old.iter().chain(&new).flat_map(|group| group.members()) {
+                while let Some(message) = writer.poll_send(Address { pg, segment: member.segment }) {
+                    self.ask(process.id, member.node, message);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the store knows no newer writer.
+    fn restore_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
+        let stored = self.counters();
+        if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {
+            self.correct(Some(stored.raised_to(known)), groups);
+        }
+        stored.volume_epoch <= known.volume_epoch
+    }
+
+    fn grow(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some((writer, members)) = process.writer.as_mut().zip(process.members.as_mut()) else {
+            return Ok(());
+        };
+        if process.growth.is_none()
+            && self.rng.permille(if self.is_faulty() {
+                8
+            } else {
+                50 * u64::from(self.grown_at < self.opened_at)
+            })
+        {
+            // The newest nodes of each zone.
+            let active = self.active();
+            let is_chosen = |n: &(NodeId, Zone)| {
+                active.iter().filter(|other| other.1 == n.1 && other.0 > n.0).count() < 2
+            };
+            let (nodes, request) =
+                (active.iter().copied().filter(is_chosen).collect(), RequestId::new(self.rng.next()));
+            let growth =
+                GrowthCore::new(&layout_of(writer), Arc::clone(writer.history()), request, nodes, false);
+            process.growth = Some(planted!(growth, self.wrong));
+        }
+        let Some(growth) = process.growth.as_mut().filter(|_| !process.is_asking) else { return Ok(()) };
+        growth.keep_up(writer, members);
+        let (now, step) = (self.now, growth.next_step(self.now * GROWTH_MS_PER_TICK));
+        let (tag, key, store) =
+            ((process.id, step.clone()), writer.group_count().to_string(), &mut self.store);
+        process.is_asking = !matches!(
+            step,
+            GrowthStep::Wait(_) | GrowthStep::Send(_) | GrowthStep::RestoreLayout | GrowthStep::Done(_)
+        );
+        match step {
+            GrowthStep::ReadVolume => store.read(now, tag, VOLUME_KEY),
+            GrowthStep::ReadGroup => store.read(now, tag, &key),
+            GrowthStep::WriteVolume(counters) => {
+                ensure(
+                    counters.volume_epoch <= writer.volume_epoch(),
+                    "a deposed writer changes the volume's record",
+                )?;
+                store.compare_and_set(now, tag, VOLUME_KEY, process.volume_revision, Value::Volume(counters));
+            }
+            GrowthStep::WriteGroup(group) => {
+                store.compare_and_set(now, tag, &key, process.group_revision, Value::Group(group))
+            }
+            GrowthStep::Wait(_) => {}
+            GrowthStep::Send(messages) => {
+                process.frozen = self.perhaps_freeze(60);
+                messages.into_iter().for_each(|(node, message)| self.ask(process.id, node, message))
+            }
+            GrowthStep::RestoreLayout => {
+                process.has_ended |= !self.restore_if_behind(growth.known(), &groups_of(writer))
+            }
+            GrowthStep::Done(Ok(group)) => {
+                let is_used = |other: &Arc<Membership>| {
+                    group.members().iter().any(|m| other.member(m.segment).is_some())
+                };
+                ensure(!groups_of(writer).iter().any(is_used), "a segment number is used twice")?;
+                let pg = writer.add_group(group);
+                connect(writer, pg);
+                process.growth = None;
+                self.check_grown(writer)?;
+            }
+            GrowthStep::Done(Err(error)) => {
+                ensure(
+                    error != GrowthError::Overtaken || store.rollbacks() > 0,
+                    "the newest writer cannot grow",
+                )?;
+                process.growth = None;
+                process.has_ended |= error != GrowthError::TooFewNodes;
+            }
+        }
+        Ok(())
+    }
+}
