@@ -33,10 +33,9 @@ impl Writing {
         let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
-        // Queries would wait for this commit. A session empties a temporary schema when it takes it.
-        if !volume.is_recovering()
-            && let Err(error) = instance.sweep_temporary()
-        {
+        let swept =
+            if volume.is_recovering() { instance.withhold_temporary() } else { instance.sweep_temporary() };
+        if let Err(error) = swept {
             tracing::warn!(
                 error = error.message(),
                 "temporary tables that a crash has left were not dropped"

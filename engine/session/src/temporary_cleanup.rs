@@ -50,6 +50,16 @@ impl Instance {
     /// # Errors
     /// Those of reading and writing pages.
     pub fn sweep_temporary(self: &Arc<Self>) -> PgResult<()> {
+        self.in_each_database(|session| ddl::sweep_schemas(session.tx()))
+    }
+
+    /// In the place of [`Instance::sweep_temporary`], for a server that cannot commit yet: the objects stay until the next
+    /// start, and no session gets their schemas.
+    pub fn withhold_temporary(self: &Arc<Self>) -> PgResult<()> {
+        self.in_each_database(|session| session.tx().withhold_temporary_schemas())
+    }
+
+    fn in_each_database(self: &Arc<Self>, work: fn(&Session) -> PgResult<()>) -> PgResult<()> {
         // As the owner of the schemas, whatever it is called by now.
         let (user, databases) = crate::login::databases(self, SCHEMA_OWNER)?;
         for database in databases {
@@ -60,7 +70,7 @@ impl Instance {
             // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
             session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
             session.tx().ensure_transaction()?;
-            ddl::sweep_schemas(session.tx())?;
+            work(&session)?;
             session.commit()?;
         }
         Ok(())

@@ -10,6 +10,7 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
@@ -100,6 +101,14 @@ impl Transaction<'_> {
         let name = &self.facts.database_name;
         let message = format!("permission denied to create temporary tables in database \"{name}\"");
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+    }
+
+    /// Keeps every temporary schema of this database from being given to a session.
+    pub fn withhold_temporary_schemas(self) -> PgResult<()> {
+        let schemas = StatementScope::current(self)?.catalog().scan::<PgNamespace>()?;
+        let numbers = schemas.iter().filter_map(|row| row.nspname.strip_prefix(PREFIX)?.parse::<u32>().ok());
+        self.facts.shared.temporary_numbers.0.lock().extend(numbers.map(|number| (number, None)));
+        Ok(())
     }
 
     /// Frees the temporary schema, which a commit has emptied, for another session.
