@@ -7,6 +7,7 @@ mod divided;
 mod failover;
 mod health;
 mod histories;
+mod index_upkeep;
 mod machines;
 mod maintenance;
 mod network;

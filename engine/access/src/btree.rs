@@ -6,8 +6,10 @@
 
 mod build;
 mod check;
+mod cleanup;
 mod descend;
 mod insert;
+mod item;
 mod neighbours;
 mod node;
 mod scan;
@@ -22,7 +24,7 @@ pub use unique::Unique;
 pub use vacuum::IndexVacuum;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use redoubt_buffer::fields::{u16_at, u32_at};
 use redoubt_buffer::{BlockNo, BufferPool, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
@@ -53,8 +55,13 @@ pub struct BTree {
     /// The root as last seen: block and level. An old one is still a good place to start, only lower.
     root: AtomicU64,
     free: FreeBlocks,
-    /// Held by whoever changes the HNSW graph that the tree holds, if it holds one.
-    pub(crate) graph_writer: parking_lot::Mutex<()>,
+    deduplicates: AtomicBool,
+    /// See [`cleanup::VacuumCycle`].
+    vacuum_cycles: AtomicU64,
+    /// Held by whoever takes a leaf out of the tree.
+    leaf_deletion: parking_lot::Mutex<()>,
+    /// For the HNSW graph that the tree holds, if it holds one.
+    pub(crate) graph_locks: crate::nearest::GraphLocks,
 }
 
 impl BTree {
@@ -91,7 +98,10 @@ impl BTree {
             main,
             root: AtomicU64::new(0),
             free: FreeBlocks::default(),
-            graph_writer: ().into(),
+            deduplicates: true.into(),
+            vacuum_cycles: 0.into(),
+            leaf_deletion: ().into(),
+            graph_locks: Default::default(),
         };
         tree.reload_root()?;
         Ok(tree)
@@ -200,8 +210,12 @@ fn corrupted(page: &Page, what: &str) -> PgError {
 fn full_key(key: &[u8], tid: Tid, out: &mut Vec<u8>) {
     out.clear();
     out.extend_from_slice(key);
-    out.extend_from_slice(&tid.block.to_be_bytes());
-    out.extend_from_slice(&tid.slot.to_be_bytes());
+    out.extend(tid_bytes(tid));
+}
+
+fn tid_bytes(tid: Tid) -> [u8; TID_BYTES] {
+    let ([a, b, c, d], [high, low]) = (tid.block.to_be_bytes(), tid.slot.to_be_bytes());
+    [a, b, c, d, high, low]
 }
 
 /// The place at the end of an entry's key.

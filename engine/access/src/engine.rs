@@ -80,6 +80,8 @@ impl Engine {
     pub fn promote(&self) -> PgResult<()> {
         let trees: Vec<_> = self.btrees.read().values().cloned().collect();
         trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
+        // The old writer may have vacuumed since a scan here read its entries.
+        trees.iter().for_each(|tree| tree.end_vacuum_cycle());
         self.recover_prepared()?;
         self.pool.end_replay();
         Ok(())

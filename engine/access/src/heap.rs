@@ -22,6 +22,7 @@ mod vacuum;
 mod versions;
 mod visibility_map;
 
+pub(crate) use ahead::most_ahead;
 pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
 pub use liveness::Liveness;
@@ -70,6 +71,8 @@ pub struct Heap {
     targets: [AtomicU32; TARGETS],
     /// How many blocks scans have had filtered in storage.
     filtered_blocks: AtomicU32,
+    /// See [`Heap::take_pruned`].
+    pruned: AtomicU32,
 }
 
 impl Heap {
@@ -94,6 +97,7 @@ impl Heap {
             is_overflow,
             targets,
             filtered_blocks: 0.into(),
+            pruned: 0.into(),
         })
     }
 
@@ -115,6 +119,11 @@ impl Heap {
     /// How it has been read.
     pub fn reads(&self) -> &redoubt_buffer::Reads {
         &self.main.reads
+    }
+
+    /// How many dead versions updates have pruned since the last call without leaving work for vacuum.
+    pub fn take_pruned(&self) -> u32 {
+        if self.pruned.load(Ordering::Relaxed) == 0 { 0 } else { self.pruned.swap(0, Ordering::Relaxed) }
     }
 
     fn pool(&self) -> &BufferPool {

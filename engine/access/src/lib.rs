@@ -9,7 +9,7 @@
 //! | read a row's bytes | [`TupleRef::new`], then [`deform`] or [`deform_needed`]; system columns from [`TupleRef`] |
 //! | tables | [`Engine::create_heap`], [`Engine::heap`] → [`Heap`]: `insert`, `multi_insert`, `fetch`, `update`, `delete`, `lock_tuple`, `lock_latest` |
 //! | scan | [`HeapScan::new`], [`HeapScan::next`] in either [`Direction`]; for index builds [`RowVersions`] |
-//! | indexes | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
+//! | indexes | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
 //! | other indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] under [`GistCondition`]s |
 //! | look up | [`BTreeScan::new`] over a [`KeyRange`] of `redoubt_functions::key` bytes; each entry's row: [`Heap::fetch_from_index`] |
 //! | drop | [`Engine::drop_storage`], then [`Engine::sweep_storage`] after the transaction |
@@ -30,8 +30,10 @@ mod gin;
 mod gist;
 mod heap;
 mod nearest;
+mod saved_counters;
 mod tuple;
 pub mod value;
+mod workers;
 
 pub use access_method::{AccessMethod, IndexKind};
 pub use brin::Brin;
@@ -50,7 +52,9 @@ pub use heap::{
     MAX_TUPLE_BYTES, Pushdown, RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated,
     VacuumOptions, VacuumStats,
 };
-pub use nearest::{Nearest, NearestSearch};
+pub use nearest::{GraphBuilder, Nearest, NearestSearch};
+pub use saved_counters::{CounterRecord, SavedCounters};
 pub use tuple::{
     HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple, same_columns,
 };
+pub use workers::Workers;

@@ -3,6 +3,9 @@
 mod hnsw;
 mod ivfflat;
 
+pub use hnsw::GraphBuilder;
+pub(crate) use hnsw::GraphLocks;
+
 use crate::btree::{BTree, BTreeScan, KeyRange};
 use crate::heap::Direction;
 use crate::tuple::Tid;
@@ -29,6 +32,8 @@ pub struct Nearest {
     /// Vectors of graph nodes, which never change.
     nodes: FxHashMap<u64, Arc<[f32]>>,
     cache_bytes: usize,
+    /// As of the last change of the graph through this handle.
+    doomed: Arc<hnsw::Doomed>,
     /// The centres of the lists, once read.
     centres: Option<Vec<Vec<f32>>>,
 }
@@ -54,7 +59,15 @@ impl Nearest {
         class: &'static VectorClass,
         cache_bytes: usize,
     ) -> Self {
-        Nearest { tree, method, class, nodes: FxHashMap::default(), cache_bytes, centres: None }
+        Nearest {
+            tree,
+            method,
+            class,
+            nodes: FxHashMap::default(),
+            cache_bytes,
+            doomed: Arc::default(),
+            centres: None,
+        }
     }
 
     /// Appends a value's key. False if it has no distance to anything, and so no entry.
@@ -90,10 +103,7 @@ impl Nearest {
     }
 
     fn write_vector(&self, name: &[u8], row: Tid, bytes: &[u8]) -> PgResult<()> {
-        let count = bytes.len().div_ceil(PIECE_BYTES) as u8;
-        (1..=count)
-            .zip(bytes.chunks(PIECE_BYTES))
-            .try_for_each(|(number, piece)| self.insert_once(&[name, &[number, count]].concat(), row, piece))
+        pieces_of(name, bytes).try_for_each(|(key, piece)| self.insert_once(&key, row, piece))
     }
 
     /// The vectors whose names begin with `prefix`. One that lacks a piece is being written or vacuumed, and is left out.
@@ -194,6 +204,12 @@ impl NearestSearch {
         round.delivered = round.rows.pop();
         Ok(round.delivered.map(|(_, row)| row))
     }
+}
+
+/// The keys and payloads of a vector.
+fn pieces_of<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
+    let count = bytes.len().div_ceil(PIECE_BYTES) as u8;
+    (1..=count).map(move |number| [name, &[number, count]].concat()).zip(bytes.chunks(PIECE_BYTES))
 }
 
 fn numbers_of(bytes: &[u8]) -> impl Iterator<Item = f32> {

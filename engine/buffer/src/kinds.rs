@@ -37,3 +37,5 @@ pub const BTREE_NODE: PageKind = PageKind::new(25);
 pub const GIST_NODE: PageKind = PageKind::new(26);
 /// State of a sequence.
 pub const SEQUENCE: PageKind = PageKind::new(32);
+/// How much tables have changed.
+pub const TABLE_COUNTERS: PageKind = PageKind::new(33);

@@ -41,7 +41,7 @@ pub use pool::{Access, BufferPool, PoolStats};
 pub use space::{
     BlockNo, CHANGE_LOG_NODE, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork,
     PREPARED_TRANSACTIONS_NODE, REPLICATION_STATE_NODE, Register, RelKey, RelNode, Relation, Space,
-    TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
+    TABLE_COUNTERS_NODE, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
 };
 pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume};

@@ -94,6 +94,8 @@ pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
 pub const REPLICATION_STATE_NODE: RelNode = RelNode(3);
 /// The change log of logical replication.
 pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
+/// The counters that autovacuum goes by.
+pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

@@ -14,10 +14,11 @@ pub use cluster::{cluster_all, cluster_table};
 
 pub(crate) use full::SCANNING_HEAP;
 
+use crate::maintenance::{memory_for, workers_for};
 use crate::options::option_boolean;
 use crate::steps::Steps;
 use full::vacuum_full;
-use redoubt_access::{AccessMethod, VacuumOptions, VacuumStats};
+use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, Workers};
 use redoubt_catalog::Relation;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgClass;
@@ -41,8 +42,10 @@ struct Options {
     all_pages: bool,
     /// Whether empty pages at the end are given up; the table's own parameter says so if nobody else does.
     truncate: Option<bool>,
-    /// INDEX_CLEANUP, if it was said.
-    index_cleanup: Option<bool>,
+    /// INDEX_CLEANUP, if it was said; nothing inside for AUTO.
+    index_cleanup: Option<Option<bool>>,
+    /// PARALLEL, if it was said.
+    workers: Option<usize>,
     process_toast: bool,
     /// Whether autovacuum asks.
     automatic: bool,
@@ -231,16 +234,19 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         all_pages: options.all_pages,
         index_cleanup: options
             .index_cleanup
-            .or_else(|| relation.boolean_option("vacuum_index_cleanup"))
-            .unwrap_or(true),
+            .unwrap_or_else(|| relation.boolean_option("vacuum_index_cleanup")),
+        workers: Workers(workers_for(tx).0.min(options.workers.unwrap_or(usize::MAX))),
+        max_dead_rows: memory_for(tx) / size_of::<Tid>(),
         long_values: options.process_toast,
         pause: pause_of(&relation).filter(|_| options.automatic),
-        ..VacuumOptions::default()
     };
     let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
     let stats = redoubt_buffer::blocking(run)?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
         crate::ddl::summarize::summarize_ranges(tx, index, None)?;
+    }
+    if stats.index_passes > 0 && indexes.iter().any(|index| index.method == redoubt_catalog::HNSW) {
+        crate::ddl::index_nearest::vacuum_graphs(tx, relation.oid, memory_for(tx))?;
     }
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate")).unwrap_or(true);
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
@@ -344,6 +350,7 @@ pub fn look_after_table(
         index_cleanup: None,
         process_toast: true,
         automatic: true,
+        workers: Some(0),
         all_pages: false,
         truncate: None,
         full: false,
@@ -388,12 +395,12 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         index_cleanup: None,
         process_toast: true,
         automatic: false,
+        workers: None,
         all_pages: false,
         truncate: None,
         full: false,
     };
     let command = if statement.is_vacuum { "VACUUM" } else { "ANALYZE" };
-    let mut workers = 0;
     for element in &statement.options {
         match (element.name.as_str(), statement.is_vacuum) {
             ("verbose", _) => options.verbose = option_boolean(element)?,
@@ -407,11 +414,11 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
             }
             ("full", true) => options.full = option_boolean(element)?,
             ("index_cleanup", true) => {
-                options.index_cleanup =
-                    Some(element.string().as_deref() == Some("auto") || option_boolean(element)?)
+                let is_auto = element.string().as_deref() == Some("auto");
+                options.index_cleanup = Some(if is_auto { None } else { Some(option_boolean(element)?) });
             }
             ("process_toast", true) => options.process_toast = option_boolean(element)?,
-            ("parallel", true) => workers = check_parallel(element)?,
+            ("parallel", true) => options.workers = Some(check_parallel(element)? as usize),
             (name, _) => {
                 let message = format!("unrecognized {command} option \"{name}\"");
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)));
@@ -420,7 +427,7 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
     }
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     match options.full {
-        true if workers > 0 => refuse("VACUUM FULL cannot be performed in parallel"),
+        true if options.workers > Some(0) => refuse("VACUUM FULL cannot be performed in parallel"),
         true if options.all_pages => refuse("VACUUM option DISABLE_PAGE_SKIPPING cannot be used with FULL"),
         _ => Ok(options),
     }
@@ -436,7 +443,7 @@ fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
     Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
 }
 
-/// Workers to use at most; one is used.
+/// Workers to use at most.
 fn check_parallel(element: &DefElem) -> PgResult<i32> {
     const MAX_WORKERS: i32 = 1024;
     let workers = element.string().and_then(|text| text.parse::<i32>().ok());

@@ -183,7 +183,11 @@ impl Storage<'_> {
                 let tree = self.open_index(index.storage)?;
                 OpenIndex::Nearest(Box::new(Nearest::new(tree, method, class, self.work.hash_bytes)))
             }
-            _ => OpenIndex::BTree(self.open_index(index.storage)?),
+            _ => {
+                let tree = self.open_index(index.storage)?;
+                tree.set_deduplication(index.deduplicates);
+                OpenIndex::BTree(tree)
+            }
         })
     }
 

@@ -17,6 +17,8 @@ pub struct Changes {
     pub hot_updated: u64,
     /// Rows deleted.
     pub deleted: u64,
+    /// Dead versions that updates have pruned.
+    pub pruned: u64,
 }
 
 impl Changes {
@@ -46,11 +48,13 @@ impl std::ops::AddAssign for Changes {
         self.updated += more.updated;
         self.hot_updated += more.hot_updated;
         self.deleted += more.deleted;
+        self.pruned += more.pruned;
     }
 }
 
 impl Exec<'_> {
     pub(crate) fn count_changes(&self, heap: &Heap, changes: Changes) {
+        let changes = Changes { pruned: heap.take_pruned().into(), ..changes };
         self.ctx.storage.relations.count_changes(heap.table().relation, changes);
     }
 }

@@ -281,6 +281,7 @@ impl<'a> CatalogFacts<'a> {
             }
         };
         let (pages, height) = if relation.kind == 'p' { (0, 0) } else { self.host.index_size(index)? };
+        let deduplicates = index.options.iter().find_map(|option| option.strip_prefix("deduplicate_items="));
         Ok(IndexFacts {
             oid: index.oid,
             name: index.name.clone(),
@@ -288,6 +289,7 @@ impl<'a> CatalogFacts<'a> {
             form,
             columns,
             key_columns: index.key_columns,
+            deduplicates: deduplicates.and_then(redoubt_functions::parse_bool).unwrap_or(true),
             unique: index.row.indisunique,
             nulls_not_distinct: index.row.indnullsnotdistinct,
             exclusion: self.exclusion_operators(relation, index)?,

@@ -111,6 +111,8 @@ pub struct IndexFacts {
     pub key_columns: usize,
     /// UNIQUE.
     pub unique: bool,
+    /// `deduplicate_items`.
+    pub deduplicates: bool,
     /// NULLS NOT DISTINCT.
     pub nulls_not_distinct: bool,
     /// An exclusion constraint's operators, one for each key column; none for other indexes.

@@ -1,14 +1,21 @@
-//! Autovacuum: a thread that looks after tables that have changed much, by PostgreSQL's thresholds.
+//! Autovacuum: a launcher queues the tables that have changed much, by PostgreSQL's thresholds, and workers take one
+//! each. The launcher also saves the counters that it goes by.
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
 use parking_lot::{Condvar, Mutex};
+use redoubt_access::SavedCounters;
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
+use redoubt_statement::facts::Shared;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::statistics::counters::{Counted, TableKey};
+use rustc_hash::FxHashSet;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,15 +23,44 @@ use std::time::Duration;
 pub(crate) const USER: &str = "postgres";
 /// Stack of the thread: as deep as sessions' are.
 const STACK_BYTES: usize = 16 << 20;
+/// One round in so many also looks at the tables that have not changed, to forget those that are gone.
+const ROUNDS_PER_SWEEP: u64 = 60;
+/// How long a stop waits for storage to take the counters.
+const SAVE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// The way to tell the thread that the server stops.
+/// What the launcher and the workers share.
 #[derive(Default)]
 pub(crate) struct Autovacuum {
     stopping: Mutex<bool>,
     changed: Condvar,
+    rounds: AtomicU64,
+    queue: Mutex<Queue>,
+    /// On the writer.
+    saved: Mutex<Option<SavedCounters>>,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<TableKey>,
+    /// Those that wait, and those that a worker is at.
+    due: FxHashSet<TableKey>,
+    workers: usize,
 }
 
 impl Autovacuum {
+    fn save_counters(&self, shared: &Shared) -> PgResult<()> {
+        let Some(saved) = &mut *self.saved.lock() else { return Ok(()) };
+        shared.engine.pool().wait_durable(saved.save(shared.engine.space(), shared.counters.records())?)
+    }
+
+    /// A worker's next table. Without one it no longer counts as a worker.
+    fn next_table(&self) -> Option<TableKey> {
+        let mut queue = self.queue.lock();
+        let next = queue.waiting.pop_front().filter(|_| !*self.stopping.lock());
+        queue.workers -= usize::from(next.is_none());
+        next
+    }
+
     /// Ends the thread's sleep, for good.
     pub(crate) fn stop(&self) {
         *self.stopping.lock() = true;
@@ -42,11 +78,18 @@ impl Autovacuum {
 }
 
 impl Instance {
-    /// Starts the thread that vacuums and analyzes what has changed much. It does nothing while `autovacuum` is off.
+    /// Takes over the last writer's counters and starts the launcher, which does nothing while `autovacuum` is off.
     ///
     /// # Errors
     /// When there can be no thread.
     pub fn start_autovacuum(self: &Arc<Self>) -> std::io::Result<()> {
+        match SavedCounters::load(self.shared.engine.space()) {
+            Ok(saved) => {
+                saved.records().for_each(|record| self.shared.counters.restore(record));
+                *self.autovacuum.saved.lock() = Some(saved);
+            }
+            Err(error) => tracing::warn!(error = error.message(), "the tables' counters could not be read"),
+        }
         self.after_each_nap("autovacuum", |instance| {
             if instance.settings().bool(Parameter::Autovacuum)
                 && let Err(error) = round(instance)
@@ -54,6 +97,17 @@ impl Instance {
                 tracing::warn!(error = error.message(), "autovacuum gave up a round");
             }
         })
+    }
+
+    /// On a thread of its own, because a stop must not hang on storage that is full or gone.
+    pub(crate) fn save_counters_at_stop(&self) {
+        let (autovacuum, shared) = (self.autovacuum.clone(), self.shared.clone());
+        let (done, saved) = std::sync::mpsc::channel();
+        let save = move || done.send(autovacuum.save_counters(&shared).is_ok());
+        let is_started = std::thread::Builder::new().name("autovacuum".into()).spawn(save).is_ok();
+        if !is_started || saved.recv_timeout(SAVE_PATIENCE) != Ok(true) {
+            tracing::info!("the tables' latest counters were not saved");
+        }
     }
 
     /// Starts a thread that works every `autovacuum_naptime`, until the server stops.
@@ -74,58 +128,80 @@ impl Instance {
     }
 }
 
-/// Looks after every database that has tables that changed.
+/// Saves the counters, and hands the tables that need it to workers.
 fn round(instance: &Arc<Instance>) -> PgResult<()> {
-    let tables = instance.shared.counters.changed_tables();
-    let mut rest = &tables[..];
-    while let [first, ..] = rest {
-        let database = first.0.0;
-        let end = rest.partition_point(|(key, _)| key.0 == database);
-        look_after(instance, database, &rest[..end])?;
-        rest = &rest[end..];
-    }
-    Ok(())
-}
-
-/// Vacuums and analyzes what needs it in one database.
-fn look_after(instance: &Arc<Instance>, database: Oid, tables: &[(TableKey, Counted)]) -> PgResult<()> {
-    let Some(mut session) = Session::start_worker(instance, USER, database)? else {
-        // The database is gone, and its tables with it.
-        tables.iter().for_each(|(key, _)| instance.shared.counters.forget(*key));
-        return Ok(());
-    };
-    for (key, counted) in tables {
-        session.tx().ensure_transaction()?;
-        let scope = StatementScope::current(session.tx())?;
-        let relation = scope.catalog().relation_by_oid(key.1)?;
-        drop(scope);
-        session.commit()?;
-        let Some(relation) = relation else {
-            instance.shared.counters.forget(*key);
+    let saved = instance.autovacuum.save_counters(&instance.shared);
+    let sweeps = instance.autovacuum.rounds.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_SWEEP);
+    let mut tables = instance.shared.counters.tables();
+    tables.retain(|(_, counted)| sweeps || counted.dead > 0 || counted.changed_since_analyze > 0);
+    for tables in tables.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
+        let Some(mut session) = Session::start_worker(instance, USER, tables[0].0.0)? else {
+            // The database is gone, and its tables with it. Shared catalogs have none.
+            let gone = tables.iter().filter(|(key, _)| key.0 != 0);
+            gone.for_each(|(key, _)| instance.shared.counters.forget(*key));
             continue;
         };
-        if relation.persistence == 't' {
-            // Only its own session looks after a temporary table.
-            instance.shared.counters.forget(*key);
-            continue;
+        for (key, counted) in tables {
+            match find_table(&mut session, key.1)? {
+                None => instance.shared.counters.forget(*key),
+                Some(relation) if needs(instance, &relation, counted) == (false, false) => {}
+                Some(_) => enqueue(instance, *key),
+            }
         }
-        let (vacuum, analyze) = needs(instance, &relation, counted);
-        if !vacuum && !analyze {
-            continue;
+    }
+    saved
+}
+
+/// Nothing for a temporary table: only its own session looks after that.
+fn find_table(session: &mut Session, table: Oid) -> PgResult<Option<Arc<Relation>>> {
+    session.tx().ensure_transaction()?;
+    let relation = StatementScope::current(session.tx())?.catalog().relation_by_oid(table)?;
+    session.commit()?;
+    Ok(relation.filter(|relation| relation.persistence != 't'))
+}
+
+fn enqueue(instance: &Arc<Instance>, table: TableKey) {
+    let most = instance.settings().int(Parameter::AutovacuumMaxWorkers) as usize;
+    let mut queue = instance.autovacuum.queue.lock();
+    if queue.due.insert(table) {
+        queue.waiting.push_back(table);
+    }
+    if queue.workers < most.min(queue.due.len()) {
+        let (instance, thread) = (instance.clone(), std::thread::Builder::new().name("autovacuum".into()));
+        match thread.stack_size(STACK_BYTES).spawn(move || work(&instance)) {
+            Ok(_) => queue.workers += 1,
+            Err(error) => tracing::warn!(%error, "an autovacuum worker could not be started"),
         }
-        session.begin_work();
-        session.report_running(&format!(
-            "autovacuum: {} {}",
-            if vacuum { "VACUUM" } else { "ANALYZE" },
-            relation.name
-        ));
-        let done = session.lifeline().attend(|| {
-            redoubt_commands::vacuum::look_after_table(&mut session.steps(), &relation, vacuum, analyze)
-        });
-        if let Err(error) = done {
-            session.abort();
-            tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
+    }
+}
+
+fn work(instance: &Arc<Instance>) {
+    while let Some(table) = instance.autovacuum.next_table() {
+        // A panic is in the log already, and must not cost a worker for good.
+        if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| look_after(instance, table))) {
+            tracing::warn!(error = error.message(), "autovacuum passed over a table");
         }
+        instance.autovacuum.queue.lock().due.remove(&table);
+    }
+}
+
+/// Vacuums and analyzes a table, if it still needs that.
+fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
+    let Some(mut session) = Session::start_worker(instance, USER, table.0)? else { return Ok(()) };
+    let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
+    let (vacuum, analyze) = needs(instance, &relation, &instance.shared.counters.of(table));
+    session.begin_work();
+    session.report_running(&format!(
+        "autovacuum: {} {}",
+        if vacuum { "VACUUM" } else { "ANALYZE" },
+        relation.name
+    ));
+    let done = session.lifeline().attend(|| {
+        redoubt_commands::vacuum::look_after_table(&mut session.steps(), &relation, vacuum, analyze)
+    });
+    if let Err(error) = done {
+        session.abort();
+        tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
     }
     Ok(())
 }

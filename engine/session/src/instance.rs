@@ -324,6 +324,7 @@ impl Instance {
         for session in self.sessions.lock().values() {
             raise(session, Interrupt::Terminate);
         }
+        self.save_counters_at_stop();
     }
 
     /// Waits until no session but `own` is in a database, `patience` at most; automatic work there is told to end.

@@ -2,13 +2,15 @@
 //! they fill.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use redoubt_buffer::{BlockNo, PinnedPage, kinds};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PAGE_BYTES, PAGE_HEADER_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::insert::Entry;
-use crate::btree::node::{NONE, SPECIAL_BYTES, inner_item, separator, special_of, split_leaf_item};
+use crate::btree::item::{LeafItem, ListBuilder, first_full_key};
+use crate::btree::node::{NONE, SPECIAL_BYTES, inner_item, separator, special_of};
 use crate::btree::{AT_ROOT, BTree, encode_root};
 use crate::tuple::Tid;
 
@@ -27,7 +29,8 @@ pub struct BulkBuilder {
     /// From the leaves up: the node of each level that is being filled.
     levels: Vec<Filling>,
     leaf_fill: usize,
-    last: Vec<u8>,
+    /// The last item, which may take further entries.
+    open: Option<ListBuilder>,
 }
 
 struct Filling {
@@ -54,7 +57,7 @@ impl BulkBuilder {
         let leaf = Filling::new((root, tree.pin(root)?));
         assert_eq!(leaf.pin.read().slot_count(), 1, "only an empty index is filled");
         let leaf_fill = fillfactor.map_or(LEAF_FILL, |percent| usize::from(percent.clamp(10, 100)));
-        Ok(Self { tree, levels: vec![leaf], leaf_fill, last: Vec::new() })
+        Ok(Self { tree, levels: vec![leaf], leaf_fill, open: None })
     }
 
     /// Adds an entry, which comes behind all that were added before: by key, and by place where keys are equal.
@@ -65,14 +68,23 @@ impl BulkBuilder {
     /// # Panics
     /// When the order is wrong.
     pub fn add(&mut self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        let entry = Entry::new(key, tid, payload)?;
-        assert!(self.last < entry.full, "entries are added in order");
-        if self.is_full(0, entry.item.len()) {
-            let bound = separator(&self.last, &entry.full).to_vec();
-            self.close(0, &bound)?;
+        Entry::check_size(key, payload)?;
+        let entry = LeafItem::entry(key, tid, payload);
+        if let Some(open) = &mut self.open {
+            let order = open.item().key.cmp(key);
+            assert!(order.then(open.last.cmp(&tid)).is_lt(), "entries are added in order");
+            if order.is_eq() && self.tree.deduplicates.load(Ordering::Relaxed) && open.take(entry) {
+                return Ok(());
+            }
         }
-        self.push(0, entry.item);
-        self.last = entry.full;
+        self.open.replace(ListBuilder::new(entry)).map_or(Ok(()), |done| self.add_item(done.bytes))
+    }
+
+    fn add_item(&mut self, item: Vec<u8>) -> PgResult<()> {
+        if let Some(last) = self.levels[0].items.last().filter(|_| self.is_full(0, item.len())) {
+            self.close(0, &bound_between(last, &item))?;
+        }
+        self.push(0, item);
         Ok(())
     }
 
@@ -80,7 +92,10 @@ impl BulkBuilder {
     ///
     /// # Errors
     /// What the volume says.
-    pub fn finish(self) -> PgResult<()> {
+    pub fn finish(mut self) -> PgResult<()> {
+        if let Some(last) = self.open.take() {
+            self.add_item(last.bytes)?;
+        }
         let top = self.levels.len() - 1;
         for level in 0..=top {
             self.write(level, NONE, &[])?;
@@ -123,7 +138,7 @@ impl BulkBuilder {
             let moved = filling.items.pop().expect("two entries fit with any high key");
             filling.bytes -= moved.len() + SLOT_BYTES;
             bound = match (level, filling.items.last()) {
-                (0, Some(last)) => separator(split_leaf_item(last).0, split_leaf_item(&moved).0).to_vec(),
+                (0, Some(last)) => bound_between(last, &moved),
                 _ => moved[CHILD_BYTES..].to_vec(),
             };
             next.bytes += moved.len() + SLOT_BYTES;
@@ -159,4 +174,8 @@ impl BulkBuilder {
         mtr.commit();
         Ok(())
     }
+}
+
+fn bound_between(left_item: &[u8], right_item: &[u8]) -> Vec<u8> {
+    separator(&LeafItem::new(left_item).last_full_key(), first_full_key(right_item)).to_vec()
 }

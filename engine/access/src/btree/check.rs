@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 use redoubt_page::Page;
 
 use crate::btree::node::{FIRST, NONE, Node};
-use crate::btree::{BTree, TID_BYTES, corrupted, tid_of};
+use crate::btree::{BTree, TID_BYTES, corrupted};
 use crate::tuple::Tid;
 
 /// One level, as found by following right links.
@@ -67,8 +67,12 @@ impl BTree {
                     let bound = if slot == FIRST { &low[..] } else { node.bound(slot) };
                     children.push((node.child(slot), bound.to_vec()));
                 } else {
-                    let full = node.leaf_key(slot);
-                    entries.push((full[..full.len() - TID_BYTES].to_vec(), tid_of(full)));
+                    let item = node.leaf_item(slot);
+                    let tids: Vec<Tid> = item.tids().collect();
+                    if item.with_tids(&tids).as_deref() != Some(node.item(slot)) {
+                        return Err(corrupted(&page, "a posting list is malformed"));
+                    }
+                    entries.extend(tids.into_iter().map(|tid| (item.key.to_vec(), tid)));
                 }
             }
             found.nodes.push((block, low.clone()));
@@ -88,20 +92,21 @@ impl BTree {
 
 /// Keys ascend, at or above `low` and below the high key.
 fn check_order(page: &Page, node: Node<'_>, low: &[u8]) -> PgResult<()> {
-    let mut last: Option<&[u8]> = None;
+    let mut last: Option<Vec<u8>> = None;
     for slot in FIRST..node.end() {
         let key = if node.level() == 0 { node.leaf_key(slot) } else { node.bound(slot) };
         let is_first_bound = node.level() > 0 && slot == FIRST;
         if node.level() == 0 && key.len() < TID_BYTES {
             return Err(corrupted(page, "an entry without a place"));
         }
-        if last.is_some_and(|last| last >= key) {
+        if last.is_some_and(|last| &last[..] >= key) {
             return Err(corrupted(page, "entries are out of order"));
         }
-        if key < low && !is_first_bound || node.high().is_some_and(|high| key >= high) {
+        let end = if node.level() == 0 { node.leaf_item(slot).last_full_key() } else { key.to_vec() };
+        if key < low && !is_first_bound || node.high().is_some_and(|high| &end[..] >= high) {
             return Err(corrupted(page, "an entry lies outside the node's bounds"));
         }
-        last = Some(key);
+        last = Some(end);
     }
     if node.level() > 0 && node.len() == 0 {
         return Err(corrupted(page, "an inner node without children"));

@@ -2,11 +2,13 @@
 
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_page::Op;
+use redoubt_page::{Op, SLOT_BYTES};
 
 use crate::btree::descend::right_of;
-use crate::btree::node::{Node, leaf_item};
+use crate::btree::item::{LeafItem, MAX_LIST_BYTES, first_full_key};
+use crate::btree::node::Node;
 use crate::btree::{BTree, MAX_ENTRY_BYTES, corrupted, full_key};
+use crate::heap::Heap;
 use crate::tuple::Tid;
 
 /// What came of an insertion.
@@ -22,8 +24,6 @@ pub enum Inserted {
 
 /// An entry on its way in.
 pub(super) struct Entry {
-    /// Key and place.
-    pub(super) full: Vec<u8>,
     /// The leaf's item.
     pub(super) item: Vec<u8>,
 }
@@ -34,9 +34,12 @@ impl Entry {
     /// # Errors
     /// `54000` when it is longer than [`MAX_ENTRY_BYTES`].
     pub(super) fn new(key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<Self> {
-        let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
-        full_key(key, tid, &mut full);
-        let bytes = full.len() + payload.len();
+        Self::check_size(key, payload)?;
+        Ok(Self { item: LeafItem::entry(key, tid, payload).to_bytes() })
+    }
+
+    pub(super) fn check_size(key: &[u8], payload: &[u8]) -> PgResult<()> {
+        let bytes = key.len() + crate::btree::TID_BYTES + payload.len();
         if bytes > MAX_ENTRY_BYTES {
             let message = format!("index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).hint(
@@ -44,13 +47,17 @@ impl Entry {
                  Consider a function index of an MD5 hash of the value, or use full text indexing.",
             ));
         }
-        let item = leaf_item(&full, payload);
-        Ok(Self { full, item })
+        Ok(())
     }
 
-    /// Room for the insertion in an MTR.
+    /// Key and place.
+    pub(super) fn full(&self) -> &[u8] {
+        first_full_key(&self.item)
+    }
+
+    /// Room for the insertion in an MTR. It may cut a posting list in two.
     pub(super) fn mtr_bytes(&self) -> usize {
-        self.item.len() + 16
+        self.item.len() + 2 * MAX_LIST_BYTES + 32
     }
 }
 
@@ -59,8 +66,8 @@ pub(super) enum Attempt {
     Done,
     /// The node's split has to be finished first.
     FinishSplit,
-    /// The node has to be split first.
-    Split,
+    /// The leaf lacks room for so many bytes.
+    Full(usize),
 }
 
 impl BTree {
@@ -71,20 +78,31 @@ impl BTree {
     /// `54000` when the entry is too long, `XX002` when the index is damaged or has the entry already, or what the
     /// volume says.
     pub fn insert(&self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        let entry = Entry::new(key, tid, payload)?;
-        let mut found = self.find(&entry.full, 0)?;
+        self.insert_entry(None, &Entry::new(key, tid, payload)?)
+    }
+
+    /// As [`BTree::insert`], where all entries are for rows of `heap`: a full leaf first gives up those of dead rows.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn insert_row(&self, heap: &Heap, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
+        self.insert_entry(Some(heap), &Entry::new(key, tid, payload)?)
+    }
+
+    fn insert_entry(&self, heap: Option<&Heap>, entry: &Entry) -> PgResult<()> {
+        let mut found = self.find(entry.full(), 0)?;
         loop {
             let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
             let page = mtr.latch(&found.pin);
             let node = Node::new(mtr.page(page))?;
-            if node.is_left_of(&entry.full) {
+            if node.is_left_of(entry.full()) {
                 let right = right_of(node, mtr.page(page))?;
                 drop(mtr);
                 found.pin = self.pin(right)?;
                 found.block = right;
                 continue;
             }
-            match self.try_insert(&mut mtr, page, &entry)? {
+            match self.try_insert(&mut mtr, page, entry)? {
                 Attempt::Done => {
                     mtr.commit();
                     return Ok(());
@@ -93,9 +111,9 @@ impl BTree {
                     drop(mtr);
                     self.finish_split(found.block)?;
                 }
-                Attempt::Split => {
+                Attempt::Full(bytes) => {
                     drop(mtr);
-                    self.split(found.block, &entry.full, entry.item.len())?;
+                    self.make_room(&found, heap, entry.full(), bytes)?;
                 }
             }
         }
@@ -114,8 +132,10 @@ impl BTree {
                 let page = pin.read();
                 let node = Node::new(&page)?;
                 if !node.is_left_of(&full) {
-                    let slot = node.lower_bound(&full);
-                    return Ok(slot < node.end() && node.leaf_key(slot) == full);
+                    let item = node.leaf_items(node.seek(&full)).next();
+                    return Ok(
+                        item.is_some_and(|item| item.key == key && item.tids().any(|other| other == tid))
+                    );
                 }
                 right_of(node, &page)?
             };
@@ -129,14 +149,44 @@ impl BTree {
         if node.has_incomplete_split() {
             return Ok(Attempt::FinishSplit);
         }
-        if !mtr.page(page).fits(entry.item.len()) {
-            return Ok(Attempt::Split);
+        let slot = node.seek(entry.full());
+        if slot < node.end() && node.leaf_key(slot) <= entry.full() {
+            return insert_into_list(mtr, page, slot, entry);
         }
-        let slot = node.lower_bound(&entry.full);
-        if slot < node.end() && node.leaf_key(slot) == entry.full {
-            return Err(corrupted(mtr.page(page), "it has an entry for that row already"));
+        if !mtr.page(page).fits(entry.item.len()) {
+            return Ok(Attempt::Full(entry.item.len()));
         }
         mtr.change(page, &Op::InsertItem { slot, bytes: &entry.item, shift: true });
         Ok(Attempt::Done)
     }
+}
+
+/// Inserts an entry that lies between the first and the last one of the item in `slot`.
+fn insert_into_list(mtr: &mut Mtr<'_>, page: Latched, slot: u16, entry: &Entry) -> PgResult<Attempt> {
+    let old = Node::new(mtr.page(page))?.item(slot);
+    let (list, new) = (LeafItem::new(old), LeafItem::new(&entry.item));
+    let mut tids: Vec<Tid> = list.tids().collect();
+    let Err(at) = tids.binary_search(&new.first) else {
+        return Err(corrupted(mtr.page(page), "it has an entry for that row already"));
+    };
+    if list.key != new.key || old.len() > MAX_LIST_BYTES {
+        return Err(corrupted(mtr.page(page), "a posting list is malformed"));
+    }
+    let items = if list.can_take(new) {
+        tids.insert(at, new.first);
+        [list.with_tids(&tids), None, None]
+    } else {
+        [list.with_tids(&tids[..at]), Some(entry.item.clone()), list.with_tids(&tids[at..])]
+    };
+    let bytes: usize = items.iter().flatten().map(|item| item.len() + SLOT_BYTES).sum();
+    // The old item has a slot, and `fits` allows for one more.
+    let growth = bytes.saturating_sub(old.len() + 2 * SLOT_BYTES);
+    if !mtr.page(page).fits(growth) {
+        return Ok(Attempt::Full(growth));
+    }
+    mtr.change(page, &Op::DeleteItem { slot, shift: true });
+    for (slot, bytes) in (slot..).zip(items.iter().flatten()) {
+        mtr.change(page, &Op::InsertItem { slot, bytes, shift: true });
+    }
+    Ok(Attempt::Done)
 }

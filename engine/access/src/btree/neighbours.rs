@@ -26,20 +26,19 @@ impl BTree {
             .peekable();
         // A leaf does not know its lower bound, but that is not above what it was found by.
         let Some(floor) =
-            entries.peek().map(|(key, entry)| if unique { key.to_vec() } else { entry.full.clone() })
+            entries.peek().map(|(key, entry)| if unique { key.to_vec() } else { entry.full().to_vec() })
         else {
             return Ok(0);
         };
         let found = self.find(&floor, 0)?;
-        let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
+        let mut mtr = self.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(&found.pin);
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
         for (key, entry) in entries {
             let Ok(node) = Node::new(mtr.page(page)) else { break };
-            bytes += entry.mtr_bytes();
-            if bytes > PAGE_BYTES
-                || entry.full < floor
-                || node.is_left_of(&entry.full)
+            if mtr.ops_bytes() + entry.mtr_bytes() > 2 * PAGE_BYTES
+                || entry.full() < &floor[..]
+                || node.is_left_of(entry.full())
                 || unique && may_have(node, key)
             {
                 break;

@@ -3,7 +3,7 @@
 //! ```text
 //! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 deleting transaction
 //! slot 0    high key: the lower bound of the right sibling; empty on the rightmost node of a level
-//! slots 1.. leaf: u16 length, key and place (that many bytes), payload
+//! slots 1.. leaf: an entry or a posting list, see `item.rs`
 //!           inner: u32 child, then the lower bound of what is below it; empty on a level's first entry
 //! ```
 //!
@@ -18,8 +18,8 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::Xid;
 
-use crate::btree::{TID_BYTES, corrupted, tid_of};
-use crate::tuple::Tid;
+use crate::btree::corrupted;
+use crate::btree::item::{LeafItem, first_full_key};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
 /// No sibling: block 0 is the meta page.
@@ -124,7 +124,7 @@ impl<'a> Node<'a> {
         self.page.slot_count()
     }
 
-    /// How many entries there are.
+    /// How many items there are.
     pub(super) fn len(self) -> u16 {
         self.end().saturating_sub(FIRST)
     }
@@ -133,16 +133,31 @@ impl<'a> Node<'a> {
         self.page.item(slot).unwrap_or(&[])
     }
 
-    /// The key and place of a leaf's entry.
+    /// The key and the first place of a leaf's item.
     #[inline]
     pub(super) fn leaf_key(self, slot: u16) -> &'a [u8] {
-        split_leaf_item(self.item(slot)).0
+        first_full_key(self.item(slot))
     }
 
-    /// The place of a leaf's entry.
-    pub(super) fn tid(self, slot: u16) -> Tid {
-        let key = self.leaf_key(slot);
-        if key.len() < TID_BYTES { Tid::INVALID } else { tid_of(key) }
+    #[inline]
+    pub(super) fn leaf_item(self, slot: u16) -> LeafItem<'a> {
+        LeafItem::new(self.item(slot))
+    }
+
+    /// A leaf's items from a slot on.
+    pub(super) fn leaf_items(self, from: u16) -> impl Iterator<Item = LeafItem<'a>> {
+        (from..self.end()).map(move |slot| self.leaf_item(slot))
+    }
+
+    /// The first slot of a leaf with an entry at or above `key`. A posting list there may begin below it.
+    #[inline]
+    pub(super) fn seek(self, key: &[u8]) -> u16 {
+        let slot = self.lower_bound(key);
+        let reaches = |item: LeafItem<'_>| {
+            item.is_list()
+                && key.strip_prefix(item.key).is_some_and(|place| place <= &super::tid_bytes(item.last())[..])
+        };
+        slot - u16::from(slot > FIRST && reaches(self.leaf_item(slot - 1)))
     }
 
     /// The child of an inner entry.
@@ -199,27 +214,6 @@ fn head(key: &[u8]) -> u64 {
         Some(bytes) => u64::from_be_bytes(*bytes),
         None => key.iter().zip((0..8).rev()).fold(0, |head, (byte, at)| head | u64::from(*byte) << (at * 8)),
     }
-}
-
-/// A leaf's item: key with place, and payload.
-#[inline]
-pub(super) fn split_leaf_item(item: &[u8]) -> (&[u8], &[u8]) {
-    match item.split_first_chunk::<2>() {
-        Some((len, rest)) => {
-            rest.split_at_checked(usize::from(u16::from_le_bytes(*len))).unwrap_or((rest, &[]))
-        }
-        None => (&[], &[]),
-    }
-}
-
-/// Makes a leaf's item.
-pub(super) fn leaf_item(full_key: &[u8], payload: &[u8]) -> Vec<u8> {
-    let len = u16::try_from(full_key.len()).expect("the length was checked");
-    let mut item = Vec::with_capacity(2 + full_key.len() + payload.len());
-    item.extend_from_slice(&len.to_le_bytes());
-    item.extend_from_slice(full_key);
-    item.extend_from_slice(payload);
-    item
 }
 
 /// Makes an inner node's item.

@@ -11,11 +11,16 @@ use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
 use redoubt_txn::Keys;
 
-use crate::btree::descend::Found;
-use crate::btree::node::{NONE, Node, split_leaf_item};
-use crate::btree::{BTree, TID_BYTES, full_key, tid_of};
+use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
+use crate::btree::descend::{Found, right_of};
+use crate::btree::item::LeafItem;
+use crate::btree::node::{FIRST, NONE, Node};
+use crate::btree::{BTree, full_key, tid_bytes};
 use crate::heap::{Direction, Heap};
 use crate::tuple::Tid;
+
+/// A batch takes no further item when it has so many entries. Only a leaf with posting lists has more.
+const BATCH_ENTRIES: usize = 640;
 
 /// A range of keys: at or above `low`, below `high`; nothing means no bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,19 +104,24 @@ pub struct BTreeScan {
     /// The entry handed out last is before this one.
     at: usize,
     state: State,
-    /// Whether it is worth looking for dead entries: false once a look has found none.
-    cleans: bool,
+    /// How many entries without a row are passed before the next look for dead ones.
+    unjudged: usize,
+    /// Looks in a row that found too few.
+    vain_looks: u32,
 }
 
 #[derive(Default)]
 struct Batch {
     bytes: Vec<u8>,
-    /// Where each entry's key begins, where it ends, and where the payload ends.
-    entries: Vec<(u32, u32, u32)>,
+    /// Where each entry's key begins, where it ends, and where the payload ends; and its place.
+    entries: Vec<(u16, u16, u16, Tid)>,
     /// How often it has been filled.
     fills: u64,
-    /// The last run of entries whose rows the reader did not find.
-    missing: std::ops::Range<usize>,
+    /// Rows that the reader did not find, and that have not been judged.
+    missing: Vec<Tid>,
+    /// How many have been.
+    judged: usize,
+    cycle: VacuumCycle,
 }
 
 enum State {
@@ -128,6 +138,8 @@ enum State {
 enum Next {
     /// This block, if any.
     Forward(BlockNo),
+    /// Forward from this key and place, in the middle of a leaf.
+    From(Vec<u8>),
     /// Before this bound, if any.
     Backward(Option<Vec<u8>>),
 }
@@ -135,7 +147,7 @@ enum Next {
 impl Next {
     fn direction(&self) -> Direction {
         match self {
-            Next::Forward(_) => Direction::Forward,
+            Next::Forward(_) | Next::From(_) => Direction::Forward,
             Next::Backward(_) => Direction::Backward,
         }
     }
@@ -146,39 +158,45 @@ impl Batch {
         self.bytes.clear();
         self.entries.clear();
         self.fills += 1;
-        self.missing = 0..0;
+        self.missing.clear();
+        self.judged = 0;
     }
 
-    fn push(&mut self, item: &[u8]) {
-        let (key, payload) = split_leaf_item(item);
-        if key.len() < TID_BYTES {
-            return;
+    /// Adds an item's entries. The caller has compared a single entry with the bounds; a list may cross them.
+    #[inline]
+    fn push(&mut self, item: &[u8], low: &[u8], high: Option<&[u8]>) {
+        let Some(item) = LeafItem::parse(item) else { return };
+        // A leaf's items are shorter than a page; the casts are exact.
+        let start = self.bytes.len() as u16;
+        self.bytes.extend_from_slice(item.key);
+        let key_end = self.bytes.len() as u16;
+        self.bytes.extend_from_slice(item.payload);
+        let end = self.bytes.len() as u16;
+        if item.is_list() {
+            let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_below(high)));
+            self.entries.extend(below_high.skip(item.count_below(low)).map(|tid| (start, key_end, end, tid)));
+        } else {
+            self.entries.push((start, key_end, end, item.first));
         }
-        // A leaf's entries are shorter than a page; the casts are exact.
-        let start = self.bytes.len() as u32;
-        self.bytes.extend_from_slice(key);
-        let key_end = self.bytes.len() as u32;
-        self.bytes.extend_from_slice(payload);
-        self.entries.push((start, key_end, self.bytes.len() as u32));
     }
 
-    fn full_key(&self, at: usize) -> &[u8] {
-        let (start, key_end, _) = self.entries[at];
-        &self.bytes[start as usize..key_end as usize]
+    fn full_key(&self, at: usize) -> Vec<u8> {
+        let entry = self.entry(at);
+        [entry.key, &tid_bytes(entry.tid)].concat()
     }
 
+    #[inline]
     fn entry(&self, at: usize) -> IndexEntry<'_> {
-        let full = self.full_key(at);
-        let (_, key_end, end) = self.entries[at];
-        let key = &full[..full.len() - TID_BYTES];
-        IndexEntry { tid: tid_of(full), key, payload: &self.bytes[key_end as usize..end as usize] }
+        let (start, key_end, end, tid) = self.entries[at];
+        let [start, key_end, end] = [start, key_end, end].map(usize::from);
+        IndexEntry { tid, key: &self.bytes[start..key_end], payload: &self.bytes[key_end..end] }
     }
 }
 
 impl BTreeScan {
     /// A scan over `range`, before its first and behind its last entry.
     pub fn new(tree: Arc<BTree>, range: KeyRange) -> Self {
-        Self { tree, range, batch: Batch::default(), at: 0, state: State::Fresh, cleans: true }
+        Self { tree, range, batch: Batch::default(), at: 0, state: State::Fresh, unjudged: 0, vain_looks: 0 }
     }
 
     /// A number that changes whenever entries of another leaf, or of the same one at another time, are handed out.
@@ -221,7 +239,7 @@ impl BTreeScan {
     /// looked for from the root, so that the leaves in between are not read.
     pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
         let last = self.batch.entries.len().checked_sub(1).map(|last| self.batch.entry(last).tid);
-        let goes_on = matches!(self.state, State::Going(Next::Forward(block)) if block != NONE);
+        let goes_on = matches!(&self.state, State::Going(next) if !matches!(next, Next::Forward(NONE)));
         if goes_on && last.is_some_and(|last| last < from) {
             full_key(key, from, self.range.low.get_or_insert_default());
             self.state = State::Fresh;
@@ -245,25 +263,33 @@ impl BTreeScan {
 
     /// The table's blocks that the rest of the current leaf's entries point to.
     pub fn next_blocks(&self) -> impl Iterator<Item = BlockNo> {
-        (self.at..self.batch.entries.len()).map(|at| tid_of(self.batch.full_key(at)).block)
+        (self.at..self.batch.entries.len()).map(|at| self.batch.entries[at].3.block)
     }
 
-    /// The reader sees no row for the current entry. A run of such entries is removed if their rows are dead, so that
+    /// The reader sees no row for the current entry. Such entries are removed, some at a time, if their rows are dead, so that
     /// the next scan need not step over them: the head of a queue would otherwise get slower until the next vacuum.
     ///
     /// # Errors
     /// As [`BTreeScan::next`].
     pub fn row_missing(&mut self, heap: &Heap) -> PgResult<()> {
-        /// Entries in a run that is worth a change of the leaf.
-        const RUN: usize = 16;
+        if self.unjudged > 0 {
+            self.unjudged -= 1;
+            return Ok(());
+        }
         let batch = &mut self.batch;
-        let start = if batch.missing.end + 1 == self.at { batch.missing.start } else { self.at - 1 };
-        batch.missing = start..self.at;
+        batch.missing.push(batch.entry(self.at - 1).tid);
         let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
-        let is_whole_leaf = batch.missing.len() == batch.entries.len() && !is_last;
-        if self.cleans && (batch.missing.len() >= RUN || is_whole_leaf) {
-            let keys: Vec<&[u8]> = std::mem::take(&mut batch.missing).map(|at| batch.full_key(at)).collect();
-            self.cleans = self.tree.remove_dead(heap, &keys)?;
+        let is_whole_leaf = batch.judged + batch.missing.len() == batch.entries.len() && !is_last;
+        // The reader may stop at any entry, so this cannot wait for the leaf's end. Doubling keeps the records few.
+        if batch.missing.len() >= batch.judged.max(WORTH_JUDGING) || is_whole_leaf {
+            let rows = std::mem::take(&mut batch.missing);
+            batch.judged += rows.len();
+            if self.tree.delete_dead(heap, &batch.full_key(self.at - 1), rows, batch.cycle)? {
+                self.vain_looks = 0;
+            } else {
+                self.vain_looks = (self.vain_looks + 1).min(8);
+                self.unjudged = WORTH_JUDGING << (2 * self.vain_looks);
+            }
         }
         Ok(())
     }
@@ -271,7 +297,7 @@ impl BTreeScan {
     /// Remembers where the scan is, for [`BTreeScan::restore`].
     pub fn mark(&self) -> ScanMark {
         ScanMark(match &self.state {
-            State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1).to_vec()),
+            State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1)),
             State::At(key) => Some(key.clone()),
             _ => None,
         })
@@ -305,6 +331,7 @@ impl BTreeScan {
                     let found = Found { block, pin: self.tree.pin(block)? };
                     self.load_forward(found, None)?
                 }
+                Next::From(from) => self.load_forward(self.tree.find(&from, 0)?, Some(&from))?,
                 Next::Backward(Some(bound)) => self.load_backward(Some(&bound))?,
                 Next::Forward(_) | Next::Backward(None) => {
                     self.state = State::End(direction);
@@ -322,14 +349,15 @@ impl BTreeScan {
                 self.batch.clear();
                 return Ok(next);
             }
-            State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1).to_vec()),
+            State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1)),
             State::At(key) => Some(key),
             State::Going(_) | State::Fresh | State::End(_) => None,
         };
         match (direction, position) {
-            (Direction::Forward, Some(after)) => {
-                let found = self.tree.find(&after, 0)?;
-                self.load_forward(found, Some(&after))
+            (Direction::Forward, Some(mut after)) => {
+                // The least bytes above the entry.
+                after.push(0);
+                self.load_forward(self.tree.find(&after, 0)?, Some(&after))
             }
             (Direction::Forward, None) => {
                 let found = self.tree.find(self.range.low.as_deref().unwrap_or(&[]), 0)?;
@@ -343,29 +371,28 @@ impl BTreeScan {
         }
     }
 
-    /// Copies what a leaf has in the range, behind `after` if given.
-    fn load_forward(&mut self, found: Found, after: Option<&[u8]>) -> PgResult<Next> {
+    /// Copies what a leaf has in the range, at or above `from` if given.
+    fn load_forward(&mut self, mut found: Found, from: Option<&[u8]>) -> PgResult<Next> {
         self.batch.clear();
-        let page = found.pin.read();
+        self.batch.cycle = self.tree.vacuum_cycle();
+        let mut page = found.pin.read();
+        // The leaf may have been split since it was found, and entries below `from` moved right.
+        while Node::new(&page)?.is_left_of(from.unwrap_or(&[])) {
+            let block = right_of(Node::new(&page)?, &page)?;
+            drop(page);
+            found = Found { block, pin: self.tree.pin(block)? };
+            page = found.pin.read();
+        }
         let node = Node::new(&page)?;
-        if node.is_deleted() {
-            return Ok(Next::Forward(node.right()));
-        }
-        let mut slot = node.lower_bound(after.or(self.range.low.as_deref()).unwrap_or(&[]));
-        if let Some(after) = after
-            && slot < node.end()
-            && node.leaf_key(slot) == after
-        {
-            slot += 1;
-        }
-        let high = self.range.high.as_deref();
-        while slot < node.end() {
-            let item = node.item(slot);
-            if high.is_some_and(|high| split_leaf_item(item).0 >= high) {
+        let (low, high) = (from.or(self.range.low.as_deref()).unwrap_or(&[]), self.range.high.as_deref());
+        for slot in node.seek(low)..node.end() {
+            if high.is_some_and(|high| node.leaf_key(slot) >= high) {
                 return Ok(Next::Forward(NONE));
             }
-            self.batch.push(item);
-            slot += 1;
+            if self.batch.entries.len() >= BATCH_ENTRIES {
+                return Ok(Next::From(node.leaf_key(slot).to_vec()));
+            }
+            self.batch.push(node.item(slot), low, high);
         }
         // Nothing further right is in the range if what is there starts above it.
         let ends = node.high().is_none_or(|bound| high.is_some_and(|high| bound >= high));
@@ -375,6 +402,7 @@ impl BTreeScan {
     /// Copies what the leaf with the last entry below `before` has in the range, last first.
     fn load_backward(&mut self, before: Option<&[u8]>) -> PgResult<Next> {
         self.batch.clear();
+        self.batch.cycle = self.tree.vacuum_cycle();
         let (mut found, mut bound) = self.tree.find_before(before)?;
         let mut page = found.pin.read();
         // Between finding the leaf and latching it again it may have been split, and what is wanted moved
@@ -390,12 +418,17 @@ impl BTreeScan {
             Some(before) => node.lower_bound(before),
             None => node.end(),
         };
-        for slot in (crate::btree::node::FIRST..end).rev() {
-            let item = node.item(slot);
-            if low.is_some_and(|low| split_leaf_item(item).0 < low) {
-                return Ok(Next::Backward(None));
+        let first = low.map_or(FIRST, |low| node.seek(low));
+        for slot in (first..end).rev() {
+            let count = self.batch.entries.len();
+            if count >= BATCH_ENTRIES {
+                return Ok(Next::Backward(Some(self.batch.full_key(count - 1))));
             }
-            self.batch.push(item);
+            self.batch.push(node.item(slot), low.unwrap_or(&[]), before);
+            self.batch.entries[count..].reverse();
+        }
+        if first > FIRST {
+            return Ok(Next::Backward(None));
         }
         let ends = low.is_some_and(|low| bound.as_deref().is_none_or(|bound| bound <= low));
         Ok(Next::Backward(if ends { None } else { bound }))

@@ -9,6 +9,7 @@ use redoubt_page::{Op, PAGE_BYTES, PatchTarget, SLOT_BYTES};
 use crate::btree::node::{
     FIRST, INCOMPLETE_SPLIT, Node, inner_item, patch_flags, patch_links, separator, special_of,
 };
+use crate::btree::unique::may_go_on;
 use crate::btree::{AT_ROOT, BTree, encode_root, root_of};
 
 /// Room for a split in an MTR: the right half as it is, and little else.
@@ -26,15 +27,19 @@ impl BTree {
         let mut mtr = self.pool().begin_mtr(2, SPLIT_BYTES)?;
         let left = mtr.latch(&pin);
         let node = Node::new(mtr.page(left))?;
-        if node.is_left_of(key) || node.has_incomplete_split() || mtr.page(left).fits(item_len) {
+        // An entry is at most a third of a page, so it fits beside one other.
+        if node.len() < 2
+            || node.is_left_of(key)
+            || node.has_incomplete_split()
+            || mtr.page(left).fits(item_len)
+        {
             drop(mtr);
             self.give_back(new_block);
             return Ok(());
         }
-        assert!(node.len() >= 2, "an entry is at most a third of a page");
         let at = split_point(node, key, item_len);
         let bound = match node.level() {
-            0 => separator(node.leaf_key(at - 1), node.leaf_key(at)).to_vec(),
+            0 => separator(&node.leaf_item(at - 1).last_full_key(), node.leaf_key(at)).to_vec(),
             _ => node.bound(at).to_vec(),
         };
         let (right, level) = (node.right(), node.level());
@@ -166,7 +171,15 @@ fn split_point(node: Node<'_>, key: &[u8], item_len: usize) -> u16 {
     let size = |slot| node.item(slot).len() + SLOT_BYTES;
     let total: usize = (FIRST..node.end()).map(size).sum();
     let new = item_len + SLOT_BYTES;
-    let ascending = node.high().is_none() && new_at == node.end();
+    // New rows mostly have the highest places, so the entries of one key ascend too.
+    let has_key = |slot| node.level() == 0 && slot < node.end() && key.starts_with(node.leaf_item(slot).key);
+    let run: usize = (FIRST..new_at).rev().take_while(|slot| has_key(*slot)).map(size).sum();
+    let ends_long_run =
+        run > total / 2 && !has_key(new_at) && !may_go_on(node, node.leaf_item(new_at - 1).key);
+    if ends_long_run && new_at < node.end() {
+        return new_at;
+    }
+    let ascending = ends_long_run || node.high().is_none() && new_at == node.end();
     if ascending {
         let limit = PAGE_BYTES * ASCENDING_FILL / 100;
         let mut left = 0;

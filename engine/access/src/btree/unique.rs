@@ -2,17 +2,19 @@
 //!
 //! All leaves that can hold an equal key are latched together, and searched, before the entry goes in; usually that is
 //! one. Rows with an equal key are judged with nothing latched, for that may have to fetch or wait; what was
-//! judged dead stays dead, so the search is repeated until it finds nothing new.
+//! judged dead stays dead until vacuum frees its place, so the search is repeated until it finds nothing new.
 
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
 use redoubt_txn::{Txn, Xid};
 use rustc_hash::FxHashSet;
 
+use crate::btree::BTree;
+use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
 use crate::btree::descend::{Found, right_of};
 use crate::btree::insert::{Attempt, Entry, Inserted};
+use crate::btree::item::LeafItem;
 use crate::btree::node::Node;
-use crate::btree::{BTree, TID_BYTES};
 use crate::heap::{Heap, Liveness};
 use crate::tuple::Tid;
 
@@ -33,6 +35,29 @@ struct Run<'p> {
     pages: Vec<Latched>,
 }
 
+/// The rows that one check has found dead.
+struct Judged {
+    dead: FxHashSet<Tid>,
+    cycle: VacuumCycle,
+}
+
+impl Judged {
+    fn new(tree: &BTree) -> Self {
+        Self { dead: FxHashSet::default(), cycle: tree.vacuum_cycle() }
+    }
+
+    /// Those of the places just read that have to be judged. Nothing if a vacuum has ended: a dead row's place may be
+    /// another's now, so the check starts over.
+    fn unknown(&mut self, tree: &BTree, mut places: Vec<Tid>, except: Tid) -> Option<Vec<Tid>> {
+        if self.cycle != tree.vacuum_cycle() {
+            *self = Self::new(tree);
+            return None;
+        }
+        places.retain(|found| *found != except && !self.dead.contains(found));
+        Some(places)
+    }
+}
+
 impl BTree {
     /// Inserts an entry whose key no other living row of `heap` may have. Waits for transactions whose end decides.
     ///
@@ -48,18 +73,21 @@ impl BTree {
         unique: Unique,
     ) -> PgResult<Inserted> {
         let entry = Entry::new(key, tid, payload)?;
-        let mut dead = FxHashSet::default();
+        let mut judged = Judged::new(self);
         loop {
             let mut run = self.latch_run(key, entry.mtr_bytes())?;
-            let new: Vec<Tid> =
-                run.places(key)?.into_iter().filter(|found| *found != tid && !dead.contains(found)).collect();
+            let Some(new) = judged.unknown(self, run.places(key)?, tid) else { continue };
             if new.is_empty() || unique == Unique::Deferred {
-                let at = run.place_of(&entry.full)?;
+                let at = run.place_of(entry.full())?;
                 match self.try_insert(&mut run.mtr, run.pages[at], &entry)? {
                     Attempt::Done => {
                         run.mtr.commit();
                         let duplicate =
-                            unique == Unique::Deferred && self.judge(txn, heap, &new, &mut dead)?;
+                            unique == Unique::Deferred && self.judge(txn, heap, &new, &mut judged.dead)?;
+                        if judged.dead.len() >= WORTH_JUDGING {
+                            let rows = judged.dead.into_iter().take(2 * WORTH_JUDGING).collect();
+                            self.delete_dead(heap, key, rows, judged.cycle)?;
+                        }
                         return Ok(if duplicate { Inserted::PerhapsDuplicate } else { Inserted::Done });
                     }
                     Attempt::FinishSplit => {
@@ -67,16 +95,15 @@ impl BTree {
                         drop(run);
                         self.finish_split(block)?;
                     }
-                    Attempt::Split => {
-                        let block = run.found[at].block;
-                        drop(run);
-                        self.split(block, &entry.full, entry.item.len())?;
+                    Attempt::Full(bytes) => {
+                        drop(run.mtr);
+                        self.make_room(&run.found[at], Some(heap), entry.full(), bytes)?;
                     }
                 }
                 continue;
             }
             drop(run);
-            if let Some(other) = self.resolve(txn, heap, key, &new, &mut dead)? {
+            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged.dead)? {
                 return Ok(Inserted::Conflict(other));
             }
         }
@@ -87,15 +114,13 @@ impl BTree {
     /// # Errors
     /// Deadlock, `lock_timeout` or an interrupt while waiting; what the volume says.
     pub fn find_conflict(&self, txn: &Txn, heap: &Heap, key: &[u8], except: Tid) -> PgResult<Option<Tid>> {
-        let mut dead = FxHashSet::default();
+        let mut judged = Judged::new(self);
         loop {
-            let places = self.places(key)?;
-            let new: Vec<Tid> =
-                places.into_iter().filter(|found| *found != except && !dead.contains(found)).collect();
+            let Some(new) = judged.unknown(self, self.places(key)?, except) else { continue };
             if new.is_empty() {
                 return Ok(None);
             }
-            if let Some(other) = self.resolve(txn, heap, key, &new, &mut dead)? {
+            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged.dead)? {
                 return Ok(Some(other));
             }
         }
@@ -258,12 +283,8 @@ impl Run<'_> {
 }
 
 fn collect(node: Node<'_>, key: &[u8], places: &mut Vec<Tid>) {
-    let is_equal = |slot: &u16| {
-        let full = node.leaf_key(*slot);
-        full.len() == key.len() + TID_BYTES && full.starts_with(key)
-    };
-    let first = node.lower_bound(key);
-    places.extend((first..node.end()).take_while(is_equal).map(|slot| node.tid(slot)));
+    let equal = node.leaf_items(node.lower_bound(key)).take_while(|item| item.key == key);
+    places.extend(equal.flat_map(LeafItem::tids));
 }
 
 /// Whether the right sibling may have entries with this key, too.

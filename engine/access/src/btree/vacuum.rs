@@ -4,15 +4,19 @@
 //! range to the right sibling. It keeps its own right link, so whoever is on his way to it goes on from there; the
 //! block is used again only when nobody can be on his way any more. The last child of a parent stays.
 
-use redoubt_buffer::{BlockNo, PinnedPage};
+use parking_lot::MutexGuard;
+use redoubt_buffer::{Access, BlockNo, PinnedPage};
 use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
 use redoubt_page::{Op, PatchTarget};
 use redoubt_txn::Horizon;
 
 use crate::btree::BTree;
+use crate::btree::cleanup::{Edits, without};
 use crate::btree::descend::Found;
+use crate::btree::item::LeafItem;
 use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
-use crate::heap::Heap;
+use crate::heap::most_ahead;
 use crate::tuple::Tid;
 
 /// What a pass over an index found and did.
@@ -28,9 +32,6 @@ pub struct IndexVacuum {
     pub pages_free: u32,
 }
 
-/// Entries removed in one MTR.
-const BATCH: usize = 1000;
-
 impl BTree {
     /// Removes the entries whose rows `is_dead` names, takes empty leaves out, and finds blocks to use again. One at a
     /// time per index.
@@ -40,127 +41,112 @@ impl BTree {
     pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
         let mut stats = IndexVacuum::default();
         let mut at = self.find(&[], 0)?;
+        let (mut visited, mut fetched) = (vec![false; self.nblocks() as usize], Vec::new());
         // A split moves entries only to the right, and empty leaves give their range to the right as well: following
         // right links from the first leaf meets every entry that was there at the start.
         loop {
+            interrupts::check()?;
             let right = self.vacuum_leaf(&at, is_dead, &mut stats)?;
+            if let Some(visited) = visited.get_mut(at.block as usize) {
+                *visited = true;
+            }
             if right == NONE {
                 break;
             }
+            if !fetched.contains(&right) {
+                fetched = self.fetch_leaves_behind(&at)?;
+            }
             at = Found { block: right, pin: self.pin(right)? };
         }
-        stats.pages_free = self.find_free_blocks(horizon)?;
+        self.end_vacuum_cycle();
+        let others: Vec<BlockNo> =
+            (1..visited.len() as BlockNo).filter(|block| !visited[*block as usize]).collect();
+        for blocks in others.chunks(most_ahead(self.pool())) {
+            interrupts::check()?;
+            self.find_free_blocks(blocks, horizon)?;
+        }
+        stats.pages_free = self.free.len();
         Ok(stats)
     }
 
-    /// Removes those of some entries of one leaf (keys with places) whose rows are dead; false if no row is.
-    pub(super) fn remove_dead(&self, heap: &Heap, keys: &[&[u8]]) -> PgResult<bool> {
-        if self.pool().is_replaying() {
-            return Ok(false);
-        }
-        let leaf = self.find(keys[0], 0)?;
-        let judged_at = leaf.pin.read().lsn();
-        let horizon = self.txns.horizon();
-        let mut dead = Vec::new();
-        for key in keys {
-            if heap.is_dead_to_all(super::tid_of(key), &horizon)? {
-                dead.push(*key);
-            }
-        }
-        // Queries come here too, and must go on while the log has no room.
-        if dead.is_empty() || self.pool().volume().try_reserve(1, 256 + dead.len() as u32 * 8)?.is_none() {
-            return Ok(false);
-        }
-        let mut mtr = self.pool().begin_mtr(1, 256 + dead.len() * 8)?;
-        let page = mtr.latch(&leaf.pin);
-        let node = Node::new(mtr.page(page))?;
-        // In a leaf that has changed, an equal entry may be that of a new row in the dead one's place.
-        if mtr.page(page).lsn() != judged_at || node.is_deleted() || node.has_incomplete_split() {
-            return Ok(true);
-        }
-        let slot_of = |key: &&[u8]| {
-            Some(node.lower_bound(key)).filter(|slot| *slot < node.end() && node.leaf_key(*slot) == *key)
-        };
-        let mut slots: Vec<u16> = dead.iter().filter_map(slot_of).collect();
-        if slots.is_empty() {
-            return Ok(true);
-        }
-        slots.sort_unstable();
-        for &slot in slots.iter().rev() {
-            mtr.change(page, &Op::DeleteItem { slot, shift: true });
-        }
-        mtr.commit();
-        Ok(true)
+    /// A pass of vacuum after entries were removed one by one.
+    pub(crate) fn delete_empty_leaves(&self) -> PgResult<()> {
+        self.vacuum(&self.txns.horizon(), &mut |_| false).map(drop)
     }
 
-    /// Removes one entry, unless it has gone or a split is in the way.
+    /// Fetches the next leaves together, as far as one parent names them, and returns them.
+    fn fetch_leaves_behind(&self, leaf: &Found) -> PgResult<Vec<BlockNo>> {
+        let Some(high) = self.high_of(&leaf.pin)?.filter(|_| self.height() > 0) else {
+            return Ok(Vec::new());
+        };
+        let parent = self.find(&high, 1)?;
+        let blocks: Vec<BlockNo> = {
+            let page = parent.pin.read();
+            let node = Node::new(&page)?;
+            (node.child_slot(&high)..node.end())
+                .take(most_ahead(self.pool()))
+                .map(|slot| node.child(slot))
+                .collect()
+        };
+        self.space.fetch_ahead(&self.main, blocks.iter().copied(), Access::Normal)?;
+        Ok(blocks)
+    }
+
+    /// Removes one entry, unless it has gone.
     pub(crate) fn remove(&self, key: &[u8], tid: Tid) -> PgResult<()> {
-        let mut full = Vec::new();
+        let (mut full, mut has_moved) = (Vec::new(), true);
         super::full_key(key, tid, &mut full);
-        let leaf = self.find(&full, 0)?;
-        let mut mtr = self.pool().begin_mtr(1, 256)?;
-        let page = mtr.latch(&leaf.pin);
-        let node = Node::new(mtr.page(page))?;
-        if node.is_deleted() || node.has_incomplete_split() {
-            return Ok(());
-        }
-        let slot = node.lower_bound(&full);
-        if slot < node.end() && node.leaf_key(slot) == full {
-            mtr.change(page, &Op::DeleteItem { slot, shift: true });
-            mtr.commit();
+        while has_moved {
+            self.edit(&self.find(&full, 0)?, |node| {
+                has_moved = node.is_left_of(&full);
+                let slot = node.seek(&full);
+                let item = node.leaf_items(slot).next().filter(|item| item.key == key);
+                let rest = |item: LeafItem<'_>| {
+                    item.with_tids(&Vec::from_iter(item.tids().filter(|other| *other != tid)))
+                };
+                Edits::from_iter(item.map(|item| (slot, rest(item))))
+            })?;
         }
         Ok(())
     }
 
-    /// Cleans one leaf, and returns the next.
+    /// Cleans one leaf, and returns the one that was next when it was clean.
     fn vacuum_leaf(
         &self,
         leaf: &Found,
         is_dead: &mut dyn FnMut(Tid) -> bool,
         stats: &mut IndexVacuum,
     ) -> PgResult<BlockNo> {
-        let mut dead = |node: Node<'_>| -> Vec<u16> {
-            let slots = (FIRST..node.end()).filter(|&slot| is_dead(node.tid(slot)));
-            slots.take(BATCH).collect()
-        };
-        let (any, right) = {
+        let (clean_entries, mut right) = {
             let page = leaf.pin.read();
             let node = Node::new(&page)?;
             if node.is_deleted() {
                 return Ok(node.right());
             }
-            (!dead(node).is_empty(), node.right())
+            let mut tids = node.leaf_items(FIRST).flat_map(LeafItem::tids);
+            (tids.try_fold(0, |count, tid| (!is_dead(tid)).then_some(count + 1)), node.right())
         };
-        let mut is_empty = false;
-        if any {
-            let mut mtr = self.pool().begin_mtr(1, BATCH * 8)?;
-            let page = mtr.latch(&leaf.pin);
-            // Entries may have come and gone since.
-            let slots = dead(Node::new(mtr.page(page))?);
-            for &slot in slots.iter().rev() {
-                mtr.change(page, &Op::DeleteItem { slot, shift: true });
-            }
-            stats.entries_removed += slots.len() as u64;
-            stats.entries_left += u64::from(Node::new(mtr.page(page))?.len());
-            is_empty = Node::new(mtr.page(page))?.len() == 0;
-            mtr.commit();
-        } else {
-            let page = leaf.pin.read();
-            let node = Node::new(&page)?;
-            stats.entries_left += u64::from(node.len());
-            is_empty |= node.len() == 0;
+        let mut left = clean_entries.unwrap_or(0);
+        if clean_entries.is_none() {
+            self.edit(leaf, |node| {
+                right = node.right();
+                without(node, &mut |tid| {
+                    let goes = is_dead(tid);
+                    stats.entries_removed += u64::from(goes);
+                    left += u64::from(!goes);
+                    goes
+                })
+            })?;
         }
-        if is_empty && right != NONE && self.delete_leaf(leaf)? {
+        stats.entries_left += left;
+        if left == 0 && right != NONE && self.delete_leaf(leaf, &self.leaf_deletion.lock())? {
             stats.pages_deleted += 1;
         }
-        // As it was before the leaf was cleaned: what a split has moved since then was looked at already, and new
-        // entries are of living rows. But a split may have come between, so the link is read again.
-        let page = leaf.pin.read();
-        Ok(Node::new(&page)?.right())
+        Ok(right)
     }
 
     /// Takes an empty leaf out of the tree, if it still is empty and its parent has a child behind it.
-    fn delete_leaf(&self, leaf: &Found) -> PgResult<bool> {
+    pub(super) fn delete_leaf(&self, leaf: &Found, _alone: &MutexGuard<'_, ()>) -> PgResult<bool> {
         let Some(high) = self.high_of(&leaf.pin)? else { return Ok(false) };
         let (found, low) = self.find_before(Some(&high))?;
         if found.block != leaf.block || self.height() == 0 {
@@ -172,7 +158,6 @@ impl BTree {
         };
         let low = low.unwrap_or_default();
         let parent = self.find(&low, 1)?;
-        let deleted_by = self.txns.next_xid();
 
         let mut mtr = self.pool().begin_mtr(3, 256 + high.len())?;
         let left_page = left.as_ref().map(|left| mtr.latch(&left.pin));
@@ -207,7 +192,7 @@ impl BTree {
             patch_links(right, 0, 0, |op| mtr.change(left_page, op));
         }
         let mut special = special_of(right, 0, DELETED);
-        special[8..].copy_from_slice(&deleted_by.get().to_le_bytes());
+        special[8..].copy_from_slice(&self.txns.next_xid().get().to_le_bytes());
         let target = PatchTarget::Special;
         mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &special });
         mtr.commit();
@@ -219,9 +204,10 @@ impl BTree {
         Ok(Node::new(&page)?.high().map(<[u8]>::to_vec))
     }
 
-    /// Looks at every block for nodes that nobody can be on his way to any more. Returns how many there are.
-    fn find_free_blocks(&self, horizon: &Horizon) -> PgResult<u32> {
-        for block in 1..self.nblocks() {
+    /// Lists those of some blocks as free that are outside the tree and that nobody can be on the way to any more.
+    fn find_free_blocks(&self, blocks: &[BlockNo], horizon: &Horizon) -> PgResult<()> {
+        self.space.fetch_ahead(&self.main, blocks.iter().copied(), Access::Normal)?;
+        for &block in blocks {
             let pin = self.pin(block)?;
             // Held while the page is read: a block that is taken now is not found by us, and one that was used
             // does not look free.
@@ -232,6 +218,6 @@ impl BTree {
                 free.found(block);
             }
         }
-        Ok(self.free.len())
+        Ok(())
     }
 }

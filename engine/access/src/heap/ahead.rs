@@ -1,7 +1,7 @@
 //! Reading ahead: blocks that will be wanted soon are fetched some at a time, because storage answers many questions at
 //! once in little more time than one.
 
-use redoubt_buffer::{Access, BlockNo};
+use redoubt_buffer::{Access, BlockNo, BufferPool};
 use redoubt_error::PgResult;
 
 use crate::heap::Heap;
@@ -11,10 +11,15 @@ const MAX_AHEAD: usize = 32;
 /// and no more than this part of the pool: they, and as many that are fetched meanwhile, have to stay until they are read.
 const POOL_PART_AHEAD: usize = 64;
 
+/// How many blocks to fetch together.
+pub(crate) fn most_ahead(pool: &BufferPool) -> usize {
+    (pool.capacity_pages() / POOL_PART_AHEAD).clamp(1, MAX_AHEAD)
+}
+
 impl Heap {
     /// How many blocks to fetch together, for who knows beforehand which he will read.
     pub fn most_ahead(&self) -> usize {
-        (self.pool().capacity_pages() / POOL_PART_AHEAD).clamp(1, MAX_AHEAD)
+        most_ahead(self.pool())
     }
 
     /// Fetches those of the blocks that are not in memory.

@@ -171,17 +171,17 @@ impl Heap {
         self.fetch_ahead(blocks.take(window), Access::Normal)
     }
 
-    /// Whether no snapshot, now or later, sees a version of the row that an index entry points to.
-    pub(crate) fn is_dead_to_all(&self, root: Tid, horizon: &Horizon) -> PgResult<bool> {
-        if root.block >= self.nblocks() {
-            return Ok(false);
-        }
-        let pin = self.pin(root.block)?;
-        self.retry(|| {
+    /// Keeps, in ascending order, those places from index entries whose rows no snapshot sees now or later. It fetches
+    /// nothing: a row that cannot be judged from memory counts as alive.
+    pub(crate) fn keep_dead(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
+        let mut all = std::mem::take(roots);
+        all.sort_unstable();
+        for rows in all.chunk_by(|a, b| a.block == b.block).filter(|rows| rows[0].block < self.nblocks()) {
+            let Some(pin) = self.space.pin_cached(&self.main, rows[0].block) else { continue };
             let page = pin.read();
-            Ok(visible_in_chain(&page, root.slot, |tuple| Ok(!super::prune::is_dead(tuple, horizon)?))?
-                .is_none())
-        })
+            let is_dead = |(_, tuple)| matches!(super::prune::is_dead(tuple, horizon), Ok(true));
+            roots.extend(rows.iter().filter(|root| Chain::new(&page, root.slot).all(is_dead)));
+        }
     }
 
     /// Copies the row version at this place, whoever sees it. Somebody has to see it, though, lest its long values

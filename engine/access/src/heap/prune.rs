@@ -119,6 +119,13 @@ impl Pruning {
         Ok(hint)
     }
 
+    /// How many versions go, less the stubs that are made.
+    pub(super) fn reclaimed(&self, page: &Page) -> u32 {
+        let roots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead);
+        let versions = roots.filter(|root| matches!(item(page, **root), Item::Tuple(_))).count();
+        (versions + self.unused.len()).saturating_sub(self.dead.len()) as u32
+    }
+
     /// Whether the version in this slot goes.
     pub(super) fn removes(&self, slot: u16) -> bool {
         self.changed.has(slot)

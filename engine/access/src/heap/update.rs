@@ -153,7 +153,9 @@ impl Update<'_> {
             if !is_worthwhile(mtr.page(page), &horizon)? {
                 return Ok(None);
             }
-            Pruning::plan(mtr.page(page), &horizon)?.apply(&mut mtr, page);
+            let pruning = Pruning::plan(mtr.page(page), &horizon)?;
+            heap.pruned.fetch_add(pruning.reclaimed(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
+            pruning.apply(&mut mtr, page);
             if !has_room(mtr.page(page), row.len(), 0) {
                 if mtr.is_changed() {
                     target.changed(&mut mtr, page);

@@ -14,17 +14,24 @@ use redoubt_txn::{Backend, Horizon, StatusMissing};
 
 use crate::access_method::AccessMethod;
 use crate::heap::Heap;
-use crate::heap::ahead::ReadAhead;
 use crate::heap::page::{Item, item};
 use crate::heap::prune::{PRUNING_BYTES, Pruning};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
+use crate::workers::Workers;
 
 /// Phases of `pg_stat_progress_vacuum`.
 const SCANNING_HEAP: usize = 1;
 const VACUUMING_INDEXES: usize = 2;
 const VACUUMING_HEAP: usize = 3;
 const FINAL_CLEANUP: usize = 6;
+
+/// The indexes are bypassed when fewer than one page in so many has dead rows, as in PostgreSQL,
+const BYPASS_PAGES: usize = 50;
+/// and these are fewer than this.
+const BYPASS_ROWS: usize = 4 << 20;
+/// A smaller index is not worth a worker.
+const WORKER_BLOCKS: BlockNo = 64;
 
 /// How to vacuum.
 #[derive(Clone, Copy, Debug)]
@@ -33,8 +40,10 @@ pub struct VacuumOptions {
     pub all_pages: bool,
     /// Dead rows that are remembered at once, 8 bytes each.
     pub max_dead_rows: usize,
-    /// Remove index entries. Without it dead rows leave their stubs.
-    pub index_cleanup: bool,
+    /// Remove index entries. Without it dead rows leave their stubs. Nothing: unless they are few.
+    pub index_cleanup: Option<bool>,
+    /// They take an index each.
+    pub workers: Workers,
     /// Vacuum the long values too.
     pub long_values: bool,
     /// After how many pages to pause, and for how long.
@@ -43,7 +52,14 @@ pub struct VacuumOptions {
 
 impl Default for VacuumOptions {
     fn default() -> Self {
-        Self { all_pages: false, max_dead_rows: 8 << 20, index_cleanup: true, long_values: true, pause: None }
+        Self {
+            all_pages: false,
+            max_dead_rows: 8 << 20,
+            index_cleanup: None,
+            workers: Workers(0),
+            long_values: true,
+            pause: None,
+        }
     }
 }
 
@@ -107,14 +123,16 @@ impl Heap {
         let stats = VacuumStats { pages: self.nblocks(), ..VacuumStats::default() };
         let access = if self.is_large(stats.pages) { Access::Once } else { Access::Normal };
         let mut vacuum = Vacuum { heap: self, backend, indexes, horizon, access, dead: Vec::new(), stats };
-        let mut ahead = ReadAhead::new(self);
+        let mut fetched_to = 0;
         vacuum.report(Param::VACUUM_HEAP_BLKS_TOTAL, stats.pages as usize);
         vacuum.report(Param::VACUUM_MAX_DEAD_TUPLES, options.max_dead_rows);
         for block in 0..vacuum.stats.pages {
             backend.check_for_interrupts()?;
             vacuum.report(Param::VACUUM_PHASE, SCANNING_HEAP);
             if options.all_pages || !self.is_all_visible(block)? {
-                ahead.approach(self, block, stats.pages, access)?;
+                if block >= fetched_to {
+                    fetched_to = vacuum.fetch_from(block, options.all_pages)?;
+                }
                 vacuum.prune(block)?;
                 if let Some((pages, time)) = options.pause
                     && vacuum.stats.pages_scanned.is_multiple_of(pages)
@@ -122,16 +140,18 @@ impl Heap {
                     backend.interrupts().wait(Some(std::time::Instant::now() + time), || false);
                 }
             }
-            if !options.index_cleanup && !indexes.is_empty() {
+            if options.index_cleanup == Some(false) && !indexes.is_empty() {
                 vacuum.dead.clear();
             }
             vacuum.report(Param::VACUUM_HEAP_BLKS_SCANNED, block as usize + 1);
             vacuum.report(Param::VACUUM_NUM_DEAD_TUPLES, vacuum.dead.len());
             if vacuum.dead.len() >= options.max_dead_rows {
-                vacuum.remove_dead()?;
+                vacuum.remove_dead(options.workers)?;
             }
         }
-        vacuum.remove_dead()?;
+        if options.index_cleanup.is_some() || !vacuum.may_bypass_indexes() {
+            vacuum.remove_dead(options.workers)?;
+        }
         vacuum.report(Param::VACUUM_HEAP_BLKS_VACUUMED, stats.pages as usize);
         vacuum.report(Param::VACUUM_PHASE, FINAL_CLEANUP);
         self.free.publish();
@@ -227,22 +247,53 @@ impl Vacuum<'_> {
         Ok((plan, content))
     }
 
+    /// Fetches the next blocks that will be looked at, has as many fetched meanwhile, and says where the former end.
+    fn fetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
+        let (heap, most, mut blocks) = (self.heap, self.heap.most_ahead(), Vec::new());
+        for block in first..self.stats.pages {
+            if blocks.len() == 2 * most {
+                break;
+            }
+            if all_pages || !heap.is_all_visible(block)? {
+                blocks.push(block);
+            }
+        }
+        let (now, next) = blocks.split_at(most.min(blocks.len()));
+        heap.fetch_ahead(now.iter().copied(), self.access)?;
+        heap.space.fetch_meanwhile(&heap.main, next.iter().copied(), self.access)?;
+        Ok(next.first().copied().unwrap_or(self.stats.pages))
+    }
+
+    /// Whether the dead rows are too few to read every index for. Their stubs then wait for a later vacuum.
+    fn may_bypass_indexes(&self) -> bool {
+        let pages = self.dead.chunk_by(|a, b| a.block == b.block).count();
+        self.stats.index_passes == 0
+            && self.dead.len() < BYPASS_ROWS
+            && pages < self.stats.pages as usize / BYPASS_PAGES
+    }
+
     /// Removes the index entries of the dead rows, then their stubs.
-    fn remove_dead(&mut self) -> PgResult<()> {
+    fn remove_dead(&mut self, workers: Workers) -> PgResult<()> {
         if self.dead.is_empty() {
             return Ok(());
         }
         let dead = std::mem::take(&mut self.dead);
         self.report(Param::VACUUM_PHASE, VACUUMING_INDEXES);
-        for index in self.indexes {
-            self.backend.check_for_interrupts()?;
-            let done = index.vacuum(&self.horizon, &mut |tid| dead.binary_search(&tid).is_ok())?;
-            self.stats.index_entries_removed += done.entries_removed;
-        }
+        let large = self.indexes.iter().filter(|index| index.nblocks() >= WORKER_BLOCKS).count();
+        let horizon = &self.horizon;
+        let done = Workers(workers.0.min(large.saturating_sub(1))).map(self.indexes.iter(), |index| {
+            index.vacuum(horizon, &mut |tid| dead.binary_search(&tid).is_ok())
+        })?;
+        self.stats.index_entries_removed += done.iter().map(|done| done.entries_removed).sum::<u64>();
         self.stats.index_passes += 1;
         self.report(Param::VACUUM_INDEX_VACUUM_COUNT, self.stats.index_passes as usize);
         self.report(Param::VACUUM_PHASE, VACUUMING_HEAP);
-        for on_block in dead.chunk_by(|a, b| a.block == b.block) {
+        let by_block = || dead.chunk_by(|a, b| a.block == b.block);
+        let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.most_ahead());
+        for (at, on_block) in by_block().enumerate() {
+            if at.is_multiple_of(most) {
+                self.heap.fetch_ahead(ahead.by_ref().take(most), self.access)?;
+            }
             self.backend.check_for_interrupts()?;
             let slots: Vec<u16> = on_block.iter().map(|tid| tid.slot).collect();
             self.remove_stubs_of(on_block[0].block, &slots)?;

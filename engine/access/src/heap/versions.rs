@@ -132,12 +132,11 @@ impl<'a> RowVersions<'a> {
             Some(snapshot) if !is_seen(&self.page, root, snapshot)? => Ok(Vec::new()),
             _ => visible_versions(&self.page, root, self.txn, &self.horizon),
         })?;
-        self.versions.clear();
-        for version in &found {
+        self.versions.resize_with(found.len(), Vec::new);
+        for (version, bytes) in found.iter().zip(&mut self.versions) {
             let Item::Tuple(tuple) = item(&self.page, version.slot) else { unreachable!("it was one") };
-            let mut bytes = tuple.bytes().to_vec();
-            self.heap.complete(&mut bytes)?;
-            self.versions.push(bytes);
+            tuple.bytes().clone_into(bytes);
+            self.heap.complete(bytes)?;
         }
         Ok(found.last().map(|newest| newest.live))
     }

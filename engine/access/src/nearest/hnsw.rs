@@ -1,13 +1,20 @@
 //! Hierarchical navigable small world graphs, after Malkov and Yashunin.
 
+mod build;
+mod graph;
+mod vacuum;
+
+pub use build::GraphBuilder;
+
 use super::{Distance, NO_ROW, Nearest, Round, damaged, numbers_of};
 use crate::heap::Direction;
 use crate::tuple::Tid;
+use graph::{Candidate, Graph};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
+use redoubt_buffer::blocking;
 use redoubt_error::PgResult;
-use redoubt_functions::interrupts;
+use redoubt_functions::extension::VectorClass;
 use rustc_hash::FxHashSet;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
@@ -23,28 +30,58 @@ const MAX_WIDTH: usize = 20_000;
 /// What a cached vector takes besides its numbers.
 const CACHED_BYTES: usize = 64;
 
-type Candidate = (Distance, u64);
+/// Nodes that vacuum is removing.
+pub(super) type Doomed = FxHashSet<u64>;
+
+/// What those who change a graph take, in this order and with nothing latched. Nodes share the mutexes.
+#[derive(Default)]
+pub(crate) struct GraphLocks {
+    /// Shared by insertions; exclusive for a new entrance, and for changing the set.
+    doomed: RwLock<Arc<Doomed>>,
+    /// Held while a node is made or gets a row.
+    nodes: [Mutex<()>; 32],
+    /// Held while a node's links are replaced.
+    links: [Mutex<()>; 32],
+}
+
+impl GraphLocks {
+    fn exclusive(&self) -> RwLockWriteGuard<'_, Arc<Doomed>> {
+        self.doomed.try_write().unwrap_or_else(|| blocking(|| self.doomed.write()))
+    }
+}
 
 impl Nearest {
     pub(super) fn add_to_graph(&mut self, bytes: &[u8], row: Tid, m: usize, width: usize) -> PgResult<()> {
-        let tree = self.tree.clone();
-        let _alone = tree
-            .graph_writer
-            .try_lock()
-            .unwrap_or_else(|| redoubt_buffer::blocking(|| tree.graph_writer.lock()));
+        let (tree, mut node) = (self.tree.clone(), hash_of(bytes));
+        let locks = &tree.graph_locks;
+        let (shared, exclusive);
+        self.doomed = if self.entrance()?.is_some_and(|(_, level)| level >= level_of(node, m)) {
+            shared = locks.doomed.try_read().unwrap_or_else(|| blocking(|| locks.doomed.read()));
+            shared.clone()
+        } else {
+            exclusive = locks.exclusive();
+            exclusive.clone()
+        };
         let vector: Vec<f32> = numbers_of(bytes).collect();
-        let mut hasher = DefaultHasher::new();
-        hasher.write(bytes);
-        let mut node = hasher.finish();
-        // Rows with one vector share its node, unless a crash or a cancel has left that half linked.
-        while self.scan(&key(VECTOR, node, &[])).advance(Direction::Forward)? {
-            if tree.contains(&key(FINISHED, node, &[]), NO_ROW)? && *self.vector(node)? == *vector {
-                return self.insert_once(&key(ROW, node, &[]), row, &[]);
+        let _making = loop {
+            let held = lock_for(&locks.nodes, node);
+            if !self.is_doomed(node) {
+                if !self.has(VECTOR, node)? {
+                    break held;
+                }
+                // Rows with one vector share its node, unless a crash or a cancel has left that half linked.
+                self.nodes.remove(&node);
+                if self.has(FINISHED, node)? && self.vector(node)?.is_some_and(|other| *other == *vector) {
+                    return self.insert_once(&key(ROW, node, &[]), row, &[]);
+                }
             }
             node = node.wrapping_add(1);
-        }
+        };
         self.write_vector(&key(VECTOR, node, &[]), NO_ROW, bytes)?;
-        self.link(node, &vector, m, width)?;
+        let top = level_of(node, m);
+        if self.link(node, &vector, m, width)? <= usize::from(top) {
+            tree.insert(&entrance_key(node, top), NO_ROW, &[])?;
+        }
         tree.insert(&key(FINISHED, node, &[]), NO_ROW, &[])?;
         tree.insert(&key(ROW, node, &[]), row, &[])
     }
@@ -68,138 +105,115 @@ impl Nearest {
         Ok(true)
     }
 
-    /// Gives a new node its links, then links its neighbours to it.
-    fn link(&mut self, node: u64, vector: &[f32], m: usize, width: usize) -> PgResult<()> {
-        // One node in m reaches the next level.
-        let top = (u64::MAX / node.max(1)).ilog(m as u64) as u8;
+    /// Gives a node its links, then links its neighbours to it. Says on how many levels.
+    fn link(&mut self, node: u64, vector: &[f32], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
-        for (level, candidates) in (0..).zip(self.descend(vector, top, width)?.into_iter().rev()) {
+        for (level, mut candidates) in (0..).zip(self.descend(vector, level_of(node, m), width)?) {
+            candidates.retain(|candidate| candidate.1 != node);
             let neighbours = self.spread(candidates, m)?;
-            self.write_links(node, level, None, &neighbours)?;
+            self.add_links(node, level, &neighbours, m, false)?;
             levels.push((level, neighbours));
         }
         for (level, neighbours) in &levels {
-            let most = if *level == 0 { 2 * m } else { m };
-            neighbours.iter().try_for_each(|from| self.add_link(*from, node, *level, most))?;
+            neighbours.iter().try_for_each(|from| self.add_links(*from, *level, &[node], m, false))?;
         }
-        if levels.len() <= usize::from(top) {
-            self.tree.insert(&[&[ENTRANCE, !top][..], &node.to_be_bytes()].concat(), NO_ROW, &[])?;
-        }
-        Ok(())
+        Ok(levels.len())
     }
 
-    fn add_link(&mut self, from: u64, to: u64, level: u8, most: usize) -> PgResult<()> {
-        let (version, mut links) = self.links(from, level)?;
-        links.push(to);
-        if links.len() > most {
-            let own = self.vector(from)?;
-            let candidates = links.iter().map(|node| self.candidate(*node, &own)).collect::<PgResult<_>>()?;
-            links = self.spread(candidates, most)?;
+    fn add_links(&mut self, from: u64, level: u8, to: &[u64], m: usize, drops_doomed: bool) -> PgResult<()> {
+        let tree = self.tree.clone();
+        let _alone = lock_for(&tree.graph_locks.links, from);
+        let (version, old) = self.newest_links(from, level)?;
+        let kept = old.iter().filter(|link| !(drops_doomed && self.is_doomed(**link)));
+        let links = kept.chain(to.iter().filter(|link| !old.contains(link))).copied().collect();
+        let links = self.limited(from, level, links, m)?;
+        if links == old {
+            return Ok(());
         }
-        self.write_links(from, level, version, &links)
+        let payload: Vec<u8> = links.iter().flat_map(|link| link.to_be_bytes()).collect();
+        tree.insert(&links_key(from, level, version.map_or(0, |old| old.wrapping_add(1))), NO_ROW, &payload)?;
+        version.map_or(Ok(()), |old| tree.remove(&links_key(from, level, old), NO_ROW))
     }
 
-    /// The nearest candidates that lie in different directions: none is nearer to a chosen one than to the centre.
-    fn spread(&mut self, mut candidates: Vec<Candidate>, most: usize) -> PgResult<Vec<u64>> {
-        candidates.sort_unstable();
-        let mut chosen: Vec<(u64, Arc<[f32]>)> = Vec::new();
-        'candidates: for (distance, node) in candidates {
-            let vector = self.vector(node)?;
-            for (_, other) in &chosen {
-                if Distance::between(self.class, &vector, other)? < distance {
-                    continue 'candidates;
-                }
-            }
-            chosen.push((node, vector));
-            if chosen.len() == most {
-                break;
-            }
+    /// The newest version of a node's links on a level.
+    fn newest_links(&self, node: u64, level: u8) -> PgResult<(Option<u64>, Vec<u64>)> {
+        let (mut scan, mut newest) = (self.scan(&key(LINKS, node, &[level])), (None, Vec::new()));
+        while let Some(entry) = scan.next(Direction::Forward)? {
+            newest = (Some(last_number(entry.key)?), links_of(entry.payload).collect());
         }
-        Ok(chosen.into_iter().map(|(node, _)| node).collect())
+        Ok(newest)
     }
 
-    /// The `width` nearest nodes of each level from `top` down, as far as the graph has these levels.
-    fn descend(&mut self, query: &[f32], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
-        let mut scan = self.scan(&[ENTRANCE]);
-        let Some(entrance) = scan.next(Direction::Forward)? else { return Ok(Vec::new()) };
-        let (mut nearest, mut levels) =
-            (vec![self.candidate(last_number(entrance.key)?, query)?], Vec::new());
-        for level in (0..=!entrance.key[1]).rev() {
-            nearest = self.search_level(query, nearest, level, if level > top { 1 } else { width })?;
-            levels.extend((level <= top).then(|| nearest.clone()));
-        }
-        Ok(levels)
+    fn has(&self, kind: u8, node: u64) -> PgResult<bool> {
+        self.scan(&key(kind, node, &[])).advance(Direction::Forward)
+    }
+}
+
+impl Graph for Nearest {
+    type Vector = Arc<[f32]>;
+    type Links = Vec<u64>;
+
+    fn class(&self) -> &'static VectorClass {
+        self.class
     }
 
-    fn search_level(
-        &mut self,
-        query: &[f32],
-        starts: Vec<Candidate>,
-        level: u8,
-        width: usize,
-    ) -> PgResult<Vec<Candidate>> {
-        let mut seen: FxHashSet<u64> = starts.iter().map(|start| start.1).collect();
-        let mut open: BinaryHeap<_> = starts.iter().copied().map(Reverse).collect();
-        let mut best = BinaryHeap::from(starts);
-        while let Some(Reverse(next)) = open.pop().filter(|next| Some(&next.0) <= best.peek()) {
-            interrupts::check()?;
-            for node in self.links(next.1, level)?.1.into_iter().filter(|node| seen.insert(*node)) {
-                let candidate = self.candidate(node, query)?;
-                if best.len() < width || Some(&candidate) < best.peek() {
-                    open.push(Reverse(candidate));
-                    best.push(candidate);
-                }
-                if best.len() > width {
-                    best.pop();
-                }
-            }
-        }
-        Ok(best.into_vec())
-    }
-
-    fn candidate(&mut self, node: u64, query: &[f32]) -> PgResult<Candidate> {
-        Ok((Distance::between(self.class, &self.vector(node)?, query)?, node))
-    }
-
-    fn vector(&mut self, node: u64) -> PgResult<Arc<[f32]>> {
+    fn vector(&mut self, node: u64) -> PgResult<Option<Arc<[f32]>>> {
         if let Some(known) = self.nodes.get(&node) {
-            return Ok(known.clone());
+            return Ok(Some(known.clone()));
         }
         let mut found: Option<Arc<[f32]>> = None;
         self.read_vectors(&key(VECTOR, node, &[]), |_, _, vector| {
             found = Some(vector.into());
             Ok(())
         })?;
-        let vector = found.ok_or_else(damaged)?;
+        let Some(vector) = found else { return Ok(None) };
         if self.nodes.len() * (size_of_val(&*vector) + CACHED_BYTES) > self.cache_bytes {
             self.nodes.clear();
         }
         self.nodes.insert(node, vector.clone());
-        Ok(vector)
+        Ok(Some(vector))
     }
 
-    /// The newest version of a node's links on a level.
-    fn links(&self, node: u64, level: u8) -> PgResult<(Option<u64>, Vec<u64>)> {
-        let (mut scan, mut newest) = (self.scan(&key(LINKS, node, &[level])), (None, Vec::new()));
-        while let Some(entry) = scan.next(Direction::Forward)? {
-            newest = (
-                Some(last_number(entry.key)?),
-                entry.payload.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect(),
-            );
-        }
-        Ok(newest)
+    fn links(&self, node: u64, level: u8) -> PgResult<Vec<u64>> {
+        Ok(self.newest_links(node, level)?.1)
     }
 
-    fn write_links(&self, node: u64, level: u8, replaced: Option<u64>, links: &[u64]) -> PgResult<()> {
-        let versioned = |version: u64| [&key(LINKS, node, &[level])[..], &version.to_be_bytes()].concat();
-        let payload: Vec<u8> = links.iter().flat_map(|link| link.to_be_bytes()).collect();
-        self.tree.insert(
-            &versioned(replaced.map_or(0, |version| version.wrapping_add(1))),
-            NO_ROW,
-            &payload,
-        )?;
-        replaced.map_or(Ok(()), |version| self.tree.remove(&versioned(version), NO_ROW))
+    fn entrance(&self) -> PgResult<Option<(u64, u8)>> {
+        let mut scan = self.scan(&[ENTRANCE]);
+        scan.next(Direction::Forward)?.map(|entry| Ok((last_number(entry.key)?, !entry.key[1]))).transpose()
     }
+
+    fn is_doomed(&self, node: u64) -> bool {
+        self.doomed.contains(&node)
+    }
+}
+
+fn lock_for(locks: &[Mutex<()>], node: u64) -> MutexGuard<'_, ()> {
+    let lock = &locks[node as usize % locks.len()];
+    lock.try_lock().unwrap_or_else(|| blocking(|| lock.lock()))
+}
+
+fn hash_of(vector: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(vector);
+    hasher.finish()
+}
+
+/// One node in `m` reaches the next level.
+fn level_of(node: u64, m: usize) -> u8 {
+    (u64::MAX / node.max(1)).ilog(m as u64) as u8
+}
+
+fn links_of(payload: &[u8]) -> impl Iterator<Item = u64> {
+    payload.as_chunks().0.iter().copied().map(u64::from_be_bytes)
+}
+
+fn entrance_key(node: u64, level: u8) -> Vec<u8> {
+    [&[ENTRANCE, !level][..], &node.to_be_bytes()].concat()
+}
+
+fn links_key(node: u64, level: u8, version: u64) -> Vec<u8> {
+    [&key(LINKS, node, &[level])[..], &version.to_be_bytes()].concat()
 }
 
 fn key(kind: u8, node: u64, rest: &[u8]) -> Vec<u8> {

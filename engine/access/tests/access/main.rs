@@ -2,12 +2,15 @@
 
 mod btree;
 mod common;
+mod dead_entries;
 mod gist;
 mod heap_bank;
 mod heap_insert;
 mod heap_modify;
+mod hnsw;
 mod index_reads;
 mod overflow;
+mod posting_lists;
 mod unique;
 mod vacuum;
 mod values;

@@ -106,16 +106,22 @@ fn many_dead_versions_of_one_key() {
         put(&heap, &index, &txn, id).unwrap();
         txn.commit().unwrap();
     }
-    // More entries with one key than a leaf holds.
+    // More entries with one key than a leaf holds, kept by an old snapshot.
+    index.set_deduplication(false);
+    let holder = begin(&engine);
+    let _old = holder.statement_snapshot().unwrap();
     for round in 0..1200 {
         let txn = begin(&engine);
-        let (_, inserted) = put(&heap, &index, &txn, 1000).unwrap();
+        let (tid, inserted) = put(&heap, &index, &txn, 1000).unwrap();
         assert_eq!(inserted, Inserted::Done, "{round}");
         if round % 50 == 49 {
             let (_, again) = put(&heap, &index, &txn, 1000).unwrap();
             assert!(matches!(again, Inserted::Conflict(_)));
         }
-        txn.abort();
+        txn.commit().unwrap();
+        let txn = begin(&engine);
+        heap.delete(&txn, tid, LockWait::Block).unwrap();
+        txn.commit().unwrap();
     }
     assert!(index.nblocks() > 4);
     assert_eq!(index.check().unwrap().len(), 1240);

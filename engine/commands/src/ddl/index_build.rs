@@ -4,11 +4,14 @@
 //! their chain of versions under the newest version's key. Where an older version that somebody may see has
 //! another key, the index says so (`indcheckxmin`), and transactions with an older snapshot do not read through it.
 
+use super::index_nearest::fill_nearest;
 use super::index_pair::Pair;
+use super::index_postings::Postings;
+use crate::maintenance::{memory_for, workers_for};
 use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
     BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, Heap, Inserted, Liveness, Nearest,
-    RowChain, RowVersions, Tid, TupleRef, Unique, deform, gin_entries,
+    RowChain, RowVersions, Tid, TupleRef, Unique, deform,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -16,12 +19,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{
     ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload, find_rival,
 };
-use redoubt_functions::extension::NearestMethod;
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::{Command, Param, Progress, Shown};
 use std::sync::Arc;
@@ -119,9 +120,8 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
             }
             &IndexForm::Nearest { method, class, .. } => {
                 let tree = scope.engine().btree(catalog_index.node)?;
-                let cache_bytes = tx.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
-                let entries =
-                    fill_nearest(tx, Nearest::new(tree.clone(), method, class, cache_bytes), method, keys)?;
+                let index = Nearest::new(tree.clone(), method, class, memory_for(tx));
+                let entries = fill_nearest(tx, index, method, fill, keys)?;
                 (tree.nblocks(), entries)
             }
             IndexForm::Summarized(layout) => {
@@ -136,6 +136,7 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
             }
             _ => {
                 let tree = scope.engine().btree(catalog_index.node)?;
+                tree.set_deduplication(keys.facts.deduplicates);
                 let entries = match fill {
                     Fill::Whole => fill_tree(tx, &tree, fillfactor, keys),
                     Fill::Missing => fill_gaps(tx, &heap, &tree, keys),
@@ -177,8 +178,11 @@ pub(crate) fn with_sorted_keys<R>(
     scope.check_may_compute(&index_facts.predicate)?;
     let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
     let ctx = ExecContext { env: &env, storage: &storage };
-    let limit = scope.tx.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
-    let mut pairs = ExternalSort::new(&storage.work, limit);
+    let (mut pairs, workers) =
+        (ExternalSort::new(&storage.work, memory_for(scope.tx)), workers_for(scope.tx));
+    if ties_by_place {
+        pairs.sort_runs_by(Box::new(move |run: &mut [Pair]| workers.sort(run, Pair::total_order)));
+    }
     let counted = collect_keys(scope, &ctx, rows, &mut maker, &mut pairs)?;
     if ties_by_place {
         pairs.finish(&mut Pair::order)?;
@@ -186,36 +190,6 @@ pub(crate) fn with_sorted_keys<R>(
         pairs.finish(&mut Pair::key_order)?;
     }
     with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
-}
-
-/// Fills an HNSW or IVFFlat index, and says how many rows it has.
-fn fill_nearest(
-    tx: Transaction<'_>,
-    mut index: Nearest,
-    method: NearestMethod,
-    keys: &mut SortedKeys,
-) -> PgResult<u64> {
-    match method {
-        NearestMethod::Hnsw { m, ef_construction } if ef_construction < 2 * m => {
-            return Err(PgError::new(
-                code::INVALID_PARAMETER_VALUE,
-                "ef_construction must be greater than or equal to 2 * m",
-            ));
-        }
-        NearestMethod::Hnsw { .. } => {}
-        NearestMethod::IvfFlat { lists } => {
-            let next =
-                || Some(keys.pairs.next(&mut Pair::order).transpose()?.map(|pair| pair.key().to_vec()));
-            index.train(lists, std::iter::from_fn(next))?;
-            keys.pairs.rewind(&mut Pair::order)?;
-        }
-    }
-    let mut entries = 0_u64;
-    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-        index.insert(pair.key(), pair.tid)?;
-        count_entry(tx, &mut entries)?;
-    }
-    Ok(entries)
 }
 
 /// Fills a GiST index, and says how many entries it has.
@@ -254,8 +228,10 @@ fn fill_tree(
         if unique.as_mut().is_some_and(|unique| unique.is_duplicate(pair)) {
             return Ok(Err(pair.tid));
         }
-        builder.add(pair.key(), pair.tid, pair.payload())?;
-        count_entry(tx, &mut entries)?;
+        for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
+            builder.add(pair.key(), tid, payload)?;
+            count_entry(tx, &mut entries)?;
+        }
     }
     builder.finish()?;
     Ok(Ok(entries))
@@ -271,15 +247,18 @@ fn fill_gaps(
 ) -> PgResult<Result<u64, Tid>> {
     let mut entries = 0_u64;
     while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-        if !add_entry(tx, heap, tree, &keys.facts, pair)? {
-            return Ok(Err(pair.tid));
+        for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
+            let single = Pair::new(pair.key(), payload, tid, (pair.live, pair.has_null));
+            if !add_entry(tx, heap, tree, &keys.facts, &single)? {
+                return Ok(Err(tid));
+            }
+            count_entry(tx, &mut entries)?;
         }
-        count_entry(tx, &mut entries)?;
     }
     Ok(Ok(entries))
 }
 
-fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
+pub(super) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
     *entries += 1;
     tx.facts.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
     if entries.is_multiple_of(ROWS_PER_CHECK) { tx.facts.backend.check_for_interrupts() } else { Ok(()) }
@@ -367,6 +346,10 @@ fn collect_keys(
     let (mut seen, progress) = (0_u64, &tx.facts.backend.progress);
     // Of a block range index: the summary of the range that is being read.
     let mut range: Option<Pair> = None;
+    let mut postings = match &maker.index.form {
+        IndexForm::Inverted(classes) => Some(Postings::new(classes.clone(), workers_for(tx), memory_for(tx))),
+        _ => None,
+    };
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(row) = rows.next_row()? {
         if seen == 0 {
@@ -379,19 +362,24 @@ fn collect_keys(
         counted.live += u64::from(row.live);
         report_scanned(progress, &row);
         let (last, before) = row.versions.split_last().expect("a row has a version");
-        let made = maker.key(ctx, tuple_of(last)?, &mut newest)?;
-        maker.payload(newest.len(), &mut payload)?;
+        // Workers extract the keys of an inverted index.
+        let needs_key = postings.is_none() || !before.is_empty();
+        let made = if needs_key { maker.key(ctx, tuple_of(last)?, &mut newest)? } else { None };
+        if postings.is_none() {
+            maker.payload(newest.len(), &mut payload)?;
+        }
         for version in before {
             let other = maker.key(ctx, tuple_of(version)?, &mut older)?;
             counted.broken |= (other, &older) != (made, &newest);
         }
+        if let Some(postings) = &mut postings {
+            if let Some(values) = maker.values(ctx, tuple_of(last)?)? {
+                progress.add(Param::INDEX_TUPLES_TOTAL, postings.add(row.root, values, last.len(), keys)?);
+            }
+            continue;
+        }
         let Some(has_null) = made else { continue };
-        let mut push = |key| {
-            progress.add(Param::INDEX_TUPLES_TOTAL, 1);
-            keys.push(Pair::new(key, &payload, row.root, (row.live, has_null)), &mut Pair::order)
-        };
         match &maker.index.form {
-            IndexForm::Inverted(_) => gin_entries(&newest).try_for_each(push)?,
             IndexForm::Summarized(layout) => {
                 let pages = layout.pages_per_range;
                 match range.take() {
@@ -403,16 +391,20 @@ fn collect_keys(
                 }
                 range = Some(Pair::new(&[], &newest, row.root, (true, false)));
             }
-            _ => push(&newest)?,
+            _ => {
+                progress.add(Param::INDEX_TUPLES_TOTAL, 1);
+                keys.push(Pair::new(&newest, &payload, row.root, (row.live, has_null)), &mut Pair::order)?;
+            }
         }
     }
+    progress.add(Param::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
     range.map(|last| keys.push(last, &mut Pair::order)).transpose()?;
     Ok(counted)
 }
 
 /// What there is in the index before.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fill {
+pub(super) enum Fill {
     /// Nothing; and nobody writes.
     Whole,
     /// What writers have made since the index was there for them.

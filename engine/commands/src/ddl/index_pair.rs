@@ -3,13 +3,14 @@
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Sortable;
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 /// A row's key, what is stored along, and its place.
 pub(super) struct Pair {
     /// The key's first bytes, big-endian: most comparisons end here.
     prefix: u64,
-    bytes: Box<[u8]>,
+    bytes: SmallVec<[u8; 16]>,
     key_bytes: u32,
     pub tid: Tid,
     pub live: bool,
@@ -22,11 +23,32 @@ const HEADER_BYTES: usize = 12;
 
 impl Pair {
     pub(super) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
-        let bytes = [key, payload].concat().into_boxed_slice();
+        let mut bytes = SmallVec::with_capacity(key.len() + payload.len());
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(payload);
         Self::of(bytes, key.len(), tid, (live, has_null))
     }
 
-    fn of(bytes: Box<[u8]>, key_bytes: usize, tid: Tid, (live, has_null): (bool, bool)) -> Self {
+    /// Rows with one key of an inverted index. Those behind the first take the place of a payload.
+    pub(super) fn list(key: &[u8], first: Tid, further: &[Tid]) -> Self {
+        let mut places = Vec::with_capacity(6 * further.len());
+        for tid in further {
+            places.extend(tid.block.to_le_bytes());
+            places.extend(tid.slot.to_le_bytes());
+        }
+        Self::new(key, &places, first, (true, false))
+    }
+
+    /// Place and payload of each of its entries; `is_list` if [`Pair::list`] has made it.
+    pub(super) fn entries(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
+        let (places, payload) = self.payload().split_at(if is_list { self.payload().len() } else { 0 });
+        let tid = |&[a, b, c, d, e, f]: &[u8; 6]| {
+            Tid::new(u32::from_le_bytes([a, b, c, d]), u16::from_le_bytes([e, f]))
+        };
+        std::iter::once(self.tid).chain(places.as_chunks().0.iter().map(tid)).map(move |tid| (tid, payload))
+    }
+
+    fn of(bytes: SmallVec<[u8; 16]>, key_bytes: usize, tid: Tid, (live, has_null): (bool, bool)) -> Self {
         let mut first = [0; 8];
         let shared = key_bytes.min(8);
         first[..shared].copy_from_slice(&bytes[..shared]);
@@ -44,7 +66,20 @@ impl Pair {
 
     /// The tree's order: by key, then by place.
     pub(super) fn order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
-        Ok(Pair::key_order(a, b)?.then_with(|| a.tid.cmp(&b.tid)))
+        Ok(Pair::total_order(a, b))
+    }
+
+    #[inline]
+    pub(super) fn total_order(a: &Pair, b: &Pair) -> Ordering {
+        // Short keys with equal prefixes differ at most in trailing zeros.
+        let rest = || {
+            if a.key_bytes.max(b.key_bytes) <= 8 {
+                a.key_bytes.cmp(&b.key_bytes)
+            } else {
+                a.key().cmp(b.key())
+            }
+        };
+        a.prefix.cmp(&b.prefix).then_with(|| rest().then(a.tid.cmp(&b.tid)))
     }
 
     pub(super) fn key_order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
@@ -73,12 +108,12 @@ impl Sortable for Pair {
         if key_bytes > rest.len() {
             return Err(damaged());
         }
-        Ok(Self::of(rest.into(), key_bytes, tid, (live != 0, has_null != 0)))
+        Ok(Self::of(SmallVec::from_slice(rest), key_bytes, tid, (live != 0, has_null != 0)))
     }
 
     fn bytes(&self) -> usize {
         /// What the allocator needs.
         const ALLOCATION: usize = 16;
-        ALLOCATION + self.bytes.len()
+        if self.bytes.spilled() { ALLOCATION + self.bytes.len() } else { 0 }
     }
 }

@@ -67,7 +67,10 @@ impl Firing<'_> {
         let mut scan = BTreeScan::new(tree, range);
         let mut buf = FetchBuf::default();
         while let Some(entry) = scan.next(Direction::Forward)? {
-            let Some(tid) = table.heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else { continue };
+            let Some(tid) = table.heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else {
+                scan.row_missing(&table.heap)?;
+                continue;
+            };
             // An entry stays when its row's key has changed.
             if !self.has_key(key, &buf, &search)? {
                 continue;

@@ -49,7 +49,10 @@ pub struct ExternalSort<T: Sortable> {
     next: usize,
     peak: usize,
     scratch: Vec<u8>,
+    run_sorter: Option<RunSorter<T>>,
 }
+
+type RunSorter<T> = Box<dyn Fn(&mut [T]) -> PgResult<()> + Send + Sync>;
 
 /// The last merge.
 struct Merge<T> {
@@ -80,7 +83,13 @@ impl<T: Sortable> ExternalSort<T> {
             next: 0,
             peak: 0,
             scratch: Vec::new(),
+            run_sorter: None,
         }
+    }
+
+    /// Has the items in memory sorted by something else, in the comparison's order: for items of which no two are equal.
+    pub fn sort_runs_by(&mut self, sorter: RunSorter<T>) {
+        self.run_sorter = Some(sorter);
     }
 
     /// Takes an item.
@@ -103,7 +112,7 @@ impl<T: Sortable> ExternalSort<T> {
     pub fn finish(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.peak = self.peak.max(self.held.bytes());
         if self.runs.is_empty() {
-            return quicksort::sort(&mut self.items, compare);
+            return self.sort_run(compare);
         }
         if !self.items.is_empty() {
             self.write_run(compare)?;
@@ -157,9 +166,16 @@ impl<T: Sortable> ExternalSort<T> {
         (self.peak.max(self.held.bytes()) as u64).div_ceil(1024)
     }
 
+    fn sort_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
+        match &self.run_sorter {
+            Some(sorter) => sorter(&mut self.items),
+            None => quicksort::sort(&mut self.items, compare),
+        }
+    }
+
     fn write_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.peak = self.peak.max(self.held.bytes());
-        quicksort::sort(&mut self.items, compare)?;
+        self.sort_run(compare)?;
         let file = match &mut self.file {
             Some(file) => file,
             None => self.file.insert(BlockFile::new(&self.work)?),

@@ -54,7 +54,7 @@ parameters! {
     AutovacuumAnalyzeScaleFactor "autovacuum_analyze_scale_factor" Kind::Real(0.0, 100.0, Unit::None), "0.1", Sighup, [], "Autovacuum", "Fraction of a table's rows that may change before it is analyzed.";
     AutovacuumAnalyzeThreshold "autovacuum_analyze_threshold" Kind::Int(0, MAX_INT, Unit::None), "50", Sighup, [], "Autovacuum", "Rows that may change besides before a table is analyzed.";
     AutovacuumFreezeMaxAge "autovacuum_freeze_max_age" Kind::Int(100_000, 2_000_000_000, Unit::None), "200000000", Postmaster, [Inert], "Autovacuum", NO_FREEZING;
-    AutovacuumMaxWorkers "autovacuum_max_workers" Kind::Int(1, 262_143, Unit::None), "3", Postmaster, [Inert], "Autovacuum", NO_FREEZING;
+    AutovacuumMaxWorkers "autovacuum_max_workers" Kind::Int(1, 262_143, Unit::None), "3", Postmaster, [], "Autovacuum", "Tables that autovacuum works on at once.";
     AutovacuumMultixactFreezeMaxAge "autovacuum_multixact_freeze_max_age" Kind::Int(10000, 2_000_000_000, Unit::None), "400000000", Postmaster, [Inert], "Autovacuum", NO_FREEZING;
     AutovacuumNaptime "autovacuum_naptime" Kind::Int(1, 2_147_483, Unit::S), "60", Sighup, [], "Autovacuum", "Time between two looks at all tables.";
     AutovacuumVacuumCostDelay "autovacuum_vacuum_cost_delay" Kind::Real(-1.0, 100.0, Unit::Ms), "2", Sighup, [Inert], "Autovacuum", NO_FREEZING;
@@ -63,7 +63,7 @@ parameters! {
     AutovacuumVacuumInsertThreshold "autovacuum_vacuum_insert_threshold" Kind::Int(-1, MAX_INT, Unit::None), "1000", Sighup, [], "Autovacuum", "Rows that may be inserted besides before a table is vacuumed; -1 is any number.";
     AutovacuumVacuumScaleFactor "autovacuum_vacuum_scale_factor" Kind::Real(0.0, 100.0, Unit::None), "0.2", Sighup, [], "Autovacuum", "Fraction of a table's rows that may die before it is vacuumed.";
     AutovacuumVacuumThreshold "autovacuum_vacuum_threshold" Kind::Int(0, MAX_INT, Unit::None), "50", Sighup, [], "Autovacuum", "Rows that may die besides before a table is vacuumed.";
-    AutovacuumWorkMem "autovacuum_work_mem" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Sighup, [Inert], "Resource Usage / Memory", NO_FREEZING;
+    AutovacuumWorkMem "autovacuum_work_mem" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Sighup, [], "Resource Usage / Memory", "Memory of each autovacuum worker; -1 means maintenance_work_mem.";
     BackendFlushAfter "backend_flush_after" Kind::Int(0, 256, Unit::Pages), "0", User, [Inert], "Resource Usage / Asynchronous Behavior", NO_WAL;
     BackslashQuote "backslash_quote" Kind::Enum(&["safe_encoding", "on", "off"]), "safe_encoding", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Whether \\' may stand for a quote in a client's string constants.";
     BacktraceFunctions "backtrace_functions" Kind::Text, "", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
@@ -247,7 +247,7 @@ parameters! {
     MaxIndexKeys "max_index_keys" Kind::Int(32, 32, Unit::None), "32", Internal, [NotInSample], "Preset Options", "Columns in an index.";
     MaxLocksPerTransaction "max_locks_per_transaction" Kind::Int(10, MAX_INT, Unit::None), "64", Postmaster, [Inert], "Lock Management", NO_SHARED_MEMORY;
     MaxLogicalReplicationWorkers "max_logical_replication_workers" Kind::Int(0, 262_143, Unit::None), "4", Postmaster, [], "Replication / Subscribers", "How many subscriptions may run.";
-    MaxParallelMaintenanceWorkers "max_parallel_maintenance_workers" Kind::Int(0, 1024, Unit::None), "2", User, [], "Resource Usage / Asynchronous Behavior", "Threads that form the rows of one COPY FROM.";
+    MaxParallelMaintenanceWorkers "max_parallel_maintenance_workers" Kind::Int(0, 1024, Unit::None), "2", User, [], "Resource Usage / Asynchronous Behavior", "Further threads of one COPY FROM, index build or VACUUM.";
     MaxParallelWorkers "max_parallel_workers" Kind::Int(0, 1024, Unit::None), "8", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MaxParallelWorkersPerGather "max_parallel_workers_per_gather" Kind::Int(0, 1024, Unit::None), "2", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MaxPredLocksPerPage "max_pred_locks_per_page" Kind::Int(0, MAX_INT, Unit::None), "2", Sighup, [], "Lock Management", "Rows of a page that a serializable transaction locks singly.";

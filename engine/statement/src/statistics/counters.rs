@@ -1,7 +1,8 @@
-//! How much tables have changed since they were last vacuumed and analyzed. The numbers are kept in memory
-//! alone, as PostgreSQL's are: after a restart they begin at nothing.
+//! How much tables have changed since they were last vacuumed and analyzed. The writer saves the numbers in the
+//! volume now and then, and the next one starts with them.
 
 use parking_lot::Mutex;
+use redoubt_access::CounterRecord;
 use redoubt_exec::Changes;
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
@@ -12,7 +13,7 @@ pub type TableKey = (Oid, Oid);
 /// What is known of one table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counted {
-    /// Since the server was started.
+    /// Since the statistics were reset.
     pub total: Changes,
     /// Row versions that have died since the last vacuum, or were left by it.
     pub dead: u64,
@@ -65,16 +66,54 @@ impl TableCounters {
         self.shards[table.1 as usize % SHARDS].lock().get(&table).copied().unwrap_or_default()
     }
 
-    /// The tables that have changed at all, by database.
-    pub fn changed_tables(&self) -> Vec<(TableKey, Counted)> {
+    /// All tables, by database.
+    pub fn tables(&self) -> Vec<(TableKey, Counted)> {
         let mut tables = Vec::new();
         for shard in &self.shards {
-            let shard = shard.lock();
-            let changed = |counted: &Counted| counted.dead > 0 || counted.changed_since_analyze > 0;
-            tables.extend(shard.iter().filter(|(_, counted)| changed(counted)).map(|(key, c)| (*key, *c)));
+            tables.extend(shard.lock().iter().map(|(key, counted)| (*key, *counted)));
         }
         tables.sort_unstable_by_key(|(key, _)| *key);
         tables
+    }
+
+    /// What is saved. The order of the fields is part of the format.
+    pub fn records(&self) -> impl Iterator<Item = CounterRecord> {
+        self.tables().into_iter().map(|((database, table), counted)| {
+            let Counted { total, dead, inserted_since_vacuum, changed_since_analyze, live, .. } = counted;
+            let runs = |[asked, automatic]: [Runs; 2]| {
+                [
+                    asked.count,
+                    asked.last_us.unwrap_or(0) as u64,
+                    automatic.count,
+                    automatic.last_us.unwrap_or(0) as u64,
+                ]
+            };
+            let fields = [
+                [total.inserted, total.updated, total.hot_updated, total.deleted],
+                [dead, inserted_since_vacuum, changed_since_analyze, live as u64],
+                runs(counted.vacuums),
+                runs(counted.analyzes),
+            ];
+            (u64::from(database) << 32 | u64::from(table), std::array::from_fn(|at| fields[at / 4][at % 4]))
+        })
+    }
+
+    /// Takes over one of [`TableCounters::records`].
+    pub fn restore(&self, &(key, fields): &CounterRecord) {
+        let [inserted, updated, hot_updated, deleted, rest @ ..] = fields;
+        let [dead, inserted_since_vacuum, changed_since_analyze, live, runs @ ..] = rest;
+        let runs =
+            |at: usize| Runs { count: runs[at], last_us: (runs[at] > 0).then_some(runs[at + 1] as i64) };
+        let restored = Counted {
+            total: Changes { inserted, updated, hot_updated, deleted, pruned: 0 },
+            dead,
+            inserted_since_vacuum,
+            changed_since_analyze,
+            live: live as i64,
+            vacuums: [0, 2].map(runs),
+            analyzes: [4, 6].map(runs),
+        };
+        self.change(((key >> 32) as Oid, key as Oid), |counted| *counted = restored);
     }
 
     /// Forgets a table that is gone.

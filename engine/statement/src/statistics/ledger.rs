@@ -91,6 +91,7 @@ impl Transaction<'_> {
                 counted.inserted_since_vacuum += changes.inserted;
                 counted.dead +=
                     changes.updated + if is_committed { changes.deleted } else { changes.inserted };
+                counted.dead = counted.dead.saturating_sub(changes.pruned);
                 if is_committed {
                     counted.live += changes.growth();
                     counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;

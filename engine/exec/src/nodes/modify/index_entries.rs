@@ -73,13 +73,13 @@ pub(super) fn enter(
         OpenIndex::Gin(tree) => {
             for key in gin_entries(key) {
                 x.ctx.check_for_interrupts()?;
-                tree.insert(key, tid, &[])?;
+                tree.insert_row(heap, key, tid, &[])?;
                 note(key)?;
             }
             return Ok(None);
         }
         OpenIndex::BTree(tree) if !facts.unique || has_null && !facts.nulls_not_distinct => {
-            tree.insert(key, tid, payload)?;
+            tree.insert_row(heap, key, tid, payload)?;
         }
         OpenIndex::BTree(tree) => {
             let unique = if facts.immediate && waits { Unique::Immediate } else { Unique::Deferred };

@@ -1,0 +1,125 @@
+//! Indexes that shed dead entries beside readers, and autovacuum over restarts and failovers.
+
+use crate::{Client, Cluster, wait};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+const CHANGED: &str = "
+    CREATE TABLE t (n int) WITH (autovacuum_enabled = off);
+    INSERT INTO t SELECT generate_series(1, 300);
+    DELETE FROM t WHERE n > 100";
+const COUNTERS: &str =
+    "SELECT n_tup_ins, n_live_tup, n_dead_tup FROM pg_stat_user_tables WHERE relname = 't'";
+const BY_INDEX: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
+
+fn start(arguments: &[&str]) -> (Server, Client) {
+    let server = Server::start_with(&scratch_dir("index-upkeep").join("data"), unused_port(), arguments);
+    let client = Client::connect(server.port);
+    (server, client)
+}
+
+#[test]
+fn a_readers_snapshot_keeps_its_entries() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after(BY_INDEX).after("SET synchronous_commit = remote_apply").after(
+        "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE INDEX ON t (n);
+         INSERT INTO t SELECT generate_series(1, 1000), 0",
+    );
+    let both = "SELECT count(*), sum(n) FROM t WHERE id > 0; SELECT count(*), sum(n) FROM t WHERE n >= 0";
+    let mut reader =
+        cluster.reader().after(BY_INDEX).after("BEGIN ISOLATION LEVEL REPEATABLE READ").after(both);
+    for round in 1..=5 {
+        writer.run("UPDATE t SET n = n + 1");
+        writer.check(both, &format!("1000|{round}000\n1000|{round}000"));
+        reader.check(both, "1000|0\n1000|0");
+    }
+    reader.after("COMMIT").check(both, "1000|5000\n1000|5000");
+}
+
+#[test]
+fn a_waiting_unique_check_sees_a_rival_in_a_dead_rows_place() {
+    let (server, client) = start(&["-cautovacuum=off"]);
+    let mut client = client.after("CREATE TABLE t (k int UNIQUE); INSERT INTO t VALUES (1); DELETE FROM t");
+    let mut first = Client::connect(server.port).after("BEGIN; INSERT INTO t VALUES (1)");
+    let mut second = Client::connect(server.port);
+    second.send("INSERT INTO t VALUES (1)");
+    wait("it waits", || client.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    client.run("VACUUM t");
+    first.check("DELETE FROM t; INSERT INTO t VALUES (1) RETURNING ctid; COMMIT", "(0,1)");
+    assert!(second.answer().is_err_and(|error| error.starts_with("23505")));
+}
+
+#[test]
+fn counters_survive_a_stop_and_leave_out_pruned_versions() {
+    let (server, client) = start(&["-cautovacuum=off"]);
+    let mut client = client.after(CHANGED).after("CREATE TABLE hot AS SELECT 0 AS n, repeat('x', 900)");
+    for _ in 0..100 {
+        client.run("UPDATE hot SET n = n + 1");
+    }
+    client.check("SELECT pg_stat_get_dead_tuples('hot'::regclass) < 50", "t");
+    let dir = server.dir.clone();
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!(Server::start(&dir).psql(COUNTERS), "300|100|200");
+}
+
+#[test]
+fn a_slow_table_holds_up_no_other_and_counters_survive_a_failover() {
+    let cluster = Cluster::start(1, &["autovacuum_naptime=1"]);
+    let mut writer = cluster.writer().after(CHANGED).after(
+        "CREATE TABLE slow WITH (fillfactor = 10, autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1)
+         AS SELECT repeat('x', 500) FROM generate_series(1, 1500)",
+    );
+    let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";
+    wait("a worker is busy", || writer.run(slow) == "1");
+    writer.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
+    // The round that finds this table has saved the counters of the first.
+    wait("another works", || writer.run("SELECT pg_stat_get_autovacuum_count('other'::regclass)") == "1");
+    writer.check(slow, "1");
+    cluster.kill("writer");
+    cluster.writer().check(COUNTERS, "300|100|200");
+}
+
+#[test]
+fn sizes_follow_deduplicate_items_and_builds_beyond_memory_are_whole() {
+    let (_server, client) =
+        start(&["-cautovacuum=off", "-cmaintenance_work_mem=1MB", "-cenable_seqscan=off"]);
+    let mut client = client.after(
+        "CREATE TABLE t (n int, tags int[]);
+         CREATE INDEX grown ON t (n); CREATE INDEX grown_off ON t (n) WITH (deduplicate_items = off);
+         INSERT INTO t SELECT i % 3, array[-1, i % 7, i + 10] FROM generate_series(1, 21000) i;
+         CREATE INDEX built ON t (n); CREATE INDEX built_off ON t (n) WITH (deduplicate_items = off);
+         CREATE INDEX ON t USING gin (tags)",
+    );
+    for index in ["grown", "built"] {
+        client
+            .check(&format!("SELECT 4 * pg_relation_size('{index}') < pg_relation_size('{index}_off')"), "t");
+    }
+    let counts = "SELECT count(*) FROM t WHERE tags @> '{-1, 3}'; SELECT count(*) FROM t WHERE n = 1;
+                  SELECT count(*) FROM generate_series(11, 21010, 100) i, t WHERE tags @> array[-1, i]";
+    client.check(counts, "3000\n7000\n210");
+    client.run("DELETE FROM t WHERE tags[3] > 10510");
+    client.after("VACUUM (PARALLEL 2) t").check(counts, "1500\n3500\n105");
+}
+
+#[test]
+fn a_graph_beyond_memory_is_whole_and_vacuum_frees_its_nodes() {
+    let (_server, client) =
+        start(&["-cautovacuum=off", "-cmaintenance_work_mem=1MB", "-cenable_seqscan=off"]);
+    let fill =
+        |from| format!("INSERT INTO t SELECT i, point_at(i) FROM generate_series({from}, {from} + 139) i");
+    let mut client = client.after(
+        "CREATE EXTENSION vector; CREATE TABLE t (n int, v vector(1960));
+         CREATE FUNCTION point_at(int) RETURNS vector IMMUTABLE RETURN array_fill($1, '{1960}')::vector",
+    );
+    client.run(&fill(0));
+    client.run("CREATE INDEX graph ON t USING hnsw (v vector_l2_ops) WITH (m = 4, ef_construction = 8)");
+    let all = "SELECT count(DISTINCT n) FROM (SELECT n FROM t ORDER BY v <-> point_at(0) LIMIT 200) nearest";
+    client.check(all, "140");
+    let size = |client: &mut Client| client.run("SELECT pg_relation_size('graph')").parse::<u64>().unwrap();
+    let built = size(&mut client);
+    // The second vacuum finds the blocks free that the first has taken out of the tree.
+    for sql in ["DELETE FROM t WHERE n > 0", "VACUUM t", "DELETE FROM t", "VACUUM t", &fill(1000)] {
+        client.run(sql);
+    }
+    client.check(all, "140");
+    assert!(size(&mut client) < built * 7 / 4);
+}

@@ -1,0 +1,210 @@
+//! Making room on leaves between vacuums: deletion of dead entries, and deduplication.
+
+use std::sync::atomic::Ordering;
+
+use redoubt_buffer::{Latched, Mtr};
+use redoubt_error::PgResult;
+use redoubt_page::{Op, PAGE_BYTES};
+
+use crate::btree::BTree;
+use crate::btree::descend::Found;
+use crate::btree::item::{LeafItem, ListBuilder};
+use crate::btree::node::{FIRST, Node};
+use crate::heap::Heap;
+use crate::tuple::Tid;
+
+/// Room in an MTR for replacing or deleting every item of a leaf.
+pub(super) const EDIT_BYTES: usize = 2 * PAGE_BYTES;
+/// So many entries that may be dead are worth judging and a change of their leaf.
+pub(super) const WORTH_JUDGING: usize = 8;
+/// A full leaf that cannot gain this much is split: it would soon be full again.
+const SPARE_BYTES: usize = 256;
+/// Rows that are judged to decide whether all of a leaf's are.
+const SAMPLES: usize = 8;
+
+/// How many passes of vacuum had ended before some entries were read. While it is the tree's, the places in these
+/// entries have not been given to other rows; README, rule 8.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct VacuumCycle(u64);
+
+/// New bytes for items of a leaf, by ascending slot; nothing deletes the item.
+pub(super) type Edits = Vec<(u16, Option<Vec<u8>>)>;
+
+impl BTree {
+    /// Whether new posting lists are made: the index's `deduplicate_items`.
+    pub fn set_deduplication(&self, is_on: bool) {
+        if self.deduplicates.load(Ordering::Relaxed) != is_on {
+            self.deduplicates.store(is_on, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn vacuum_cycle(&self) -> VacuumCycle {
+        VacuumCycle(self.vacuum_cycles.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn end_vacuum_cycle(&self) {
+        self.vacuum_cycles.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Makes room for `bytes` on the full leaf of `key`, by a split if nothing else helps. The caller looks again.
+    pub(super) fn make_room(
+        &self,
+        leaf: &Found,
+        heap: Option<&Heap>,
+        key: &[u8],
+        bytes: usize,
+    ) -> PgResult<()> {
+        let wanted = bytes + SPARE_BYTES;
+        let has_room = || leaf.pin.read().fits(wanted);
+        let has_duplicates = items_of_class(Node::new(&leaf.pin.read())?, true).next().is_some();
+        // Entries with equal keys come first: updates leave them behind.
+        for duplicates in [true, false].into_iter().skip(usize::from(!has_duplicates)) {
+            if let Some(heap) = heap.filter(|_| !has_room()) {
+                self.delete_bottom_up(leaf, heap, duplicates)?;
+            }
+        }
+        if has_duplicates && !has_room() && self.deduplicates.load(Ordering::Relaxed) {
+            self.edit(leaf, deduplicated)?;
+        }
+        if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
+    }
+
+    /// Deletes the dead ones among a leaf's entries that share their key, or that do not, if a sample has any. So the
+    /// work is in proportion to what it gains.
+    fn delete_bottom_up(&self, leaf: &Found, heap: &Heap, duplicates: bool) -> PgResult<()> {
+        let mut sample: Vec<Tid> = {
+            let page = leaf.pin.read();
+            let items: Vec<LeafItem<'_>> = items_of_class(Node::new(&page)?, duplicates).collect();
+            let mut random = page.lsn().get();
+            let mut below = |count: usize| {
+                random = random.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(1);
+                (random >> 33) as usize % count
+            };
+            let pick = |part: &[LeafItem<'_>]| {
+                let item = part[below(part.len())];
+                item.tids().nth(below(item.tids().count()))
+            };
+            items.chunks(items.len().div_ceil(SAMPLES).max(1)).filter_map(pick).collect()
+        };
+        let horizon = self.txns.horizon();
+        heap.keep_dead(&mut sample, &horizon);
+        if sample.is_empty() {
+            return Ok(());
+        }
+        let cycle = self.vacuum_cycle();
+        let mut rows: Vec<Tid> =
+            items_of_class(Node::new(&leaf.pin.read())?, duplicates).flat_map(LeafItem::tids).collect();
+        heap.keep_dead(&mut rows, &horizon);
+        self.delete_rows(leaf, &rows, cycle)
+    }
+
+    /// Deletes the entries of the dead ones among `rows` from the leaf of `key`, and the leaf if that empties it.
+    /// False if too few are dead.
+    pub(super) fn delete_dead(
+        &self,
+        heap: &Heap,
+        key: &[u8],
+        mut rows: Vec<Tid>,
+        cycle: VacuumCycle,
+    ) -> PgResult<bool> {
+        if self.pool().is_replaying() {
+            return Ok(false);
+        }
+        let enough = rows.len().min(WORTH_JUDGING / 2);
+        heap.keep_dead(&mut rows, &self.txns.horizon());
+        // Queries come here too, and must go on while the log has no room.
+        if rows.len() < enough
+            || !matches!(self.pool().volume().try_reserve(4, 2 * EDIT_BYTES as u32), Ok(Some(_)))
+        {
+            return Ok(false);
+        }
+        let leaf = self.find(key, 0)?;
+        self.delete_rows(&leaf, &rows, cycle)?;
+        let is_empty = Node::new(&leaf.pin.read())?.len() == 0;
+        if is_empty && let Some(alone) = self.leaf_deletion.try_lock() {
+            self.delete_leaf(&leaf, &alone)?;
+        }
+        Ok(true)
+    }
+
+    /// `dead` ascends.
+    fn delete_rows(&self, leaf: &Found, dead: &[Tid], cycle: VacuumCycle) -> PgResult<()> {
+        self.edit(leaf, |node| match self.vacuum_cycle() == cycle {
+            true => without(node, &mut |tid| dead.binary_search(&tid).is_ok()),
+            false => Edits::new(),
+        })
+    }
+
+    /// Plans and makes changes under one latch. Together they must not take more room than the old items.
+    pub(super) fn edit(&self, leaf: &Found, plan: impl FnOnce(Node<'_>) -> Edits) -> PgResult<()> {
+        let mut mtr = self.pool().begin_mtr(1, EDIT_BYTES)?;
+        let page = mtr.latch(&leaf.pin);
+        let edits = plan(Node::new(mtr.page(page))?);
+        apply(&mut mtr, page, &edits);
+        mtr.commit();
+        Ok(())
+    }
+}
+
+/// What removes the entries of some rows from a leaf. `is_dead` is asked once for each entry.
+pub(super) fn without(node: Node<'_>, is_dead: &mut dyn FnMut(Tid) -> bool) -> Edits {
+    let (mut edits, mut tids) = (Edits::new(), Vec::new());
+    for (slot, item) in (FIRST..).zip(node.leaf_items(FIRST)) {
+        tids.clear();
+        tids.extend(item.tids());
+        let before = tids.len();
+        tids.retain(|tid| !is_dead(*tid));
+        if tids.len() < before {
+            edits.push((slot, item.with_tids(&tids)));
+        }
+    }
+    edits
+}
+
+/// What merges neighbouring items into posting lists.
+fn deduplicated(node: Node<'_>) -> Edits {
+    let (mut edits, mut slot) = (Edits::new(), FIRST);
+    while slot + 1 < node.end() {
+        let (item, mut end) = (node.leaf_item(slot), slot + 1);
+        if item.can_take(node.leaf_item(end)) {
+            let mut list = ListBuilder::new(item);
+            while end < node.end() && list.take(node.leaf_item(end)) {
+                end += 1;
+            }
+            edits.push((slot, Some(list.bytes)));
+            edits.extend((slot + 1..end).map(|merged| (merged, None)));
+        }
+        slot = end;
+    }
+    edits
+}
+
+/// Deletions come first, which make the room for items that grow.
+fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
+    for (slot, _) in edits.iter().rev().filter(|(_, bytes)| bytes.is_none()) {
+        mtr.change(page, &Op::DeleteItem { slot: *slot, shift: true });
+    }
+    let mut deleted = 0;
+    for (slot, bytes) in edits {
+        match bytes {
+            Some(bytes) => mtr.change(page, &Op::ReplaceItem { slot: slot - deleted, bytes }),
+            None => deleted += 1,
+        }
+    }
+}
+
+/// The items whose key several entries of the leaf have, or the others.
+fn items_of_class(node: Node<'_>, duplicates: bool) -> impl Iterator<Item = LeafItem<'_>> {
+    let (mut items, mut equals_last) = (node.leaf_items(FIRST).peekable(), false);
+    std::iter::from_fn(move || {
+        loop {
+            let item = items.next()?;
+            let equals_next = items.peek().is_some_and(|next| next.key == item.key);
+            if (std::mem::replace(&mut equals_last, equals_next) || equals_next || item.is_list())
+                == duplicates
+            {
+                return Some(item);
+            }
+        }
+    })
+}

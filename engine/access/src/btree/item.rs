@@ -1,0 +1,239 @@
+//! The items of a leaf: one entry, or a posting list of entries that differ only in their places.
+//!
+//! ```text
+//! entry         u16 length,          key and place,       payload
+//! posting list  u16 length | 0x8000, key and first place, varint length, payload, a delta for each further place
+//! delta         in the same block: varint (slots ahead * 2); else: varint (blocks ahead * 2 + 1), varint slot
+//! ```
+//!
+//! Removing a place never makes an item longer.
+
+use std::cmp::Ordering;
+
+use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes, tid_of};
+use crate::tuple::Tid;
+
+/// The longest posting list. Both parts of one that is cut in two fit where the longest entry does.
+pub(super) const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 2 - 8;
+/// The deltas of a list with a short key. An insertion into a list logs all of it, so lists are kept short.
+const DELTAS_BYTES: usize = 256;
+/// The longest delta, and the longest length of a payload.
+const GROWTH_BYTES: usize = 8 + 2;
+const IS_LIST: u16 = 0x8000;
+
+/// A leaf's item, taken apart.
+#[derive(Clone, Copy)]
+pub(super) struct LeafItem<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) first: Tid,
+    pub(super) payload: &'a [u8],
+    deltas: &'a [u8],
+}
+
+impl<'a> LeafItem<'a> {
+    pub(super) fn entry(key: &'a [u8], first: Tid, payload: &'a [u8]) -> Self {
+        Self { key, first, payload, deltas: &[] }
+    }
+
+    /// Damaged bytes give an item whose place is no row's.
+    #[inline]
+    pub(super) fn new(item: &'a [u8]) -> Self {
+        Self::parse(item).unwrap_or(Self::entry(&[], Tid::INVALID, &[]))
+    }
+
+    #[inline]
+    pub(super) fn parse(item: &'a [u8]) -> Option<Self> {
+        let (header, rest) = item.split_first_chunk()?;
+        let header = u16::from_le_bytes(*header);
+        let (full, mut rest) = rest.split_at_checked(usize::from(header & !IS_LIST))?;
+        let key = &full[..full.len().checked_sub(TID_BYTES)?];
+        let payload_bytes = if header & IS_LIST == 0 { rest.len() } else { take_varint(&mut rest)? as usize };
+        let (payload, deltas) = rest.split_at_checked(payload_bytes)?;
+        Some(Self { key, first: tid_of(full), payload, deltas })
+    }
+
+    pub(super) fn is_list(self) -> bool {
+        !self.deltas.is_empty()
+    }
+
+    /// Its places, ascending.
+    #[inline]
+    pub(super) fn tids(self) -> impl Iterator<Item = Tid> {
+        let mut deltas = self.deltas;
+        std::iter::successors(Some(self.first), move |last| take_delta(&mut deltas, *last))
+    }
+
+    pub(super) fn last(self) -> Tid {
+        self.tids().last().unwrap_or(self.first)
+    }
+
+    /// Key and place of its last entry.
+    pub(super) fn last_full_key(self) -> Vec<u8> {
+        [self.key, &tid_bytes(self.last())].concat()
+    }
+
+    /// How many of its entries are below a bound; [`usize::MAX`] may stand for all.
+    pub(super) fn count_below(self, bound: &[u8]) -> usize {
+        match (bound.strip_prefix(self.key), self.key.cmp(bound)) {
+            (Some(place), _) => self.tids().take_while(|tid| &tid_bytes(*tid)[..] < place).count(),
+            (None, Ordering::Less) => usize::MAX,
+            (None, _) => 0,
+        }
+    }
+
+    /// Whether one list can hold its entries and those of the next item.
+    pub(super) fn can_take(self, next: LeafItem<'_>) -> bool {
+        let (shared, deltas) = (self.key.len() + self.payload.len(), self.deltas.len() + next.deltas.len());
+        self.key == next.key
+            && self.payload == next.payload
+            && deltas < DELTAS_BYTES + 2 * shared
+            && 2 + shared + TID_BYTES + deltas + GROWTH_BYTES <= MAX_LIST_BYTES
+    }
+
+    /// The bytes of an item with the same key and payload for other places, ascending; nothing for no places.
+    pub(super) fn with_tids(self, tids: &[Tid]) -> Option<Vec<u8>> {
+        let (first, rest) = tids.split_first()?;
+        let mut list = ListBuilder::new(Self::entry(self.key, *first, self.payload));
+        rest.iter().for_each(|tid| list.push(*tid));
+        Some(list.bytes)
+    }
+
+    pub(super) fn to_bytes(self) -> Vec<u8> {
+        let mut bytes =
+            Vec::with_capacity(4 + self.key.len() + TID_BYTES + self.payload.len() + self.deltas.len());
+        let length = u16::try_from(self.key.len() + TID_BYTES).expect("the length was checked");
+        bytes.extend((length | if self.is_list() { IS_LIST } else { 0 }).to_le_bytes());
+        bytes.extend_from_slice(self.key);
+        bytes.extend(tid_bytes(self.first));
+        if self.is_list() {
+            put_varint(&mut bytes, self.payload.len() as u64);
+        }
+        bytes.extend_from_slice(self.payload);
+        bytes.extend_from_slice(self.deltas);
+        bytes
+    }
+}
+
+/// An item that takes further places.
+pub(super) struct ListBuilder {
+    pub(super) bytes: Vec<u8>,
+    pub(super) last: Tid,
+}
+
+impl ListBuilder {
+    pub(super) fn new(item: LeafItem<'_>) -> Self {
+        Self { bytes: item.to_bytes(), last: item.last() }
+    }
+
+    pub(super) fn item(&self) -> LeafItem<'_> {
+        LeafItem::new(&self.bytes)
+    }
+
+    /// Takes the entries of the next item, if it can.
+    pub(super) fn take(&mut self, next: LeafItem<'_>) -> bool {
+        let takes = self.last < next.first && self.item().can_take(next);
+        if takes {
+            next.tids().for_each(|tid| self.push(tid));
+        }
+        takes
+    }
+
+    fn push(&mut self, tid: Tid) {
+        if u16::from_le_bytes([self.bytes[0], self.bytes[1]]) & IS_LIST == 0 {
+            let mut deltas = Vec::new();
+            put_delta(&mut deltas, self.last, tid);
+            self.bytes = LeafItem { deltas: &deltas, ..self.item() }.to_bytes();
+        } else {
+            put_delta(&mut self.bytes, self.last, tid);
+        }
+        self.last = tid;
+    }
+}
+
+/// Key and place of an item's first entry, by which items are ordered.
+#[inline]
+pub(super) fn first_full_key(item: &[u8]) -> &[u8] {
+    let Some((header, rest)) = item.split_first_chunk() else { return &[] };
+    rest.get(..usize::from(u16::from_le_bytes(*header) & !IS_LIST)).unwrap_or(rest)
+}
+
+fn put_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
+    assert!(last < next, "the places of a list ascend");
+    if next.block == last.block {
+        put_varint(out, u64::from(next.slot - last.slot) << 1);
+    } else {
+        put_varint(out, u64::from(next.block - last.block) << 1 | 1);
+        put_varint(out, u64::from(next.slot));
+    }
+}
+
+#[inline]
+fn take_delta(bytes: &mut &[u8], last: Tid) -> Option<Tid> {
+    let delta = take_varint(bytes).filter(|delta| *delta > 1)?;
+    Some(match delta & 1 {
+        0 => Tid::new(last.block, last.slot.checked_add((delta >> 1).try_into().ok()?)?),
+        _ => Tid::new(
+            last.block.checked_add((delta >> 1).try_into().ok()?)?,
+            take_varint(bytes)?.try_into().ok()?,
+        ),
+    })
+}
+
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+#[inline]
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in [0, 7, 14, 21, 28] {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn extremes() -> Vec<Tid> {
+        let slots = |block| [0, 63, 127, 128, 8192, u16::MAX].map(|slot| Tid::new(block, slot));
+        [0, 1, 64, 128, 1 << 20, u32::MAX].into_iter().flat_map(slots).collect()
+    }
+
+    #[test]
+    fn removing_places_never_lengthens_a_list() {
+        let (all, entry) = (extremes(), LeafItem::entry(b"key", Tid::INVALID, b"payload"));
+        let whole = entry.with_tids(&all).unwrap();
+        for (from, to) in (0..all.len()).flat_map(|to| (0..=to).map(move |from| (from, to))) {
+            let left = [&all[..from], &all[to..]].concat();
+            let bytes = entry.with_tids(&left).unwrap();
+            let item = LeafItem::new(&bytes);
+            assert_eq!(
+                (item.key, item.payload, Vec::from_iter(item.tids())),
+                (entry.key, entry.payload, left)
+            );
+            assert!(bytes.len() <= whole.len());
+        }
+    }
+
+    #[test]
+    fn damaged_lists_still_ascend() {
+        let whole = LeafItem::entry(b"key", Tid::INVALID, b"p").with_tids(&extremes()).unwrap();
+        for (at, byte) in (0..whole.len()).flat_map(|at| [0, 1, 0x7f, 0x80, 0xff].map(|byte| (at, byte))) {
+            let mut bytes = whole.clone();
+            bytes[at] = byte;
+            for bytes in [&bytes[..], &bytes[..at]] {
+                assert!(LeafItem::new(bytes).tids().is_sorted_by(|a, b| a < b));
+            }
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Building a graph in memory, and writing it once.
+//!
+//! Nodes join in batches that are small beside the graph. Workers first search the graph, which does not change
+//! meanwhile, then compute the links back. So there are no locks, and any number of workers builds the same graph.
+
+use super::graph::Graph;
+use super::{FINISHED, ROW, VECTOR, entrance_key, hash_of, key, level_of, links_key};
+use crate::btree::BulkBuilder;
+use crate::nearest::{NO_ROW, Nearest, bytes_of, numbers_of, pieces_of};
+use crate::tuple::Tid;
+use crate::workers::Workers;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::VectorClass;
+use redoubt_functions::interrupts;
+use std::collections::BTreeMap;
+
+/// A batch is at most this part of the graph, because its nodes do not see each other,
+const BATCH_PART: usize = 50;
+/// and at most so many nodes.
+const BATCH_NODES: usize = 1024;
+/// A smaller batch is not worth starting threads.
+const SHARED_BATCH_NODES: usize = 16;
+/// What a node takes besides its numbers, links and rows.
+const NODE_BYTES: usize = 256;
+
+/// Fills a new HNSW index that nobody else uses.
+pub struct GraphBuilder<'a> {
+    index: &'a Nearest,
+    m: usize,
+    width: usize,
+    nodes: BTreeMap<u64, Node>,
+    bytes: usize,
+}
+
+struct Node {
+    vector: Vec<f32>,
+    rows: Vec<Tid>,
+}
+
+/// Nodes are named by their positions here. They ascend by number, so the first has the highest level.
+#[derive(Clone, Copy)]
+struct InMemory<'a> {
+    class: &'static VectorClass,
+    vectors: &'a [&'a [f32]],
+    /// By node and level.
+    links: &'a [Vec<Vec<u64>>],
+}
+
+impl<'a> Graph for InMemory<'a> {
+    type Vector = &'a [f32];
+    type Links = &'a [u64];
+
+    fn class(&self) -> &'static VectorClass {
+        self.class
+    }
+
+    fn vector(&mut self, node: u64) -> PgResult<Option<&'a [f32]>> {
+        Ok(Some(self.vectors[node as usize]))
+    }
+
+    fn links(&self, node: u64, level: u8) -> PgResult<&'a [u64]> {
+        Ok(&self.links[node as usize][usize::from(level)])
+    }
+
+    fn entrance(&self) -> PgResult<Option<(u64, u8)>> {
+        Ok(Some((0, self.links[0].len() as u8 - 1)))
+    }
+}
+
+impl<'a> GraphBuilder<'a> {
+    /// It may use as much memory as the index's cache.
+    pub fn new(index: &'a Nearest, m: usize, ef_construction: usize) -> Self {
+        Self { index, m, width: ef_construction, nodes: BTreeMap::new(), bytes: 0 }
+    }
+
+    /// Whether further rows have to wait for [`GraphBuilder::finish`], and then be inserted.
+    pub fn is_full(&self) -> bool {
+        self.bytes >= self.index.cache_bytes
+    }
+
+    /// Adds a row. Those with equal keys come in the order of their places.
+    pub fn add(&mut self, key: &[u8], row: Tid) {
+        let mut number = hash_of(key);
+        while self.nodes.get(&number).is_some_and(|node| !bytes_of(&node.vector).eq(key.iter().copied())) {
+            number = number.wrapping_add(1);
+        }
+        let node = self.nodes.entry(number).or_insert_with(|| {
+            self.bytes += NODE_BYTES + key.len() + 2 * self.m * size_of::<u64>();
+            Node { vector: numbers_of(key).collect(), rows: Vec::new() }
+        });
+        node.rows.push(row);
+        self.bytes += size_of::<Tid>();
+    }
+
+    /// Links the nodes and writes them.
+    ///
+    /// # Errors
+    /// Those of the distance, an interrupt, or what the volume says.
+    pub fn finish(self, workers: Workers) -> PgResult<()> {
+        let numbers: Vec<u64> = self.nodes.keys().copied().collect();
+        let Some(&entrance) = numbers.first() else { return Ok(()) };
+        let links = self.link(&numbers, workers)?;
+        let mut tree = BulkBuilder::new(self.index.tree.clone(), Some(100))?;
+        let mut add =
+            |key: &[u8], row, payload: &[u8]| interrupts::check().and_then(|()| tree.add(key, row, payload));
+        add(&entrance_key(entrance, level_of(entrance, self.m)), NO_ROW, &[])?;
+        numbers.iter().try_for_each(|number| add(&key(FINISHED, *number, &[]), NO_ROW, &[]))?;
+        for (number, levels) in numbers.iter().zip(&links) {
+            for (level, links) in (0..).zip(levels) {
+                let payload =
+                    Vec::from_iter(links.iter().flat_map(|link| numbers[*link as usize].to_be_bytes()));
+                add(&links_key(*number, level, 0), NO_ROW, &payload)?;
+            }
+        }
+        for (number, node) in &self.nodes {
+            node.rows.iter().try_for_each(|row| add(&key(ROW, *number, &[]), *row, &[]))?;
+        }
+        for (number, node) in &self.nodes {
+            let (name, bytes) = (key(VECTOR, *number, &[]), Vec::from_iter(bytes_of(&node.vector)));
+            pieces_of(&name, &bytes).try_for_each(|(key, piece)| add(&key, NO_ROW, piece))?;
+        }
+        tree.finish()
+    }
+
+    fn link(&self, numbers: &[u64], workers: Workers) -> PgResult<Vec<Vec<Vec<u64>>>> {
+        let (class, m, width) = (self.index.class, self.m, self.width);
+        let vectors: Vec<&[f32]> = self.nodes.values().map(|node| &node.vector[..]).collect();
+        let mut links = vec![vec![Vec::new(); usize::from(level_of(numbers[0], m)) + 1]];
+        while links.len() < numbers.len() {
+            let batch = links.len()
+                ..numbers.len().min(links.len() + (links.len() / BATCH_PART).clamp(1, BATCH_NODES));
+            let workers = if batch.len() < SHARED_BATCH_NODES { Workers(0) } else { workers };
+            let graph = InMemory { class, vectors: &vectors, links: &links };
+            let own: Vec<Vec<Vec<u64>>> = workers.map(batch.clone(), |node| {
+                let mut graph = graph;
+                let levels = graph.descend(vectors[node], level_of(numbers[node], m), width)?;
+                levels.into_iter().map(|candidates| graph.spread(candidates, m)).collect()
+            })?;
+            let mut back: BTreeMap<(u64, u8), Vec<u64>> = BTreeMap::new();
+            for (node, levels) in batch.zip(&own) {
+                for (level, neighbours) in (0..).zip(levels) {
+                    neighbours
+                        .iter()
+                        .for_each(|from| back.entry((*from, level)).or_default().push(node as u64));
+                }
+            }
+            let changed = workers.map(back.iter(), |(&(from, level), new)| {
+                let mut graph = graph;
+                graph.limited(from, level, [graph.links(from, level)?, new].concat(), m)
+            })?;
+            for ((from, level), new) in back.into_keys().zip(changed) {
+                links[from as usize][usize::from(level)] = new;
+            }
+            links.extend(own);
+        }
+        Ok(links)
+    }
+}

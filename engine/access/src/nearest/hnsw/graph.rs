@@ -1,0 +1,114 @@
+//! Searching a graph and choosing links, the same for one that is stored and one that is being built in memory.
+
+use crate::nearest::Distance;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::VectorClass;
+use redoubt_functions::interrupts;
+use rustc_hash::{FxBuildHasher, FxHashSet};
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Deref;
+
+pub(super) type Candidate = (Distance, u64);
+
+pub(super) trait Graph {
+    type Vector: Deref<Target = [f32]>;
+    type Links: Deref<Target = [u64]>;
+
+    fn class(&self) -> &'static VectorClass;
+
+    /// Nothing if vacuum has removed the node.
+    fn vector(&mut self, node: u64) -> PgResult<Option<Self::Vector>>;
+
+    fn links(&self, node: u64, level: u8) -> PgResult<Self::Links>;
+
+    /// The node where searches start, and its level.
+    fn entrance(&self) -> PgResult<Option<(u64, u8)>>;
+
+    /// Whether searches pass through the node without returning it.
+    fn is_doomed(&self, _node: u64) -> bool {
+        false
+    }
+
+    fn candidate(&mut self, node: u64, query: &[f32]) -> PgResult<Option<Candidate>> {
+        self.vector(node)?
+            .map(|vector| Ok((Distance::between(self.class(), &vector, query)?, node)))
+            .transpose()
+    }
+
+    /// The `width` nearest nodes of each level from 0 to `top`, as far as the graph has these levels.
+    fn descend(&mut self, query: &[f32], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
+        let Some((entrance, highest)) = self.entrance()? else { return Ok(Vec::new()) };
+        let (mut nearest, mut levels) = (Vec::from_iter(self.candidate(entrance, query)?), Vec::new());
+        for level in (0..=highest).rev() {
+            nearest = self.search_level(query, nearest, level, if level > top { 1 } else { width })?;
+            levels.extend((level <= top).then(|| nearest.clone()));
+        }
+        levels.reverse();
+        Ok(levels)
+    }
+
+    fn search_level(
+        &mut self,
+        query: &[f32],
+        starts: Vec<Candidate>,
+        level: u8,
+        width: usize,
+    ) -> PgResult<Vec<Candidate>> {
+        let mut seen = FxHashSet::with_capacity_and_hasher(16 * width, FxBuildHasher);
+        seen.extend(starts.iter().map(|start| start.1));
+        let mut open: BinaryHeap<_> = starts.iter().copied().map(Reverse).collect();
+        let mut best = BinaryHeap::from(starts);
+        while let Some(Reverse(next)) =
+            open.pop().filter(|next| best.len() < width || Some(&next.0) <= best.peek())
+        {
+            interrupts::check()?;
+            for &node in self.links(next.1, level)?.iter().filter(|node| seen.insert(**node)) {
+                let Some(candidate) = self.candidate(node, query)? else { continue };
+                if best.len() < width || Some(&candidate) < best.peek() {
+                    open.push(Reverse(candidate));
+                    if !self.is_doomed(node) {
+                        best.push(candidate);
+                    }
+                }
+                if best.len() > width {
+                    best.pop();
+                }
+            }
+        }
+        Ok(best.into_vec())
+    }
+
+    /// The nearest candidates that lie in different directions: none is nearer to a chosen one than to the centre.
+    fn spread(&mut self, mut candidates: Vec<Candidate>, most: usize) -> PgResult<Vec<u64>> {
+        candidates.sort_unstable();
+        let mut chosen: Vec<(u64, Self::Vector)> = Vec::new();
+        'candidates: for (distance, node) in candidates {
+            let Some(vector) = self.vector(node)? else { continue };
+            for (_, other) in &chosen {
+                if Distance::between(self.class(), &vector, other)? < distance {
+                    continue 'candidates;
+                }
+            }
+            chosen.push((node, vector));
+            if chosen.len() == most {
+                break;
+            }
+        }
+        Ok(chosen.into_iter().map(|(node, _)| node).collect())
+    }
+
+    /// Those of its links on a level that a node keeps: up to `m`, and twice as many on the lowest.
+    fn limited(&mut self, node: u64, level: u8, links: Vec<u64>, m: usize) -> PgResult<Vec<u64>> {
+        let most = if level == 0 { 2 * m } else { m };
+        if links.len() <= most {
+            return Ok(links);
+        }
+        let own = self.vector(node)?.ok_or_else(crate::nearest::damaged)?;
+        let candidates = links
+            .iter()
+            .filter_map(|link| self.candidate(*link, &own).transpose())
+            .collect::<PgResult<_>>()?;
+        self.spread(candidates, most)
+    }
+}

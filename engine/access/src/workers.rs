@@ -1,0 +1,153 @@
+//! Threads that share the work of one index build or vacuum.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::interrupts::{self, Interruptible};
+
+/// As deep as a session's: operator classes recurse into values.
+const STACK_BYTES: usize = 16 << 20;
+/// How long an interrupt may go unnoticed while the caller waits for its workers.
+const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
+
+/// How many threads may work beside the caller's.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Workers(pub usize);
+
+impl Workers {
+    /// As many as are allowed and have a core.
+    pub fn up_to(allowed: usize) -> Self {
+        static CORES: OnceLock<usize> = OnceLock::new();
+        Self(
+            allowed
+                .min(CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)) - 1),
+        )
+    }
+
+    /// Runs `work` on each task and returns the results in the tasks' order.
+    ///
+    /// # Errors
+    /// The first of `work`, or an interrupt of the caller. Either interrupts the workers.
+    pub fn map<T: Send, R: Send>(
+        self,
+        tasks: impl ExactSizeIterator<Item = T> + Send,
+        work: impl Fn(T) -> PgResult<R> + Sync,
+    ) -> PgResult<Vec<R>> {
+        let threads = self.0.min(tasks.len().saturating_sub(1));
+        let (tasks, results) = (Mutex::new(tasks.enumerate()), Mutex::new(Vec::new()));
+        let failure = Arc::new(Failure::default());
+        let run = || loop {
+            let Some((at, task)) = tasks.lock().next() else { break };
+            match failure.check().and_then(|()| interrupts::check()).and_then(|()| work(task)) {
+                Ok(result) => results.lock().push((at, result)),
+                Err(error) => break failure.set(error),
+            }
+        };
+        std::thread::scope(|scope| {
+            let (running, ended) = channel::<()>();
+            for running in std::iter::repeat_n(running, threads) {
+                let thread = std::thread::Builder::new().name("maintenance".into()).stack_size(STACK_BYTES);
+                // The others do the work of a thread that cannot be started.
+                let _ = thread.spawn_scoped(scope, || {
+                    interrupts::heeding(failure.clone(), run);
+                    drop(running);
+                });
+            }
+            run();
+            while ended.recv_timeout(INTERRUPT_CHECK) == Err(RecvTimeoutError::Timeout) {
+                if let Err(error) = failure.check().and_then(|()| interrupts::check()) {
+                    failure.set(error);
+                }
+            }
+        });
+        if let Some(error) = failure.first.lock().take() {
+            return Err(error);
+        }
+        let mut results = results.into_inner();
+        results.sort_unstable_by_key(|(at, _)| *at);
+        Ok(results.into_iter().map(|(_, result)| result).collect())
+    }
+
+    /// Sorts: halves the items at their median until the parts are small, then sorts the parts.
+    ///
+    /// # Errors
+    /// An interrupt.
+    pub fn sort<T: Send>(
+        self,
+        items: &mut [T],
+        order: impl Fn(&T, &T) -> std::cmp::Ordering + Sync,
+    ) -> PgResult<()> {
+        /// A part of fewer items is not worth a thread; one of more would delay an interrupt.
+        const PART: (usize, usize) = (1 << 13, 1 << 19);
+        if items.is_sorted_by(|a, b| order(a, b).is_le()) {
+            return Ok(());
+        }
+        let most = items.len().div_ceil(self.0 + 1).clamp(PART.0, PART.1);
+        let mut parts = vec![items];
+        while parts[0].len() > most {
+            let halves = self.map(parts.into_iter(), |part| {
+                let (low, _, high) = part.select_nth_unstable_by(part.len() / 2, &order);
+                Ok([low, high])
+            })?;
+            parts = halves.into_flattened();
+        }
+        self.map(parts.into_iter(), |part| {
+            part.sort_unstable_by(&order);
+            Ok(())
+        })
+        .map(drop)
+    }
+}
+
+#[derive(Default)]
+struct Failure {
+    is_set: AtomicBool,
+    first: Mutex<Option<PgError>>,
+}
+
+impl Failure {
+    fn set(&self, error: PgError) {
+        self.first.lock().get_or_insert(error);
+        self.is_set.store(true, Ordering::Release);
+    }
+}
+
+impl Interruptible for Failure {
+    fn check(&self) -> PgResult<()> {
+        match self.is_set.load(Ordering::Acquire) {
+            true => Err(PgError::new(code::QUERY_CANCELED, "another worker has failed")),
+            false => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_number_of_workers_sorts() {
+        for (workers, count) in [(0, 0), (0, 9000), (1, 20_001), (4, 50_000)] {
+            let mut items: Vec<u64> = (0..count).map(|n| n * 7919 % count).collect();
+            Workers(workers).sort(&mut items, u64::cmp).unwrap();
+            assert!(items.into_iter().eq(0..count));
+        }
+    }
+
+    #[test]
+    fn a_failure_interrupts_the_workers_and_is_the_result() {
+        let caller = std::thread::current().id();
+        let result = Workers(2).map(0..3, |_| -> PgResult<()> {
+            while std::thread::current().id() != caller {
+                interrupts::check()?;
+                std::thread::yield_now();
+            }
+            Err(PgError::new(code::DIVISION_BY_ZERO, "first"))
+        });
+        assert_eq!(result.unwrap_err().message(), "first");
+    }
+}

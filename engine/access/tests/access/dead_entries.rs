@@ -1,0 +1,174 @@
+//! Entries of dead rows go without vacuum, and those of living rows never do.
+
+use crate::common::{KEY, begin, insert, row, table, via_index};
+use redoubt_access::{
+    AccessMethod, BTree, BTreeScan, Direction, Engine, Heap, Inserted, KeyRange, Tid, Unique, VacuumOptions,
+    VacuumStats,
+};
+use redoubt_buffer::RelNode;
+use redoubt_txn::{LockWait, Snapshot, Txn, Xid};
+use std::ops::Range;
+use std::sync::Arc;
+
+struct Indexed {
+    engine: Arc<Engine>,
+    heap: Arc<Heap>,
+    tree: Arc<BTree>,
+}
+
+impl Indexed {
+    fn new() -> Self {
+        let (engine, _, heap) = table();
+        Self { tree: engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap(), engine, heap }
+    }
+
+    fn committed<R>(&self, work: impl FnOnce(&Txn) -> R) -> R {
+        let txn = begin(&self.engine);
+        let result = work(&txn);
+        txn.commit().unwrap();
+        result
+    }
+
+    fn enter(&self, txn: &Txn, id: i64, tid: Tid) -> Tid {
+        let entered =
+            self.tree.insert_unique(txn, &self.heap, &id.to_be_bytes(), tid, b"", Unique::Immediate);
+        assert_eq!(entered.unwrap(), Inserted::Done);
+        tid
+    }
+
+    fn add(&self, ids: Range<i64>) -> Vec<Tid> {
+        self.committed(|txn| ids.map(|id| self.enter(txn, id, insert(&self.heap, txn, id, id))).collect())
+    }
+
+    /// Moves rows to the keys from `first` on.
+    fn update(&self, rows: &mut [Tid], first: i64) {
+        self.committed(|txn| {
+            for (id, tid) in (first..).zip(rows) {
+                let updated =
+                    self.heap.update(txn, *tid, &mut row(id, id, ""), KEY, LockWait::Block).unwrap();
+                *tid = self.enter(txn, id, updated.tid);
+            }
+        });
+    }
+
+    fn delete(&self, rows: &[Tid]) {
+        self.committed(|txn| {
+            for tid in rows {
+                self.heap.delete(txn, *tid, LockWait::Block).unwrap();
+            }
+        });
+    }
+
+    fn vacuum(&self, index_cleanup: Option<bool>) -> VacuumStats {
+        let indexes: [Arc<dyn AccessMethod>; 1] = [self.tree.clone()];
+        let options = VacuumOptions { index_cleanup, ..VacuumOptions::default() };
+        self.heap.vacuum(&self.engine.txns().connect(9), &indexes, options).unwrap()
+    }
+
+    fn scan(&self) -> BTreeScan {
+        BTreeScan::new(self.tree.clone(), KeyRange::all())
+    }
+
+    fn count(&self, scan: &mut BTreeScan, snapshot: &Snapshot, direction: Direction) -> usize {
+        let mut count = 0;
+        while let Some(entry) = scan.next(direction).unwrap() {
+            match via_index(&self.heap, entry.tid, snapshot) {
+                Some((_, id)) => {
+                    assert_eq!(entry.key, id.to_be_bytes());
+                    count += 1;
+                }
+                None => scan.row_missing(&self.heap).unwrap(),
+            }
+        }
+        count
+    }
+
+    fn count_now(&self, direction: Direction) -> usize {
+        self.committed(|txn| self.count(&mut self.scan(), &txn.statement_snapshot().unwrap(), direction))
+    }
+}
+
+#[test]
+fn updates_do_not_grow_an_index_unless_a_snapshot_needs_the_versions() {
+    let t = Indexed::new();
+    t.tree.set_deduplication(false);
+    let mut rows = t.add(0..1000);
+    (0..2).for_each(|_| t.update(&mut rows, 0));
+    let blocks = t.tree.nblocks();
+    (0..12).for_each(|_| t.update(&mut rows, 0));
+    assert!(t.tree.nblocks() <= blocks + 2, "{:?} after {blocks}", t.tree);
+    let reader = begin(&t.engine);
+    let old = reader.statement_snapshot().unwrap();
+    (0..4).for_each(|_| t.update(&mut rows, 0));
+    assert_eq!(
+        (t.count_now(Direction::Forward), t.count(&mut t.scan(), &old, Direction::Forward)),
+        (1000, 1000)
+    );
+}
+
+#[test]
+fn scans_remove_scattered_entries_and_emptied_leaves() {
+    let t = Indexed::new();
+    let rows = t.add(0..5000);
+    t.delete(&rows[..4500]);
+    t.delete(&Vec::from_iter(rows[4500..].iter().copied().step_by(2)));
+    (0..5).for_each(|_| assert_eq!(t.count_now(Direction::Forward), 250));
+    assert!(t.tree.check().unwrap().len() < 250 + 24);
+    let mut scan = t.scan();
+    assert!(scan.advance(Direction::Forward).unwrap());
+    assert_eq!(scan.leaf_read(), 1);
+}
+
+#[test]
+fn a_scan_from_before_a_vacuum_removes_nothing() {
+    let t = Indexed::new();
+    let rows = t.add(0..40);
+    t.delete(&rows);
+    let (reader, mut scan) = (begin(&t.engine), t.scan());
+    let snapshot = reader.statement_snapshot().unwrap();
+    scan.advance(Direction::Forward).unwrap();
+    t.vacuum(None);
+    // As the leaf is when new rows take the places just after the scan has found them unused.
+    (0_i64..).zip(&rows).for_each(|(id, tid)| t.tree.insert(&id.to_be_bytes(), *tid, b"").unwrap());
+    t.count(&mut scan, &snapshot, Direction::Forward);
+    assert_eq!(t.tree.check().unwrap().len(), 40);
+}
+
+#[test]
+fn queues_are_whole_beside_scans_and_vacuum() {
+    let t = &Indexed::new();
+    let queues = [(0, 0), (1 << 20, 400), (2 << 20, 150)]
+        .map(|(first, step)| (first, step, t.add(first..first + 400)));
+    std::thread::scope(|scope| {
+        let workers = queues.map(|(first, step, mut rows)| {
+            scope.spawn(move || {
+                for round in 1..30 {
+                    t.update(&mut rows, first - round * step);
+                    assert_eq!(
+                        t.count_now([Direction::Forward, Direction::Backward][round as usize % 2]),
+                        1200
+                    );
+                }
+            })
+        });
+        while !workers.iter().all(|worker| worker.is_finished()) {
+            (0..5).for_each(|_| assert_eq!(t.count_now(Direction::Forward), 1200));
+            t.vacuum(None);
+        }
+    });
+    t.vacuum(Some(true));
+    assert_eq!(t.tree.check().unwrap().len(), 1200);
+}
+
+#[test]
+fn vacuum_bypasses_indexes_for_few_dead_rows() {
+    let t = Indexed::new();
+    let rows = t.add(0..22_000);
+    t.delete(&rows[..1]);
+    assert_eq!(t.vacuum(None).index_passes, 0);
+    assert!(!t.heap.is_all_visible(0).unwrap());
+    t.engine.pool().drop_unpinned();
+    assert_eq!(t.vacuum(Some(true)).index_entries_removed, 1);
+    t.delete(&rows[1..1000]);
+    assert_eq!(t.vacuum(None).index_entries_removed, 999);
+}

@@ -1,0 +1,119 @@
+//! HNSW graphs: built in memory, changed by several threads, and rid of unused nodes.
+
+use crate::common::{Dice, begin};
+use redoubt_access::{BTree, Engine, GraphBuilder, Nearest, NearestSearch, Tid, Workers};
+use redoubt_buffer::RelNode;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::{NearestMethod, VectorClass};
+use redoubt_txn::Xid;
+use std::ops::Range;
+use std::sync::Arc;
+
+const NODE: RelNode = RelNode(30_000);
+
+/// An integer stands for a random point.
+static CLASS: VectorClass = VectorClass {
+    numbers: |value| {
+        let mut dice = Dice((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        Ok((0..4).map(|_| dice.roll(9973) as f32).collect())
+    },
+    distance: |a, b| Ok(a.iter().zip(b).map(|(a, b)| f64::from(a - b).powi(2)).sum()),
+    by_direction: false,
+};
+
+fn open(tree: &Arc<BTree>) -> Nearest {
+    Nearest::new(tree.clone(), NearestMethod::Hnsw { m: 8, ef_construction: 24 }, &CLASS, 1 << 20)
+}
+
+fn key(point: u32) -> Vec<u8> {
+    let mut key = Vec::new();
+    Nearest::key(&CLASS, &Datum::Int8(point.into()), &mut key).unwrap();
+    key
+}
+
+fn build(engine: &Engine, points: u32, workers: usize) -> Arc<BTree> {
+    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let index = open(&tree);
+    let mut builder = GraphBuilder::new(&index, 8, 24);
+    (0..points).for_each(|point| builder.add(&key(point), Tid::new(point, 1)));
+    builder.finish(Workers(workers)).unwrap();
+    tree
+}
+
+fn insert(tree: &Arc<BTree>, points: Range<u32>, slot: u16) {
+    let mut index = open(tree);
+    points.for_each(|point| index.insert(&key(point), Tid::new(point, slot)).unwrap());
+}
+
+fn search(tree: &Arc<BTree>, point: u32, width: usize) -> impl Iterator<Item = Tid> {
+    let mut search = NearestSearch::new(open(tree), &Datum::Int8(point.into()), width, width).unwrap();
+    std::iter::from_fn(move || search.next_tid().unwrap())
+}
+
+/// How many points a narrow search for them does not find.
+fn missed(tree: &Arc<BTree>, points: Range<u32>) -> usize {
+    points.filter(|point| search(tree, *point, 12).next().map(|row| row.block) != Some(*point)).count()
+}
+
+fn vacuum(engine: &Engine, tree: &Arc<BTree>, below: u32) -> usize {
+    tree.vacuum(&engine.txns().horizon(), &mut |row| row.block < below && row.slot == 1).unwrap();
+    open(tree).remove_unused_nodes().unwrap()
+}
+
+#[test]
+fn any_number_of_workers_writes_the_same_graph_once() {
+    let [alone, shared] = [0, 3].map(|workers| {
+        let (engine, volume) = Engine::in_memory().unwrap();
+        assert_eq!(missed(&build(&engine, 1200, workers), 0..150), 0);
+        assert!(volume.cpls().len() < 120);
+        volume.log_bytes()
+    });
+    assert_eq!(alone, shared);
+}
+
+#[test]
+fn the_space_of_removed_nodes_is_reused() {
+    let (engine, _volume) = Engine::in_memory().unwrap();
+    let tree = build(&engine, 200, 0);
+    let blocks = [1, 2, 3, 4, 5].map(|round| {
+        assert!(vacuum(&engine, &tree, round * 170) >= 169);
+        insert(&tree, round * 170 + 30..round * 170 + 200, 1);
+        tree.nblocks()
+    });
+    assert!(blocks[4] <= blocks[0] + 4, "{blocks:?}");
+    assert_eq!(missed(&tree, 850..1050), 0);
+}
+
+#[test]
+fn insertions_searches_and_vacuum_run_together() {
+    let (engine, _volume) = Engine::in_memory().unwrap();
+    let (tree, holder) = (&build(&engine, 300, 0), begin(&engine));
+    let _snapshot = holder.statement_snapshot().unwrap();
+    std::thread::scope(|scope| {
+        for (points, slot) in [(100..250, 2), (300..450, 2), (300..450, 3)] {
+            scope.spawn(move || insert(tree, points, slot));
+        }
+        scope.spawn(|| missed(tree, 0..200));
+        for below in [120, 200, 250] {
+            vacuum(&engine, tree, below);
+        }
+    });
+    assert_eq!(search(tree, 0, 1000).count(), 500);
+    assert!(missed(tree, 100..450) < 18);
+    tree.check().unwrap();
+}
+
+#[test]
+fn a_crash_during_vacuum_leaves_a_usable_graph() {
+    let (engine, volume) = Engine::in_memory().unwrap();
+    let tree = build(&engine, 80, 0);
+    let built = volume.last_lsn();
+    vacuum(&engine, &tree, 50);
+    for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > built).step_by(37) {
+        let engine = Engine::open(Arc::new(volume.crashed_at(cpl)), 64, 0).unwrap();
+        let tree = engine.btree(NODE).unwrap();
+        insert(&tree, 30..50, 2);
+        vacuum(&engine, &tree, 50);
+        assert_eq!((missed(&tree, 30..80), search(&tree, 0, 1000).count()), (0, 50), "at {cpl}");
+    }
+}

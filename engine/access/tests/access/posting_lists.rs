@@ -1,0 +1,137 @@
+//! B-trees with many equal keys against a model, alone and under threads.
+
+use crate::common::{Dice, begin};
+use redoubt_access::{BTree, BTreeScan, BulkBuilder, Direction, Engine, KeyRange, Tid};
+use redoubt_buffer::{PageVolume, RelNode};
+use redoubt_txn::Xid;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+const NODE: RelNode = RelNode(30_000);
+
+type Entry = ((Vec<u8>, Tid), Vec<u8>);
+
+fn step(scan: &mut BTreeScan, direction: Direction) -> Option<Entry> {
+    scan.next(direction).unwrap().map(|entry| ((entry.key.to_vec(), entry.tid), entry.payload.to_vec()))
+}
+
+fn read(tree: &Arc<BTree>, range: &KeyRange, direction: Direction) -> Vec<Entry> {
+    let mut scan = BTreeScan::new(tree.clone(), range.clone());
+    let mut found: Vec<Entry> = std::iter::from_fn(|| step(&mut scan, direction)).collect();
+    if direction == Direction::Backward {
+        found.reverse();
+    }
+    found
+}
+
+/// Reads a range both ways, then walks to and fro in it.
+fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut Dice) {
+    assert!(
+        read(tree, &range, Direction::Forward) == expect && read(tree, &range, Direction::Backward) == expect
+    );
+    let mut scan = BTreeScan::new(tree.clone(), range);
+    let Some(_) = step(&mut scan, Direction::Forward) else { return };
+    let mut at = 0;
+    for _ in 0..6 {
+        let goal = dice.roll(expect.len() as u64) as usize;
+        while at != goal {
+            let direction = if at < goal { Direction::Forward } else { Direction::Backward };
+            at = if at < goal { at + 1 } else { at - 1 };
+            assert_eq!(step(&mut scan, direction).as_ref(), Some(&expect[at]));
+        }
+        scan.restore(&scan.mark());
+    }
+}
+
+#[test]
+fn lists_agree_with_a_model() {
+    for seed in 0..std::env::var("POSTING_SEEDS").map_or(30, |seeds| seeds.parse().unwrap()) {
+        let mut dice = Dice(0x9e37_79b9 * (seed as u64 + 1));
+        let (padding, count) = [(0, 1500), (20, 1000), (400, 300), (1315, 150), (2600, 30)][seed % 5];
+        let (keys, blocks) = ([1, 4, 90][seed % 3], [20, 3000, 1 << 31][dice.roll(3) as usize]);
+        let key = |number: u64| [vec![7; padding], vec![number as u8]].concat();
+        let entry = |dice: &mut Dice| {
+            let payload = match dice.roll(60) {
+                0 if seed % 2 == 1 => vec![1; [3, 2697 - padding][dice.roll(2) as usize]],
+                _ => vec![2; seed % 4],
+            };
+            ((key(dice.roll(keys)), Tid::new(dice.roll(blocks) as u32, 1 + dice.roll(290) as u16)), payload)
+        };
+        let (engine, volume) = Engine::in_memory().unwrap();
+        let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+        let mut model: BTreeMap<_, _> = (0..count).map(|_| entry(&mut dice)).collect();
+        // Without deduplication the leaves are those of older formats.
+        tree.set_deduplication(dice.roll(2) == 0);
+        let mut builder = BulkBuilder::new(tree.clone(), Some(100)).unwrap();
+        model.iter().for_each(|((key, tid), payload)| builder.add(key, *tid, payload).unwrap());
+        builder.finish().unwrap();
+        for round in 0..4 {
+            tree.set_deduplication(round != 2);
+            for n in 0..count {
+                let (full, payload) = entry(&mut dice);
+                let is_there = model.contains_key(&full);
+                assert_eq!(tree.contains(&full.0, full.1).unwrap(), is_there, "seed {seed}");
+                let neighbours = [(&full.0[..], full.1, &payload[..])].into_iter().take(n % 2);
+                let is_in = tree.insert_neighbours(neighbours, false).unwrap() == 1;
+                assert_eq!(is_in || tree.insert(&full.0, full.1, &payload).is_ok(), !is_there, "seed {seed}");
+                model.entry(full).or_insert(payload);
+            }
+            let (low, high) = (key(dice.roll(keys)), key(dice.roll(keys)));
+            let within =
+                Vec::from_iter(model.clone().into_iter().filter(|(full, _)| low <= full.0 && full.0 <= high));
+            check_range(
+                &tree,
+                KeyRange::new(Bound::Included(&low), Bound::Included(&high)),
+                &within,
+                &mut dice,
+            );
+            let (part, below, before) = (2 + dice.roll(9) as u16, dice.roll(blocks / 2) as u32, model.len());
+            let mut is_dead = |tid: Tid| tid.slot.is_multiple_of(part) || tid.block < below;
+            model.retain(|(_, tid), _| !is_dead(*tid));
+            let done = tree.vacuum(&engine.txns().horizon(), &mut is_dead).unwrap();
+            assert_eq!(
+                [done.entries_removed, done.entries_left],
+                [before - model.len(), model.len()].map(|n| n as u64)
+            );
+            assert!(tree.check().unwrap().iter().eq(model.keys()), "seed {seed}");
+        }
+        let reopened = Engine::open(Arc::new(volume.crashed_at(volume.vdl())), 64, 0).unwrap();
+        check_range(&reopened.btree(NODE).unwrap(), KeyRange::all(), &Vec::from_iter(model), &mut dice);
+    }
+}
+
+#[test]
+fn few_keys_take_a_few_bytes_a_row() {
+    let (engine, _volume) = Engine::in_memory().unwrap();
+    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    for n in 0..40_000_u32 {
+        tree.insert(&(n % 3).to_be_bytes(), Tid::new(n / 50, (n % 50) as u16 + 1), b"").unwrap();
+    }
+    assert!(tree.nblocks() <= 12, "{tree:?}");
+}
+
+#[test]
+fn scans_miss_and_repeat_nothing_while_lists_change() {
+    let (engine, volume) = Engine::in_memory().unwrap();
+    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let fill = |slot| {
+        (0..3000).for_each(|n| tree.insert(&[n as u8 % 2], Tid::new(n * 7919 % 3000, slot), b"").unwrap())
+    };
+    fill(200);
+    let holder = begin(&engine);
+    let _snapshot = holder.statement_snapshot().unwrap();
+    std::thread::scope(|scope| {
+        let writers = [[1, 300], [2, 301]].map(|slots| scope.spawn(move || slots.map(fill)));
+        while !writers.iter().all(|writer| writer.is_finished()) {
+            for direction in [Direction::Forward, Direction::Backward] {
+                let found = read(&tree, &KeyRange::all(), direction);
+                assert!(found.is_sorted_by(|a, b| a < b));
+                assert_eq!(found.iter().filter(|((_, tid), _)| tid.slot == 200).count(), 3000);
+            }
+            tree.vacuum(&engine.txns().horizon(), &mut |tid| tid.slot == 1).unwrap();
+        }
+    });
+    assert_eq!(tree.check().unwrap().iter().filter(|(_, tid)| tid.slot != 1).count(), 12_000);
+    volume.assert_pool_matches(engine.pool());
+}
