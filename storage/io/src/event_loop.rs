@@ -4,7 +4,8 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::pin::pin;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -14,6 +15,8 @@ use std::time::{Duration, Instant};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
 
+use crate::lending::{self, PollSlot};
+use crate::uring::Ring;
 use crate::watch::{self, Watched};
 
 /// Polls of a future that wakes itself before the kernel is asked for events.
@@ -44,12 +47,17 @@ pub(crate) trait Sleep {
 
     /// Wakes those whose operations have completed.
     fn complete(&mut self) {}
+
+    /// The ring that it sleeps on, if no operation is under way there.
+    fn idle_ring(&self) -> Option<Ring> {
+        None
+    }
 }
 
 /// Runs a future to its end.
 pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F::Output> {
     let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-    let doorbell = Arc::new(Doorbell { state: AtomicU8::new(WOKEN), event });
+    let doorbell = Arc::new(Doorbell { state: AtomicU8::new(WOKEN), event, poll: PollSlot::default() });
     let waker = Waker::from(Arc::clone(&doorbell));
     let mut context = Context::from_waker(&waker);
     let mut future = pin!(future);
@@ -68,7 +76,14 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F:
             true => deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
             false => Some(Duration::ZERO),
         };
-        sleep.sleep(doorbell.event.as_fd(), &sockets, timeout)?;
+        match sleep.idle_ring().filter(|_| timeout.is_none() && !watch::is_used()) {
+            Some(ring) => {
+                if let Poll::Ready(output) = sleep_shared(ring, &doorbell, future.as_mut(), &mut context)? {
+                    return Ok(output);
+                }
+            }
+            None => sleep.sleep(doorbell.event.as_fd(), &sockets, timeout)?,
+        }
         // Before anybody is woken from here: that then takes no system call.
         doorbell.change(ASLEEP, RUNNING);
         sleep.complete();
@@ -76,13 +91,51 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F:
     }
 }
 
+/// Sleeps on an idle ring. Meanwhile threads that are lent may poll the future; its output or panic comes out here.
+#[expect(unsafe_code, reason = "see the module `lending`")]
+fn sleep_shared<F: Future>(
+    mut ring: Ring,
+    doorbell: &Doorbell,
+    mut future: Pin<&mut F>,
+    context: &mut Context<'_>,
+) -> io::Result<Poll<F::Output>> {
+    let (mut polled, for_files) = (Ok(Poll::Pending), ring.clone());
+    // Returns whether the loop may sleep on.
+    let mut poll = || {
+        (0..POLLS_IN_A_ROW).any(|_| {
+            if matches!(polled, Ok(Poll::Pending)) {
+                doorbell.state.swap(RUNNING, Ordering::AcqRel);
+                polled =
+                    for_files.as_current(|| catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))));
+            }
+            matches!(polled, Ok(Poll::Pending)) && doorbell.change(RUNNING, ASLEEP)
+        })
+    };
+    // SAFETY: sleeping touches only the ring's queues, not even its reference count. The future has no request in them,
+    // and `Ring::run` makes none on a thread that is lent.
+    unsafe { doorbell.poll.share(&mut poll, || ring.sleep(doorbell.event.as_fd(), &[], None))? };
+    Ok(polled.unwrap_or_else(|panic| resume_unwind(panic)))
+}
+
 /// The future's waker. It makes a system call only while the loop sleeps.
-struct Doorbell {
+pub(crate) struct Doorbell {
     state: AtomicU8,
     event: OwnedFd,
+    poll: PollSlot,
 }
 
 impl Doorbell {
+    /// Polls the woken future on this thread, and wakes its own for whatever is left.
+    pub(crate) fn answer_here(&self) {
+        if std::thread::panicking() || !self.poll.call() {
+            self.ring();
+        }
+    }
+
+    fn ring(&self) {
+        rustix::io::write(&self.event, &1_u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
+    }
+
     fn change(&self, from: u8, to: u8) -> bool {
         self.state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
@@ -94,8 +147,8 @@ impl Wake for Doorbell {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP {
-            rustix::io::write(&self.event, &1_u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
+        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP && !lending::borrow_thread(self) {
+            self.ring();
         }
     }
 }

@@ -10,17 +10,18 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustix::event::PollFlags;
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
 use slab::Slab;
 
 use crate::buffer::IoBuf;
 use crate::event_loop::{self, Sleep};
+use crate::lending;
 use crate::portable::FileCore;
 use crate::watch::Watched;
 
@@ -111,6 +112,14 @@ impl Ring {
         CURRENT.with_borrow(Clone::clone)
     }
 
+    /// Files that `poll` opens on a thread that is lent belong to this ring. It must not panic.
+    pub(crate) fn as_current<T>(&self, poll: impl FnOnce() -> T) -> T {
+        let outer = CURRENT.replace(Some(self.clone()));
+        let polled = poll();
+        CURRENT.set(outer);
+        polled
+    }
+
     /// Carries out an operation; returns the bytes transferred and the buffer.
     async fn run(
         &self,
@@ -118,6 +127,15 @@ impl Ring {
         operation: Operation,
         buffer: IoBuf,
     ) -> io::Result<(usize, IoBuf)> {
+        if let Operation::Write { offset, flags } = operation
+            && flags == ReadWriteFlags::DSYNC
+            && lending::take_write()
+        {
+            let write =
+                || pwritev2(file.handle(offset, &buffer), &[io::IoSlice::new(&buffer)], offset, flags);
+            return Ok((retry_on_intr(write)?, buffer));
+        }
+        poll_fn(on_own_thread).await;
         let key = self.0.borrow_mut().start(file, operation, buffer)?;
         let _claim = Claim { ring: self, key };
         poll_fn(|context| match &mut self.0.borrow_mut().requests[key] {
@@ -133,6 +151,15 @@ impl Ring {
         })
         .await
     }
+}
+
+/// Only the ring's own thread may use its queues.
+fn on_own_thread(context: &mut Context<'_>) -> Poll<()> {
+    if !lending::is_lent() {
+        return Poll::Ready(());
+    }
+    context.waker().wake_by_ref();
+    Poll::Pending
 }
 
 /// A future's interest in a request.
@@ -282,5 +309,9 @@ impl Sleep for Ring {
 
     fn complete(&mut self) {
         self.0.borrow_mut().reap();
+    }
+
+    fn idle_ring(&self) -> Option<Ring> {
+        self.0.borrow().requests.is_empty().then(|| self.clone())
     }
 }

@@ -37,6 +37,7 @@ impl Watch {
     /// # Errors
     /// When the process has no descriptor left.
     pub fn new(socket: &UdpSocket) -> io::Result<Self> {
+        assert!(!crate::lending::is_lent(), "sockets are watched from the loop's own thread");
         let socket = socket.try_clone()?;
         if ring::is_driven() {
             return Ok(Self(Executor::Glommio(GlommioWatch::new(socket))));
@@ -81,6 +82,11 @@ impl Watched {
             waker.wake();
         }
     }
+}
+
+/// Whether this thread has ever watched a socket.
+pub(crate) fn is_used() -> bool {
+    WATCHED.with_borrow(|all| !all.is_empty())
 }
 
 /// Collects this thread's armed sockets, and returns the first of their deadlines.
