@@ -18,6 +18,7 @@ mod signals;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
+    program::raise_open_file_limit();
     redoubt_extensions::register();
     cli::run()
 }

@@ -1,6 +1,7 @@
 //! This program: its version, its file, and starting it again in the same process.
 
 use crate::error::Result;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::hash::{BuildHasher, RandomState};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -21,6 +22,12 @@ pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
     let error =
         Command::new(binary()?).args(std::env::args_os().skip(1)).env(RESTARTED, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
+}
+
+/// Every connection is a descriptor of this one process, and the usual soft limit is 1,024.
+pub(crate) fn raise_open_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _keeps_the_old_limit = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
 /// Whether this run has come from [`start_again`].

@@ -115,6 +115,10 @@ impl Durability for Leased {
         self.state.vdl()
     }
 
+    fn hasten(&self, lsn: Lsn) {
+        self.state.written.get().into_iter().for_each(|volume| volume.send_up_to(lsn));
+    }
+
     fn may_answer(&self) -> bool {
         self.state.written.get().is_none() || self.state.has_lease()
     }

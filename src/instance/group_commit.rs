@@ -88,7 +88,12 @@ impl GroupCommit {
             let mut groups = self.groups();
             (groups.join(lsn), groups.held == 1, Member { commits: self, group: groups.filling })
         };
-        if is_full || is_first && tokio::time::timeout(HOLD, self.volume.watch_durable(lsn)).await.is_err() {
+        if is_full && redoubt_wire::is_lone_turn() {
+            // Embedded nodes then write the log on this thread.
+            redoubt_io::lend_thread(|| member.release());
+        } else if is_full
+            || is_first && tokio::time::timeout(HOLD, self.volume.watch_durable(lsn)).await.is_err()
+        {
             member.release();
         }
         self.volume.watch_commit(lsn).await.map_err(redoubt_buffer::report_volume_error)
@@ -98,6 +103,10 @@ impl GroupCommit {
 impl Durability for GroupCommit {
     fn vdl(&self) -> Lsn {
         self.volume.vdl()
+    }
+
+    fn hasten(&self, lsn: Lsn) {
+        self.volume.send_up_to(lsn);
     }
 
     fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>> {

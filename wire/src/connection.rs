@@ -1,16 +1,16 @@
 //! One client's connection: everything that has arrived is decoded and carried out, the answers
 //! gather in one buffer, and the buffer is written at each Sync or Flush.
 //!
-//! A session is synchronous; the task awaits in four places only: for bytes, for the volume to be
-//! durable up to what the answers tell of, for the socket to take them, and for a dependency of
-//! the next statement.
+//! A session is synchronous; the task awaits in five places only: for bytes, for the volume to be
+//! durable up to what the answers tell of, for the socket to take them, for a dependency of
+//! the next statement, and for the admission of a transaction.
 
 use crate::encode::{Drain, Output, Receive};
 use crate::frame::{function_call, next_copy_data, next_frame, next_message};
 use crate::handover::{Luggage, Ticket};
 use crate::socket::Socket;
 use crate::startup::connection_lost;
-use crate::workers::wait_for;
+use crate::workers::{admission, wait_for};
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -60,8 +60,11 @@ impl<S: AsyncWrite> Outgoing<S> {
     /// Writes and clears the buffer as soon as the volume is durable up to the hold. When the volume
     /// cannot promise that any more (fenced), nothing is written: a commit in doubt is never told.
     async fn write(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
-        let (own, all) = (self.hold.own_position(), self.hold.position());
-        let hold = if all > own && is_provisional(buffer) { own } else { all };
+        let (of_tags, all) = (self.hold.position_of_tags(), self.hold.position());
+        let hold = if all > of_tags && is_provisional(buffer) { of_tags } else { all };
+        if self.hold.is_urgent() {
+            self.instance.hasten(hold);
+        }
         self.instance.wait_durable(hold, &self.lifeline).await?;
         self.send(buffer).await
     }
@@ -93,10 +96,16 @@ impl<S: AsyncWrite> Outgoing<S> {
 }
 
 /// Whether answers say only that one row was changed in a transaction that is still open. They need not wait for the
-/// row's last writer: the next statement does, and the round trip to a contended row overlaps with that flush.
+/// row's last writer: COMMIT does, and one flush serves both.
 fn is_provisional(mut answers: &[u8]) -> bool {
-    const STEPS: [&[u8]; 5] =
-        [b"1\0\0\0\x04", b"2\0\0\0\x04", b"n\0\0\0\x04", b"C\0\0\0\x0dUPDATE 1\0", b"C\0\0\0\x0dDELETE 1\0"];
+    const STEPS: [&[u8]; 6] = [
+        b"1\0\0\0\x04",
+        b"2\0\0\0\x04",
+        b"n\0\0\0\x04",
+        b"C\0\0\0\x0dUPDATE 1\0",
+        b"C\0\0\0\x0dDELETE 1\0",
+        b"C\0\0\0\x0fINSERT 0 1\0",
+    ];
     while let Some(rest) = STEPS.iter().find_map(|step| answers.strip_prefix(*step)) {
         answers = rest;
     }
@@ -264,6 +273,15 @@ where
                 let lifeline = self.session.lifeline();
                 self.instance.wait_durable(lsn, &lifeline).await?;
             }
+            if self.session.needs_admission()
+                && begins_statement(&message)
+                && !self.skip_to_sync
+                && let Err(error) = self.wait_for_admission().await
+            {
+                use PgWireFrontendMessage::Query;
+                self.refuse(error, matches!(message, Request::Message(Query(_)) | Request::FunctionCall(_)))?;
+                continue;
+            }
             match self.session.lifeline().attend(|| self.handle_run(message))? {
                 Next::Continue | Next::Move => {}
                 Next::Answer => self.flush().await?,
@@ -298,13 +316,37 @@ where
                     if self.skip_to_sync {
                         continue;
                     }
-                    self.session.refuse(error, "", &mut self.output)?;
-                    self.skip_to_sync = !is_query;
-                    if is_query {
-                        self.ready_for_query();
-                    }
+                    self.refuse(error, is_query)?;
                 }
                 other => return Ok(other?.map(Request::Message)),
+            }
+        }
+    }
+
+    /// Fails a message without carrying it out.
+    fn refuse(&mut self, error: PgError, is_query: bool) -> PgResult<()> {
+        self.session.refuse(error, "", &mut self.output)?;
+        self.skip_to_sync = !is_query;
+        if is_query {
+            self.ready_for_query();
+        }
+        Ok(())
+    }
+
+    /// Waits until the next transaction may begin, or is cancelled.
+    async fn wait_for_admission(&mut self) -> PgResult<()> {
+        let instance = &*self.instance;
+        let Some(admission) = admission().filter(|queue| !queue.is_open(instance.short_lock_waits())) else {
+            return Ok(());
+        };
+        self.session.check_while_idle()?;
+        let (lifeline, woken) = (self.session.lifeline(), self.output.input().woken.clone());
+        let _shown = lifeline.wait_sign().show(Wait::Admission);
+        let mut admitted = Box::pin(admission.wait(|| instance.short_lock_waits()));
+        loop {
+            tokio::select! {
+                () = &mut admitted => return self.session.check_for_interrupts(),
+                () = woken.notified() => self.session.check_for_interrupts()?,
             }
         }
     }

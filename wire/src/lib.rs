@@ -3,6 +3,7 @@
 //! The loop is our own, over pgwire's message types: one read, every whole message carried out,
 //! one write (`connection`). See the README beside this crate for what it guards against.
 
+mod admission;
 mod bind;
 mod certificate;
 mod connection;
@@ -35,4 +36,4 @@ pub use listener::{Ends, Host, Listeners, ends_of};
 pub use proof::{Credential, Proof, Visitor};
 pub use socket::Keepalive;
 pub use tls::Tls;
-pub use workers::{STACK_BYTES, Workers};
+pub use workers::{STACK_BYTES, Workers, is_lone_turn};

@@ -7,6 +7,7 @@
 //!
 //! Tokio supplies sockets and timers only. Its scheduler cannot take a core from a task that does not offer it.
 
+use crate::admission::Admission;
 use async_task::{ScheduleInfo, WithInfo};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::cell::{Cell, OnceCell};
@@ -59,6 +60,7 @@ pub(crate) struct Spawner(Arc<Pool>);
 
 struct Pool {
     state: Mutex<State>,
+    admission: Arc<Admission>,
     /// Sockets and timers. None only while the pool is dropped.
     reactor: Option<Runtime>,
     /// The watcher sleeps on this.
@@ -131,6 +133,8 @@ thread_local! {
     static WORKER: OnceCell<(Arc<Pool>, usize)> = const { OnceCell::new() };
     /// False once the running turn is known to have no seat.
     static MAY_BE_SEATED: Cell<bool> = const { Cell::new(false) };
+    /// See [`is_lone_turn`].
+    static IS_LONE: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Workers {
@@ -141,10 +145,12 @@ impl Workers {
         let (pace_changed, calmed) = (Condvar::new(), Condvar::new());
         let pool = Arc::new(Pool {
             state: Mutex::new(State { seats, ..State::default() }),
+            admission: Arc::default(),
             reactor,
             pace_changed,
             calmed,
         });
+        pool.admission.set_seats(seats);
         let watched = pool.clone();
         std::thread::Builder::new().name("redoubt-watcher".into()).spawn(move || watched.watch())?;
         Ok(Workers(pool))
@@ -177,6 +183,7 @@ impl Drop for Workers {
 impl Spawner {
     pub(crate) fn set_seats(&self, seats: usize) {
         self.0.state.lock().seats = seats.max(1);
+        self.0.admission.set_seats(seats);
     }
 
     pub(crate) fn take_queued_turns(&self) -> u64 {
@@ -342,6 +349,7 @@ impl Pool {
             state.last_change = Some(now);
         }
         let for_sockets = job.was_slow.load(Ordering::Relaxed) && state.is_crowded(now);
+        IS_LONE.set(state.queue.is_empty() && !state.is_crowded(now));
         let call = self.find_help(state, for_sockets);
         state.slots[number].turn = Some((job, now));
         state.queued_turns += u64::from(!state.queue.is_empty());
@@ -472,6 +480,16 @@ fn leave_seat(waits_for_socket: bool) {
     });
 }
 
+/// Whether this thread runs the turn of the only connection that has had any lately, so that it has nothing else to do.
+pub fn is_lone_turn() -> bool {
+    IS_LONE.get()
+}
+
+/// The queue for transactions of the pool that this thread works for.
+pub(crate) fn admission() -> Option<Arc<Admission>> {
+    WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
+}
+
 /// Completes a future in the middle of a turn. The seat is given up only if the future has to wait.
 pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
@@ -480,6 +498,8 @@ pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
             self.0.unpark();
         }
     }
+    // In the depth of a statement there may be no stack for other work.
+    IS_LONE.set(false);
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut future = std::pin::pin!(future);
     loop {

@@ -6,6 +6,9 @@ use redoubt_conformance::Dice;
 pub const SCHEMA: &str = "
     CREATE TABLE t (id int PRIMARY KEY);
     CREATE TABLE marks (id int PRIMARY KEY, mark text);
+    CREATE TABLE hot (id int PRIMARY KEY, n int);
+    CREATE TABLE history (id int);
+    CREATE TABLE children (id int REFERENCES t);
     CREATE SEQUENCE s;
     CREATE PROCEDURE put(id int, INOUT said text) LANGUAGE plpgsql AS
         $$ BEGIN INSERT INTO t VALUES (id); COMMIT; END $$;
@@ -29,7 +32,7 @@ pub struct Part {
 
 #[derive(Debug)]
 pub struct Case {
-    /// The one that commits, and perhaps one that looks on.
+    /// The one that commits, and perhaps some that build on it or look on.
     pub parts: Vec<Part>,
     /// A condition that holds for ever once somebody has been told.
     pub promise: &'static str,
@@ -123,10 +126,64 @@ const OBSERVERS: &[Way] = &[
     (&[Replication], "", "START_REPLICATION SLOT stream LOGICAL 0/0", ":# mark[text]:'told'"),
 ];
 
+/// A transaction on a contended row. Others change that row after it, and so depend on it.
+const DEPENDED_ON: &str = "INSERT INTO hot VALUES (#, 0) / INSERT INTO marks VALUES (#, 'old'), (-#, 'old') / BEGIN / \
+    INSERT INTO t VALUES (#) / DELETE FROM marks WHERE id = -# / UPDATE hot SET n = 1 WHERE id = #";
+pub const DEPEND: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
+
+/// What a dependent transaction goes on with. Each answer would be another without the commit that it depends on.
+const DEPENDENTS: &[Way] = &[
+    (ANY, "", "COMMIT", "COMMIT"),
+    (ANY, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
+    (ANY, "", "SELECT 'told' FROM t WHERE id = #", "told"),
+    (ANY, "", "SELECT 'told' FROM hot WHERE id = # AND n > 1", "told"),
+    (ANY, "", "ROLLBACK / SELECT 'told' FROM t WHERE id = #", "told"),
+    (ANY, "", "DELETE FROM t WHERE id = #", "DELETE 1"),
+    (ANY, "", "DELETE FROM marks WHERE id = -#", "DELETE 0"),
+    (ANY, "", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
+    (ANY, "", "INSERT INTO marks VALUES (-#)", "INSERT 0 1"),
+    (ANY, "", "INSERT INTO children VALUES (#)", "INSERT 0 1"),
+    (ANY, "", "INSERT INTO history SELECT id FROM t WHERE id = #", "INSERT 0 1"),
+    (ANY, "", "INSERT INTO history SELECT id FROM hot WHERE id = # AND n > 1", "INSERT 0 1"),
+    (
+        ANY,
+        "",
+        "INSERT INTO hot VALUES (#) ON CONFLICT (id) DO UPDATE SET n = 0 WHERE hot.n > 1",
+        "INSERT 0 1",
+    ),
+    (ANY, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
+];
+
+/// The same for a transaction's first statement, whose snapshot is durable.
+const FIRST_DEPENDENTS: &[Way] = &[
+    (SOCKETS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
+    (
+        SOCKETS,
+        "BEGIN",
+        "WITH u AS (UPDATE hot SET n = n + 1 WHERE id = # RETURNING n) INSERT INTO history SELECT # FROM u WHERE n > 1",
+        "INSERT 0 1",
+    ),
+];
+
+/// A commit, up to two that each build on the one before, and a transaction that builds on the last.
+fn dependent_case(dice: &mut Dice) -> Case {
+    let mut parts = vec![pick(dice, &[(ANY, DEPENDED_ON, "COMMIT", "COMMIT")])];
+    let dependent = |dice: &mut Dice, ways: &[Way]| {
+        let part = pick(dice, ways);
+        Part { setup: part.setup + " / BEGIN", request: format!("{DEPEND} / {}", part.request), ..part }
+    };
+    for _ in 0..dice.roll(3) {
+        parts.push(dependent(dice, &[(&[Simple, Extended], "", "COMMIT", "COMMIT")]));
+    }
+    parts.push(if dice.in_hundred(15) { pick(dice, FIRST_DEPENDENTS) } else { dependent(dice, DEPENDENTS) });
+    Case { parts, promise: ROW }
+}
+
 /// Observing an asynchronous commit makes all commits synchronous for a while, which would hide faults. So only a seed's
 /// late cases do that.
 pub fn random_case(dice: &mut Dice, is_late: bool) -> Case {
-    match dice.roll(10) {
+    match dice.roll(14) {
+        10.. => dependent_case(dice),
         0..3 => Case { parts: vec![pick(dice, COMMITTERS)], promise: ROW },
         3..5 => {
             let mut part = pick(dice, AFTER_COMMIT);

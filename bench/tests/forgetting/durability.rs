@@ -5,7 +5,7 @@
 //! killed; all that was ever told must hold afterwards. `DURABILITY_SEED` is the first seed, and `DURABILITY_MINUTES`
 //! goes on with the following ones.
 
-use crate::cases::{Case, SCHEMA, random_case};
+use crate::cases::{Case, DEPEND, SCHEMA, random_case};
 use crate::in_process::InProcess;
 use crate::options;
 use crate::peer::{Peer, Protocol, ask};
@@ -17,7 +17,7 @@ use redoubt_io::forgetting::ForgettingStorage;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const CASES: usize = 300;
+const CASES: usize = 400;
 const SETTINGS: &[(&str, &str)] =
     &[("wal_level", "logical"), ("max_prepared_transactions", "300"), ("log_min_messages", "panic")];
 
@@ -51,6 +51,43 @@ fn an_asynchronous_commit_is_answered_at_once_and_seen_by_later_statements() {
     machine.storage.release_flushes();
     wait_until("the query is answered", || reader.is_answered());
     assert!(reader.told().contains("found"));
+}
+
+#[test]
+fn transactions_on_one_row_reach_their_commits_without_a_flush() {
+    let mut machine = Machine::create(&scratch_dir("hot-row"));
+    ask(&mut machine.client, "INSERT INTO hot VALUES (1, 0), (2, 0), (3, 0)");
+    let protocols = [Protocol::Simple, Protocol::Extended].repeat(4);
+    let mut peers = Vec::from_iter(protocols.into_iter().map(|protocol| machine.connect(protocol, &[])));
+    let mut worker = machine.connect(Protocol::Simple, &["BEGIN".into()]);
+    machine.storage.hold_flushes();
+    for peer in &mut peers {
+        peer.send(&statements(&format!("BEGIN / {DEPEND} / INSERT INTO history VALUES (1) / COMMIT"), 1));
+        wait_until("it waits for the flush", || machine.waits(peer.pid));
+        wait_until("all but COMMIT is answered", || peer.told().contains("INSERT 0 1"));
+    }
+    worker.send(&["SELECT 'job ' || id FROM hot ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED".into()]);
+    wait_until("the row is skipped", || worker.told().contains("job 2"));
+    assert!(peers.iter_mut().all(|peer| !peer.told().contains("COMMIT")));
+    machine.storage.release_flushes();
+    wait_until("all have committed", || peers.iter_mut().all(Peer::is_answered));
+    assert_eq!(ask(&mut machine.client, "SELECT n FROM hot WHERE id = 1"), "8");
+}
+
+#[test]
+fn a_dependent_transaction_waits_for_changes_of_the_catalogs() {
+    let mut machine = Machine::create(&scratch_dir("dependent-ddl"));
+    ask(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
+    let setup = format!("BEGIN / CREATE FUNCTION f() RETURNS int RETURN 1 / {DEPEND}");
+    let mut peers = [&*setup, "BEGIN"].map(|setup| machine.connect(Protocol::Simple, &statements(setup, 1)));
+    machine.storage.hold_flushes();
+    for (peer, request) in
+        peers.iter_mut().zip(["COMMIT".into(), format!("{DEPEND} / INSERT INTO history VALUES (1)")])
+    {
+        peer.send(&statements(&request, 1));
+        wait_until("it has run", || machine.waits(peer.pid) || peer.is_answered());
+        assert!(!peer.is_answered());
+    }
 }
 
 fn run(home: &Path, seed: u64) -> Vec<String> {
@@ -144,7 +181,12 @@ impl Machine {
         for (peer, part) in &mut peers {
             peer.send(&statements(&part.request, number));
             wait_until(&what, || {
-                self.waits(peer.pid) || peer.is_answered() || part.sign.is_some_and(|sign| knows(peer, sign))
+                // Behind a transaction that had to stop before its COMMIT, it waits for the row.
+                let is_blocked = matches!(self.running.host.instance.wait_event(peer.pid), Some(("Lock", _)));
+                is_blocked
+                    || self.waits(peer.pid)
+                    || peer.is_answered()
+                    || part.sign.is_some_and(|sign| knows(peer, sign))
             });
         }
         if let Some(seed) = kill {

@@ -23,6 +23,8 @@ pub enum Wait {
     BufFileWrite,
     /// Another instance of the cluster.
     SyncRep,
+    /// Its turn to begin a transaction, while many wait for locks.
+    Admission,
     /// `pg_sleep`.
     PgSleep,
     /// Bytes from the client.
@@ -47,6 +49,7 @@ impl Wait {
             Wait::BufFileRead => ("IO", "BufFileRead"),
             Wait::BufFileWrite => ("IO", "BufFileWrite"),
             Wait::SyncRep => ("IPC", "SyncRep"),
+            Wait::Admission => ("IPC", "Admission"),
             Wait::PgSleep => ("Timeout", "PgSleep"),
             Wait::ClientRead => ("Client", "ClientRead"),
             Wait::ClientWrite => ("Client", "ClientWrite"),

@@ -77,6 +77,7 @@ impl Stretches {
     ) -> Self {
         // A serializable transaction has to meet every row version.
         let cache_bytes = if snapshot.serial_reader(heap.table()).is_some() { 0 } else { cache_bytes };
+        snapshot.reveal_all();
         let (decoder, snapshot) = (Decoder::new(&heap, snapshot, &blocks), snapshot.lsn());
         Stretches {
             heap,

@@ -1,6 +1,5 @@
 //! A thread that brings the column cache up to date while no session works.
 
-use crate::activity::Doing;
 use crate::autovacuum::USER;
 use crate::instance::Instance;
 use crate::session::Session;
@@ -31,7 +30,7 @@ impl Instance {
 
     /// A session that waits for a lock is active too, so the renewal gets out of its way.
     fn is_idle(&self) -> bool {
-        self.activities().iter().all(|(_, seen)| seen.automatic || seen.doing != Doing::Active)
+        self.running_activities().iter().all(|(_, seen)| seen.automatic)
     }
 }
 

@@ -25,9 +25,14 @@ impl Hold {
         self.0.acknowledged().max(self.0.observed())
     }
 
-    /// Covers its own commits only, which is enough for output that says nothing about others'.
-    pub fn own_position(&self) -> Lsn {
-        self.0.acknowledged()
+    /// Leaves out the commits that had no bearing on how many rows were changed.
+    pub fn position_of_tags(&self) -> Lsn {
+        self.0.acknowledged().max(self.0.revealed())
+    }
+
+    /// Whether the session may have rows locked, so that others wait as long as it does.
+    pub fn is_urgent(&self) -> bool {
+        self.0.top_xid().is_some()
     }
 }
 
@@ -79,6 +84,10 @@ impl Session {
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
         let ready = self.finish_deferred_work().and_then(|()| ddl::act_on_commit(self.tx()));
         let ready = ready.and_then(|()| self.record_origin_progress());
+        let ready = ready.and_then(|()| match self.foreign.are_in_use() {
+            true => self.tx().txn().wait_for_observed(),
+            false => Ok(()),
+        });
         let ready = ready.and_then(|()| self.stop_transaction_timer());
         if let Err(error) =
             ready.and_then(|()| self.check_room_to_speak()).and_then(|()| self.foreign.commit())

@@ -1,6 +1,6 @@
 //! The history of active sessions: a sample of each, once a second, and the plans that they were seen to run.
 
-use crate::activity::{Activity, Doing};
+use crate::activity::Activity;
 use crate::functions::{SetFamily, all_rows, columns, may_see, row, session_sets};
 use crate::{Instance, Session};
 use redoubt_error::PgResult;
@@ -93,9 +93,10 @@ impl Instance {
 
     fn sample(&self) {
         let most = self.settings().int(Parameter::SessionHistorySamples) as usize;
-        let (all, now_us) = (if most > 0 { self.activities() } else { Vec::new() }, timestamp::now_us());
+        let (all, now_us) =
+            (if most > 0 { self.running_activities() } else { Vec::new() }, timestamp::now_us());
         let mut history = self.history.lock();
-        for (pid, seen) in all.into_iter().filter(|(_, seen)| seen.doing == Doing::Active) {
+        for (pid, seen) in all {
             history.add(now_us, pid, seen);
         }
         history.cut_to(most);

@@ -36,6 +36,8 @@ pub trait Durability: Send + Sync {
     fn may_answer(&self) -> bool {
         true
     }
+    /// Has the log sent up to `lsn` now, where `wait` would let a group of commits gather.
+    fn hasten(&self, _lsn: Lsn) {}
     /// Completes when the durable end has reached `lsn`, or fails when this writer is over.
     fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>>;
 }
@@ -269,6 +271,16 @@ impl Instance {
         let result = self.durability.wait(lsn).await;
         self.shared.measures.waited(began.elapsed());
         result
+    }
+
+    /// See [`Durability::hasten`].
+    pub fn hasten(&self, lsn: Lsn) {
+        self.durability.hasten(lsn);
+    }
+
+    /// How many sessions have just begun to wait for locks.
+    pub fn short_lock_waits(&self) -> usize {
+        self.shared.engine.txns().locks().short_waits()
     }
 
     /// The type and the name of what a session waits for, as in `pg_stat_activity`.

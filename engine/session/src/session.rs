@@ -254,8 +254,27 @@ impl Session {
     /// it without blocking a thread.
     #[inline]
     pub fn dependency(&self) -> Option<Lsn> {
-        let lsn = self.facts.backend.dependency();
+        let lsn = self.facts.backend.barrier();
         (lsn > Lsn::ZERO).then_some(lsn)
+    }
+
+    /// Whether its next transaction is likely to wait for a lock, and may be held back instead: nobody can be waiting for
+    /// the session, and no timeout would be overrun.
+    #[inline]
+    pub fn needs_admission(&self) -> bool {
+        let timeouts = [Parameter::StatementTimeout, Parameter::LockTimeout, Parameter::TransactionTimeout];
+        self.facts.backend.has_waited_lately()
+            && self.is_between_transactions()
+            && !self.facts.backend.has_session_locks()
+            && timeouts.into_iter().all(|timeout| self.settings.int(timeout) == 0)
+    }
+
+    /// Looks at its interrupts while a message that has arrived is held back.
+    ///
+    /// # Errors
+    /// A cancel, or the session's end.
+    pub fn check_for_interrupts(&self) -> PgResult<()> {
+        self.facts.backend.check_for_interrupts()
     }
 
     /// How long the client may stay silent now, in milliseconds.

@@ -26,6 +26,8 @@ struct State {
     /// By when they are due; the number tells timers of one moment apart.
     due: BTreeMap<(Instant, u64), Box<dyn FnOnce() + Send>>,
     next: u64,
+    /// When the thread looks next. Timers that are due later need not wake it, so most statements do not.
+    alarm: Option<Instant>,
     /// There is a thread.
     started: bool,
     over: bool,
@@ -68,7 +70,10 @@ impl Timekeeper {
         }
         let key = (Instant::now() + after, state.next);
         state.next += 1;
-        let is_first = state.due.first_key_value().is_none_or(|(first, _)| key < *first);
+        let is_first = state.alarm.is_none_or(|alarm| key.0 < alarm);
+        if is_first {
+            state.alarm = Some(key.0);
+        }
         state.due.insert(key, Box::new(action));
         drop(state);
         if is_first {
@@ -101,11 +106,14 @@ impl Shared {
     fn run(&self) {
         let mut state = self.state.lock();
         while !state.over {
-            let Some((&(at, _), _)) = state.due.first_key_value() else {
+            let now = Instant::now();
+            let first = state.due.first_key_value().map(|(&(at, _), _)| at);
+            state.alarm = state.alarm.filter(|alarm| *alarm > now).into_iter().chain(first).min();
+            let Some(at) = state.alarm else {
                 self.changed.wait(&mut state);
                 continue;
             };
-            if at > Instant::now() {
+            if at > now {
                 self.changed.wait_until(&mut state, at);
             } else if let Some((_, action)) = state.due.pop_first() {
                 action();

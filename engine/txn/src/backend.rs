@@ -3,19 +3,24 @@
 //! PostgreSQL has a process for each and a `PGPROC` in shared memory; here it is one object behind an `Arc`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
 
+use crate::active::{ActiveBits, ActiveWords, Holding, WORD_BACKENDS};
 use crate::combo::ComboCommands;
+use crate::dependencies::Dependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::Effects;
 use crate::locks::{HeldLocks, LockMode, LockTag};
 use crate::rowlocks::HeldRowLock;
 use crate::xid::Xid;
+
+/// For so many transactions after a wait for a lock, a connection is expected to wait again.
+const CONTENDED_TRANSACTIONS: u32 = 16;
 
 /// A connection's number, reused after it has ended.
 #[repr(transparent)]
@@ -44,10 +49,10 @@ pub struct Backend {
     interrupts: Arc<Interrupts>,
     /// What each live snapshot needs kept: its position, and the transaction below which it asks nothing.
     pub(crate) snapshots: Mutex<Vec<(Lsn, Xid)>>,
-    /// The highest commit that this connection has built on; see [`Backend::dependency`].
-    dependency: AtomicU64,
-    /// See [`Backend::observed`].
-    observed: AtomicU64,
+    pub(crate) active: ActiveBits,
+    pub(crate) dependencies: Dependencies,
+    /// The `local_xid` of its last wait for a lock, 0 for none.
+    pub(crate) last_waited_in: AtomicU32,
     /// See [`Backend::acknowledged`].
     acknowledged: AtomicU64,
     /// The last change that no transaction takes back; see [`Backend::note_permanent`].
@@ -82,8 +87,9 @@ impl Backend {
             pid,
             interrupts: Arc::default(),
             snapshots: Mutex::default(),
-            dependency: AtomicU64::new(0),
-            observed: AtomicU64::new(0),
+            active: ActiveBits::default(),
+            dependencies: Dependencies::default(),
+            last_waited_in: AtomicU32::new(0),
             acknowledged: AtomicU64::new(0),
             permanent: AtomicU64::new(0),
             local_xid: AtomicU32::new(0),
@@ -147,28 +153,19 @@ impl Backend {
         self.waiting_for.lock().map(|(tag, _)| tag)
     }
 
-    /// The position that its next snapshot must include: its own last commit, and those it has observed.
+    /// Whether one of its last transactions has waited for a lock.
     #[inline]
-    pub fn dependency(&self) -> Lsn {
-        Lsn::new(self.dependency.load(Ordering::Relaxed))
+    pub fn has_waited_lately(&self) -> bool {
+        let waited_in = self.last_waited_in.load(Ordering::Relaxed);
+        waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < CONTENDED_TRANSACTIONS
     }
 
-    /// Remembers that this connection has built on the commit at `lsn`.
-    pub fn depend_on(&self, lsn: Lsn) {
-        if lsn > self.observed() {
-            self.observed.fetch_max(lsn.get(), Ordering::Relaxed);
-            self.dependency.fetch_max(lsn.get(), Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn note_own_commit(&self, lsn: Lsn) {
-        self.dependency.fetch_max(lsn.get(), Ordering::Relaxed);
-    }
-
-    /// The highest commit given to [`Backend::depend_on`].
+    /// Its snapshots, for adding one.
     #[inline]
-    pub fn observed(&self) -> Lsn {
-        Lsn::new(self.observed.load(Ordering::Relaxed))
+    pub(crate) fn snapshots_to_extend(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
+        let kept = self.snapshots.lock();
+        self.active.set(Holding::Snapshots);
+        kept
     }
 
     /// The highest position given to [`Backend::acknowledge`].
@@ -249,6 +246,8 @@ impl std::fmt::Debug for Backend {
 #[derive(Default)]
 pub(crate) struct Backends {
     slots: RwLock<Vec<Option<Arc<Backend>>>>,
+    /// Locked after `slots`.
+    active: RwLock<Vec<Arc<ActiveWords>>>,
 }
 
 impl Backends {
@@ -259,7 +258,10 @@ impl Backends {
             slots.len() - 1
         });
         let id = BackendId(u32::try_from(place).expect("there are fewer than 2^32 connections"));
-        let backend = Arc::new(Backend::new(id, pid));
+        let mut words = self.active.write();
+        words.resize_with(slots.len().div_ceil(WORD_BACKENDS), Arc::default);
+        let active = ActiveBits::new(words[place / WORD_BACKENDS].clone(), place);
+        let backend = Arc::new(Backend { active, ..Backend::new(id, pid) });
         slots[place] = Some(backend.clone());
         backend
     }
@@ -268,10 +270,21 @@ impl Backends {
         let mut slots = self.slots.write();
         let old = slots[backend.id.0 as usize].take();
         assert!(old.is_some_and(|old| std::ptr::eq(&*old, backend)), "a connection ends once");
+        backend.active.clear(Holding::Snapshots);
+        backend.active.clear(Holding::FastPathLocks);
     }
 
     pub(crate) fn find(&self, id: BackendId) -> Option<Arc<Backend>> {
         self.slots.read().get(id.0 as usize)?.clone()
+    }
+
+    /// Visits at least those that hold such a thing.
+    pub(crate) fn for_each_active(&self, holding: Holding, mut visit: impl FnMut(&Arc<Backend>)) {
+        fence(Ordering::SeqCst);
+        let slots = self.slots.read();
+        for (slots, words) in slots.chunks(WORD_BACKENDS).zip(self.active.read().iter()) {
+            words.places(holding).filter_map(|place| slots[place].as_ref()).for_each(&mut visit);
+        }
     }
 
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&Arc<Backend>)) {

@@ -26,6 +26,7 @@ impl Txn {
                 "cannot export a snapshot from a subtransaction",
             ));
         }
+        self.manager().space().pool().wait_durable(snapshot.lsn())?;
         let backend = self.backend();
         let name = format!("{:08X}-{:08X}-{}", backend.pid(), backend.local_xid(), self.count_export());
         let exported = Exported { name: name.clone(), by: backend.id(), database, snapshot };

@@ -32,7 +32,7 @@ impl Gate {
     #[inline]
     pub(crate) fn pass<'a>(&self, backend: &'a Backend) -> MutexGuard<'a, Vec<(Lsn, Xid)>> {
         loop {
-            let kept = backend.snapshots.lock();
+            let kept = backend.snapshots_to_extend();
             let state = self.state.load(Ordering::SeqCst);
             if state == OPEN || !kept.is_empty() || state == DRAINING && backend.held.lock().has_relation() {
                 return kept;

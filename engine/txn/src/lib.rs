@@ -21,11 +21,13 @@
 //!
 //! `README.md` says how visibility follows from commit LSNs, and has the locking rules.
 
+mod active;
 mod backend;
 mod borrowed;
 mod changes;
 mod combo;
 mod commit_record;
+mod dependencies;
 mod exported;
 mod gate;
 mod interrupts;

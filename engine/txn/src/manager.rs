@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use redoubt_buffer::{Ceiling, Fate, Lsn, Space};
 use redoubt_error::{PgError, PgResult, code};
 
+use crate::active::Holding;
 use crate::backend::{Backend, BackendId, Backends};
 use crate::changes::{ChangeLog, NewItem};
 use crate::exported::Exported;
@@ -54,6 +55,8 @@ pub(crate) struct Inner {
     /// All transactions below have failed, or committed at or below what VDL was at some time.
     pub(crate) settled: AtomicU64,
     settling: Mutex<()>,
+    /// The last commit that changed the catalogs.
+    last_catalog_commit: AtomicU64,
     pub(crate) journal: OnceLock<Journal>,
     /// See [`TxnManager::refuse_borrowing_below`].
     pub(crate) borrowable_from: AtomicU64,
@@ -99,6 +102,7 @@ impl TxnManager {
                 next_xid: AtomicU64::new(next.get()),
                 settled: AtomicU64::new(next.get()),
                 settling: Mutex::new(()),
+                last_catalog_commit: AtomicU64::new(0),
                 journal: OnceLock::new(),
                 borrowable_from: AtomicU64::new(0),
             }),
@@ -169,7 +173,24 @@ impl TxnManager {
         Ok(self.snapshot_now(backend, command))
     }
 
+    /// As [`TxnManager::take_snapshot`], but commits that were met at rows are included without waiting for them.
+    pub(crate) fn take_dependent_snapshot(
+        &self,
+        backend: &Arc<Backend>,
+        command: CommandId,
+    ) -> PgResult<Snapshot> {
+        let dependency = backend.dependency();
+        // Catalogs are read through shared caches, which would not note what they reveal.
+        let catalogs = Lsn::new(self.inner.last_catalog_commit.load(Ordering::Acquire));
+        self.inner.space.pool().wait_durable(backend.barrier().max(catalogs.min(dependency)))?;
+        Ok(self.snapshot_including(backend, command, dependency))
+    }
+
     pub(crate) fn snapshot_now(&self, backend: &Arc<Backend>, command: CommandId) -> Snapshot {
+        self.snapshot_including(backend, command, Lsn::ZERO)
+    }
+
+    fn snapshot_including(&self, backend: &Arc<Backend>, command: CommandId, commit: Lsn) -> Snapshot {
         let inner = &self.inner;
         let shared = {
             // Registered under the same lock that a horizon looks under: it either finds this snapshot or was
@@ -178,14 +199,16 @@ impl TxnManager {
             // In this order: what was settled before VDL was read committed at or below it, and what was not
             // given out when VDL was read commits above it.
             let xmin = Xid::new(inner.settled.load(Ordering::Acquire));
-            let lsn = inner.space.pool().vdl();
+            let durable = inner.space.pool().vdl();
+            // Commits enter the table in the order of the log, so all up to `commit` are there.
+            let lsn = durable.max(commit);
             let xmax = self.next_xid();
             let directory = inner.table.directory();
             kept.push((lsn, xmin));
-            Shared { txns: inner.clone(), backend: backend.clone(), lsn, xmin, xmax, directory }
+            Shared { txns: inner.clone(), backend: backend.clone(), lsn, durable, xmin, xmax, directory }
         };
         if shared.xmin < shared.xmax {
-            inner.settle(shared.lsn, shared.xmax);
+            inner.settle(shared.durable, shared.xmax);
         }
         Snapshot::new(shared, command)
     }
@@ -200,8 +223,12 @@ impl TxnManager {
         let directory = inner.table.directory();
         // No exporter lets go meanwhile: its snapshot could have passed to a backend that was looked at before.
         let _exported = inner.exported.read();
-        inner.backends.for_each(|backend| {
-            for &(kept_lsn, kept_xmin) in backend.snapshots.lock().iter() {
+        inner.backends.for_each_active(Holding::Snapshots, |backend| {
+            let kept = backend.snapshots.lock();
+            if kept.is_empty() {
+                backend.active.clear(Holding::Snapshots);
+            }
+            for &(kept_lsn, kept_xmin) in kept.iter() {
                 lsn = lsn.min(kept_lsn);
                 xmin = xmin.min(kept_xmin);
             }
@@ -285,7 +312,7 @@ impl TxnManager {
         if let Some(XidState::Committed(lsn)) = self.inner.table.state(xid)
             && lsn > self.inner.space.pool().vdl()
         {
-            backend.depend_on(lsn);
+            backend.meet(lsn);
         }
     }
 }
@@ -303,9 +330,11 @@ impl Inner {
             self.space.raise_ceiling(Ceiling::Xid, xid.get() + CEILING_STEP)?;
         }
         self.status.ensure_page(&self.space, xid)?;
-        let settled = Xid::new(self.settled.load(Ordering::Acquire));
-        self.table
-            .make_room(xid, self.journal.get().map_or(settled, |journal| journal.held.lock().1.min(settled)));
+        if !self.table.has_room(xid) {
+            let settled = Xid::new(self.settled.load(Ordering::Acquire));
+            let for_readers = self.journal.get().map_or(settled, |journal| journal.held.lock().1);
+            self.table.make_room(xid, settled.min(for_readers));
+        }
         self.table.set_running(xid, backend);
         // A snapshot that sees the number as given out finds its state in the table.
         self.next_xid.store(xid.get() + 1, Ordering::Release);
@@ -326,6 +355,9 @@ impl Inner {
         }
         let append = |logged: Option<&NewItem<'_>>| {
             self.status.commit(&self.space, xids, time_us, !effects.locks.is_empty(), logged, |lsn| {
+                if effects.changes_catalog {
+                    self.last_catalog_commit.store(lsn.get(), Ordering::Release);
+                }
                 xids.iter().for_each(|&xid| self.table.set_committed(xid, lsn));
                 on_append(lsn);
                 if let Some(journal) = journal {

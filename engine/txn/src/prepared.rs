@@ -282,7 +282,7 @@ impl Inner {
         if record.row_locks.iter().any(|(.., mode)| *mode == RowLockMode::KeyShare) {
             // No horizon is computed meanwhile: it could look here too early and at the session too late.
             let _exported = self.exported.write();
-            backend.snapshots.lock().push((since, record.xmin));
+            backend.snapshots_to_extend().push((since, record.xmin));
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::transaction::Txn;
 use crate::xid::Xid;
 
 const SHARDS: usize = 64;
+/// Rows that share a slot of [`RowLocks::let_go`] wait for each other's commits.
+const RELEASE_SLOTS: usize = 64 * SHARDS;
 
 type Shard = FxHashMap<RowKey, Vec<Holder>>;
 
@@ -65,7 +67,7 @@ pub struct RowKey {
 /// The row locks of one instance.
 pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
-    /// By shard: the last commit that has let go of a lock in each mode. It may not be durable yet, and whoever gets past
+    /// By hash of the row: the last commit that has let go of a lock in each mode. It may not be durable yet, and whoever gets past
     /// such a lock builds on it: its rows are what the lock was there for.
     let_go: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// Locked rows in all shards; while there are none, looking costs one load.
@@ -92,7 +94,7 @@ impl Default for RowLocks {
     fn default() -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            let_go: (0..SHARDS).map(|_| Default::default()).collect(),
+            let_go: (0..RELEASE_SLOTS).map(|_| Default::default()).collect(),
             rows: AtomicUsize::new(0),
             transfers: RwLock::default(),
         }
@@ -119,7 +121,9 @@ impl RowLocks {
         }
         let is_empty = holders.is_empty();
         self.count(&mut shard, key, is_new, is_empty);
-        self.build_on(txn, key, mode);
+        if in_the_way.is_empty() {
+            self.build_on(txn, key, mode);
+        }
         in_the_way
     }
 
@@ -152,7 +156,7 @@ impl RowLocks {
         let let_go = self.let_go[place(key)].iter().zip(RowLockMode::ALL);
         let conflicting = let_go.filter(|(_, other)| other.conflicts_with(mode));
         let last = conflicting.map(|(lsn, _)| lsn.load(Ordering::Acquire)).max().unwrap_or_default();
-        txn.backend().depend_on(Lsn::new(last));
+        txn.backend().meet(Lsn::new(last));
     }
 
     /// Remembers the commit of somebody who has ended. The answer is that he has the lock no more.
@@ -276,14 +280,14 @@ impl RowLocks {
     }
 
     fn shard(&self, key: RowKey) -> MutexGuard<'_, Shard> {
-        self.shards[place(key)].lock()
+        self.shards[place(key) % SHARDS].lock()
     }
 }
 
-/// Which shard a row belongs to.
+/// A row's slot, which also decides its shard.
 fn place(key: RowKey) -> usize {
     let hash = BuildHasherDefault::<FxHasher>::default().hash_one(key);
-    (hash >> 32) as usize % SHARDS
+    (hash >> 32) as usize % RELEASE_SLOTS
 }
 
 impl Inner {

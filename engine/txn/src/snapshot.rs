@@ -30,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) txns: Arc<Inner>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
+    /// VDL when it was taken. Only a dependent snapshot has `lsn` above.
+    pub(crate) durable: Lsn,
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
     pub(crate) directory: Arc<Directory>,
@@ -106,10 +108,10 @@ impl Snapshot {
 
     /// The same snapshot for another connection.
     pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId) -> Self {
-        let Shared { lsn, xmin, xmax, .. } = *self.shared;
-        backend.snapshots.lock().push((lsn, xmin));
+        let Shared { lsn, durable, xmin, xmax, .. } = *self.shared;
+        backend.snapshots_to_extend().push((lsn, xmin));
         let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
-        Self::new(Shared { txns, backend: backend.clone(), lsn, xmin, xmax, directory }, command)
+        Self::new(Shared { txns, backend: backend.clone(), lsn, durable, xmin, xmax, directory }, command)
     }
 
     /// The transactions in `[xmin, xmax)` that it does not see and that have not failed, for
@@ -132,14 +134,35 @@ impl Snapshot {
     pub fn view(&self, xid: Xid) -> Result<View, StatusMissing> {
         if xid.is_normal() && xid < self.shared.xmax {
             return match self.shared.directory.state(xid) {
-                Some(XidState::Committed(lsn)) if lsn <= self.shared.lsn => Ok(View::Committed),
+                Some(XidState::Committed(lsn)) if lsn <= self.shared.durable => Ok(View::Committed),
+                Some(XidState::Committed(lsn)) if lsn <= self.shared.lsn => {
+                    self.shared.backend.reveal(lsn);
+                    Ok(View::Committed)
+                }
                 Some(XidState::Committed(_) | XidState::Aborted) => Ok(View::Invisible),
-                Some(XidState::Running(backend)) if backend == self.shared.backend.id() => Ok(View::Own),
+                Some(XidState::Running(backend)) if backend == self.shared.backend.id() => {
+                    Ok(self.view_of_own())
+                }
                 Some(XidState::Running(_)) => Ok(View::Invisible),
                 None => self.view_from_status(xid),
             };
         }
         if xid.is_normal() { Ok(self.view_of_later(xid)) } else { Ok(view_of_special(xid)) }
+    }
+
+    /// For whoever reads rows as of this snapshot without asking it about each: any answer may tell of all that it sees.
+    #[inline]
+    pub fn reveal_all(&self) {
+        if self.shared.lsn > self.shared.durable {
+            self.shared.backend.reveal(self.shared.lsn);
+        }
+    }
+
+    /// The transaction's own rows may be computed from those of its dependencies.
+    #[inline]
+    fn view_of_own(&self) -> View {
+        self.reveal_all();
+        View::Own
     }
 
     #[cold]
@@ -156,7 +179,7 @@ impl Snapshot {
             return View::Invisible;
         }
         match self.shared.txns.table.state(xid) {
-            Some(XidState::Running(backend)) if backend == self.shared.backend.id() => View::Own,
+            Some(XidState::Running(backend)) if backend == self.shared.backend.id() => self.view_of_own(),
             _ => View::Invisible,
         }
     }

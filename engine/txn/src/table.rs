@@ -4,7 +4,7 @@
 //! snapshot keeps the directory of its time, so that looking at a transaction costs two loads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::RwLock;
 use redoubt_buffer::Lsn;
@@ -16,6 +16,16 @@ const CHUNK_XIDS: u64 = 8192;
 /// Chunks kept after all their transactions are settled: a million transactions, 8 MiB. What falls out is
 /// read from the status pages.
 const RETAINED_CHUNKS: usize = 128;
+
+/// Copies of the directory, so that threads share neither a lock nor a reference count.
+const STRIPES: usize = 32;
+
+thread_local! {
+    static STRIPE: usize = {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES
+    };
+}
 
 /// Set in the word of a running transaction; the rest is its backend's number.
 const RUNNING: u64 = 1 << 63;
@@ -39,6 +49,8 @@ struct Chunk {
 }
 
 /// All chunks at one time.
+#[derive(Clone)]
+#[repr(align(64))]
 pub(crate) struct Directory {
     first_chunk: u64,
     chunks: Vec<Arc<Chunk>>,
@@ -71,24 +83,35 @@ impl Directory {
 
 /// The current directory.
 pub(crate) struct CommitTable {
-    current: RwLock<Arc<Directory>>,
+    stripes: Box<[Stripe]>,
 }
+
+#[repr(align(64))]
+struct Stripe(RwLock<Arc<Directory>>);
 
 impl CommitTable {
     /// A table for transactions from `first` on; those before are on the status pages.
     pub(crate) fn new(first: Xid) -> Self {
         let directory = Directory { first_chunk: first.get() / CHUNK_XIDS, chunks: vec![new_chunk()] };
-        Self { current: RwLock::new(Arc::new(directory)) }
+        Self { stripes: (0..STRIPES).map(|_| Stripe(RwLock::new(Arc::new(directory.clone())))).collect() }
+    }
+
+    fn current(&self) -> &RwLock<Arc<Directory>> {
+        &self.stripes[STRIPE.with(|stripe| *stripe)].0
+    }
+
+    pub(crate) fn has_room(&self, xid: Xid) -> bool {
+        self.current().read().word(xid).is_some()
     }
 
     /// The directory of now.
     pub(crate) fn directory(&self) -> Arc<Directory> {
-        self.current.read().clone()
+        self.current().read().clone()
     }
 
     /// Looks without keeping the directory.
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
-        self.current.read().state(xid)
+        self.current().read().state(xid)
     }
 
     /// Makes room for `xid`, the next to be given out, and drops chunks whose transactions are all below
@@ -106,7 +129,7 @@ impl CommitTable {
         chunks.push(new_chunk());
         let grown = Directory { first_chunk: now.first_chunk + drop as u64, chunks };
         assert!(grown.word(xid).is_some(), "transactions are given out in order");
-        *self.current.write() = Arc::new(grown);
+        self.stripes.iter().for_each(|stripe| *stripe.0.write() = Arc::new(grown.clone()));
     }
 
     pub(crate) fn set_running(&self, xid: Xid, backend: BackendId) {
@@ -123,7 +146,7 @@ impl CommitTable {
     }
 
     fn set(&self, xid: Xid, word: u64) {
-        let directory = self.current.read();
+        let directory = self.current().read();
         let cell = directory.word(xid).expect("running transactions are in the table");
         cell.store(word, Ordering::Release);
     }

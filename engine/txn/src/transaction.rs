@@ -287,7 +287,7 @@ impl Txn {
     }
 
     /// The snapshot for a statement that starts now: a new one, or the transaction's own under repeatable read.
-    /// Waits until what the connection has built on is durable.
+    /// It includes what the connection has built on.
     ///
     /// # Errors
     /// When this instance is fenced.
@@ -295,7 +295,7 @@ impl Txn {
         let command = self.command();
         if self.isolation() == Isolation::ReadCommitted {
             self.has_read.store(true, Ordering::Relaxed);
-            return self.txns.take_snapshot(&self.backend, command);
+            return self.txns.take_dependent_snapshot(&self.backend, command);
         }
         if let Some(snapshot) = &self.state.lock().snapshot {
             return Ok(snapshot.at_command(command));
@@ -330,12 +330,15 @@ impl Txn {
         self.has_read.store(true, Ordering::Relaxed);
     }
 
-    /// A snapshot of what is durable now, whatever the isolation level: for catalog look-ups and
+    /// A new snapshot, whatever the isolation level: for catalog look-ups and
     /// constraint checks, which must see the latest.
     ///
     /// # Errors
     /// When this instance is fenced.
     pub fn latest_snapshot(&self) -> PgResult<Snapshot> {
+        if self.isolation() == Isolation::ReadCommitted {
+            return self.txns.take_dependent_snapshot(&self.backend, self.command());
+        }
         Ok(self.txns.take_snapshot(&self.backend, self.command())?.tracked_by(self.serial()))
     }
 
@@ -346,15 +349,15 @@ impl Txn {
             && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency())
     }
 
-    /// Notes that readers' catalog caches must be invalidated when this transaction commits.
+    /// Notes that its commit changes the catalogs: readers invalidate their caches, and dependent snapshots wait for it.
     ///
     /// # Errors
     /// As [`Txn::xid`]: a change in place needs a commit record to travel with.
     pub fn note_catalog_change(&self) -> PgResult<()> {
         if self.txns.inner.journal.get().is_some() {
             self.xid()?;
-            self.backend.effects.lock().changes_catalog = true;
         }
+        self.backend.effects.lock().changes_catalog = true;
         Ok(())
     }
 
@@ -390,6 +393,21 @@ impl Txn {
     #[inline]
     pub fn depend_on(&self, xid: Xid) {
         self.txns.depend_on(&self.backend, xid);
+    }
+
+    /// Whether `xid` has a commit that is not durable, and that this connection need not see.
+    pub fn is_committing(&self, xid: Xid) -> bool {
+        let inner = &self.txns.inner;
+        matches!(inner.table.state(xid),
+            Some(XidState::Committed(lsn)) if lsn > inner.space.pool().vdl().max(self.backend.dependency()))
+    }
+
+    /// Waits until the commits that it has observed are durable: before data leaves by another way than to the client.
+    ///
+    /// # Errors
+    /// When this instance is fenced.
+    pub fn wait_for_observed(&self) -> PgResult<()> {
+        self.txns.space().pool().wait_durable(self.backend.observed())
     }
 
     /// What has become of a transaction by now.

@@ -7,7 +7,7 @@ use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, check_end, no_such_row};
 use crate::heap::page::tuple;
-use crate::tuple::Tid;
+use crate::tuple::{Tid, mask};
 
 /// About what one row lock takes in memory.
 const ROW_LOCK_BYTES: usize = 160;
@@ -41,11 +41,21 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
+        self.lock_in_queue(txn, &mut RowQueue::new(self, txn, tid, mode), mode, wait, buf)
+    }
+
+    fn lock_in_queue(
+        &self,
+        txn: &Txn,
+        queue: &mut RowQueue<'_>,
+        mode: RowLockMode,
+        wait: LockWait,
+        buf: &mut FetchBuf,
+    ) -> PgResult<TmResult> {
         redoubt_functions::memory::keep(ROW_LOCK_BYTES)?;
-        let xid = txn.xid()?;
-        let mut queue = RowQueue::new(self, txn, tid, mode);
-        let outcome = self.drive(&mut queue, wait, || {
-            let successor = self.try_lock(txn, tid, xid, mode, buf)?;
+        let (xid, tid) = (txn.xid()?, queue.tid);
+        let outcome = self.drive(queue, wait, || {
+            let successor = self.try_lock(txn, tid, xid, mode, wait, buf)?;
             // Somebody is replacing it without touching its key: the lock has to hold for what follows, too.
             match successor {
                 Some((next, maker)) => self.lock_successors(txn, next, maker, xid, mode),
@@ -72,8 +82,12 @@ impl Heap {
         buf: &mut FetchBuf,
     ) -> PgResult<LockedRow> {
         let mut at = tid;
+        // Those who queue behind us at older versions sleep until we have the row. Otherwise every commit would wake
+        // them all, only to queue again at the next version.
+        let mut led = Vec::new();
         loop {
-            let mut result = self.lock_tuple(txn, at, mode, wait, buf)?;
+            let mut queue = RowQueue::new(self, txn, at, mode);
+            let mut result = self.lock_in_queue(txn, &mut queue, mode, wait, buf)?;
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
                 result = self.newest_own(txn, at, buf)?;
             }
@@ -89,6 +103,9 @@ impl Heap {
             if !self.fetch_short(ctid, buf)? || buf.tuple().xmin() != xmax {
                 let result = TmResult::Deleted { xmax };
                 return Ok(LockedRow { result, tid: at, moved: at != tid });
+            }
+            if queue.has_followers() {
+                led.push(queue);
             }
             at = ctid;
         }
@@ -119,13 +136,22 @@ impl Heap {
         tid: Tid,
         xid: Xid,
         mode: RowLockMode,
+        wait: LockWait,
         buf: &mut FetchBuf,
     ) -> Result<Option<(Tid, Xid)>, Stop> {
         let pin = self.pin(tid.block)?;
         let page = pin.read();
         let row = tuple(&page, tid.slot).ok_or_else(|| no_such_row(tid))?;
         let keys_only = mode == RowLockMode::KeyShare;
-        check(txn, row, txn.command(), |keys_updated| keys_only && !keys_updated)?;
+        let compatible = |keys_updated: bool| keys_only && !keys_updated;
+        // Who will not wait for a lock is not to wait for a flush. In PostgreSQL the row would still be locked.
+        if wait == LockWait::NoWait
+            && !compatible(row.has(mask::KEYS_UPDATED))
+            && txn.is_committing(row.xmax())
+        {
+            return Err(Stop::Busy(vec![row.xmax()]));
+        }
+        check(txn, row, txn.command(), compatible)?;
         let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), mode);
         if !busy.is_empty() {
             return Err(Stop::Busy(busy));

@@ -77,7 +77,10 @@ pub(super) fn check(
     let own = txn.backend().id();
     match txn.state_of(stamps.xmin)? {
         XidState::Committed(_) => txn.depend_on(stamps.xmin),
-        XidState::Running(backend) if backend == own && txn.made_by(stamps.command) < command => (),
+        XidState::Running(backend) if backend == own && txn.made_by(stamps.command) < command => {
+            // Its values may be computed from those of a dependency.
+            txn.backend().meet(txn.backend().observed());
+        }
         XidState::Running(_) | XidState::Aborted => return Err(Stop::Never(TmResult::Invisible)),
     }
     if !stamps.xmax.is_valid() {
@@ -123,7 +126,7 @@ pub(super) fn check_end(
 pub(super) struct RowQueue<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
-    tid: Tid,
+    pub(super) tid: Tid,
     tag: LockTag,
     mode: LockMode,
     is_acquired: bool,
@@ -140,6 +143,11 @@ impl<'a> RowQueue<'a> {
             RowLockMode::Update => LockMode::AccessExclusive,
         };
         Self { heap, txn, tid, tag, mode, is_acquired: false }
+    }
+
+    /// Whether others queue behind this transaction, all for what it wants itself.
+    pub(super) fn has_followers(&self) -> bool {
+        self.is_acquired && self.heap.txns.locks().is_wanted_only_in(self.tag, self.mode)
     }
 
     /// Waits until `busy` have ended; false when the caller does not want to wait.

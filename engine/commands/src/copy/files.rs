@@ -30,6 +30,7 @@ pub(super) fn open_to_write(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option
         let message = "relative path not allowed for COPY to file";
         return Err(PgError::new(code::INVALID_NAME, message));
     }
+    tx.txn().wait_for_observed()?;
     create_export(name).map(Some).map_err(|error| {
         could_not_open(name, "writing", &error).hint(
             "COPY TO instructs the PostgreSQL server process to write a file. You may want a client-side \

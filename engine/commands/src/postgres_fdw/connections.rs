@@ -119,6 +119,7 @@ impl Connections {
         sql: &str,
     ) -> PgResult<Answer> {
         let (tx, user) = (scope.tx, if user == 0 { scope.facts().user_oid() } else { user });
+        tx.txn().wait_for_observed()?;
         let mapping = mapping_of(scope, server.oid, user)?;
         let info = info_of(server, &mapping);
         // Without a password, the other server would take the user for the account that this one runs as.

@@ -129,6 +129,13 @@ impl ModifyTableState {
     ) -> PgResult<bool> {
         match operation {
             CommandType::Insert => insert::insert(x, node, target),
+            CommandType::Update | CommandType::Delete if change::is_blind(node) => {
+                let txn = x.ctx.storage.txn;
+                txn.backend().change_blindly(|| match operation {
+                    CommandType::Update => self.update(x, node, target),
+                    _ => self.delete(x, node, target),
+                })
+            }
             CommandType::Update => self.update(x, node, target),
             CommandType::Delete => self.delete(x, node, target),
             CommandType::Merge | CommandType::Select => {

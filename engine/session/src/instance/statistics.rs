@@ -2,7 +2,7 @@
 
 use super::Instance;
 use crate::Lifeline;
-use crate::activity::{Activity, SharedActivity};
+use crate::activity::{Activity, Doing, SharedActivity};
 use parking_lot::MutexGuard;
 use redoubt_buffer::Usage;
 use redoubt_functions::Oid;
@@ -52,13 +52,24 @@ impl Instance {
 
     /// What each session does, in order of process id.
     pub(crate) fn activities(&self) -> Vec<(i32, Activity)> {
+        self.list_activities(true)
+    }
+
+    /// The same for those that run a statement. Idle sessions' rows are not copied.
+    pub(crate) fn running_activities(&self) -> Vec<(i32, Activity)> {
+        self.list_activities(false)
+    }
+
+    fn list_activities(&self, with_idle: bool) -> Vec<(i32, Activity)> {
         let backends = self.shared.engine.txns().backends();
         let locks: FxHashMap<_, _> = backends
             .iter()
             .filter_map(|backend| Some((backend.pid(), backend.waits_for()?.type_name())))
             .collect();
-        let mut all = Vec::from_iter(self.sessions.lock().iter().map(|(pid, session)| {
-            (*pid, session.activity.lock().seen(session.lifeline.wait_sign().get(), locks.get(pid).copied()))
+        let mut all = Vec::from_iter(self.sessions.lock().iter().filter_map(|(pid, session)| {
+            let (row, wait) = (session.activity.lock(), session.lifeline.wait_sign().get());
+            let is_wanted = with_idle || wait.is_some() || row.doing == Doing::Active;
+            is_wanted.then(|| (*pid, row.seen(wait, locks.get(pid).copied())))
         }));
         all.sort_unstable_by_key(|(pid, _)| *pid);
         all

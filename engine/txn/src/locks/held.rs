@@ -142,6 +142,10 @@ impl HeldLocks {
         self.by_tag.iter().flat_map(|(&tag, held)| fast(held).iter().map(move |mode| (tag, mode))).collect()
     }
 
+    pub(super) fn has_fast_path(&self) -> bool {
+        self.by_tag.values().any(|held| !held.modes().without(held.shared).is_empty())
+    }
+
     /// Relations and other objects that are held in ACCESS EXCLUSIVE mode.
     pub(crate) fn exclusive(&self) -> impl Iterator<Item = LockTag> {
         let held = self.by_tag.iter().filter(|(_, held)| held.modes().has(LockMode::AccessExclusive));

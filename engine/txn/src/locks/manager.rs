@@ -3,13 +3,14 @@
 use std::hash::{BuildHasher, BuildHasherDefault};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_buffer::{Lsn, blocking};
 use redoubt_error::{PgError, PgResult, code};
 use rustc_hash::{FxHashMap, FxHasher};
 
+use crate::active::Holding;
 use crate::backend::{Backend, Backends};
 use crate::interrupts::Interrupt;
 use crate::locks::deadlock::find_deadlock;
@@ -23,6 +24,8 @@ use crate::xid::Xid;
 const SHARDS: usize = 64;
 /// Counters of strong locks, by hash of the tag; sharing one costs a detour, never a mistake.
 const STRONG_SLOTS: usize = 1024;
+/// A longer wait is for a long transaction, and says nothing about contention.
+const SHORT_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) type Shard = FxHashMap<LockTag, Lock>;
 
@@ -33,6 +36,7 @@ pub struct LockManager {
     strong: Box<[StrongSlot]>,
     /// Backends waiting, or about to, for a transaction to end.
     transaction_waits: AtomicUsize,
+    short_waits: AtomicUsize,
     last_commit: AtomicU64,
 }
 
@@ -69,6 +73,7 @@ impl LockManager {
             backends,
             strong: (0..STRONG_SLOTS).map(|_| StrongSlot::default()).collect(),
             transaction_waits: AtomicUsize::new(0),
+            short_waits: AtomicUsize::new(0),
             last_commit: AtomicU64::new(0),
         }
     }
@@ -79,6 +84,18 @@ impl LockManager {
 
     pub(crate) fn note_commit(&self, lsn: Lsn) {
         self.last_commit.fetch_max(lsn.get(), Ordering::AcqRel);
+    }
+
+    /// How many backends wait for a lock and have only just begun to: a measure of contention.
+    pub fn short_waits(&self) -> usize {
+        self.short_waits.load(Ordering::Relaxed)
+    }
+
+    /// Whether some queue for `tag`, and all of them in this mode.
+    pub fn is_wanted_only_in(&self, tag: LockTag, mode: LockMode) -> bool {
+        let is_uniform =
+            |lock: &Lock| !lock.queue.is_empty() && lock.queue.iter().all(|waiter| waiter.mode == mode);
+        self.shard(tag).get(&tag).is_some_and(is_uniform)
     }
 
     /// Acquires a lock. Not to be called under a latch.
@@ -99,6 +116,7 @@ impl LockManager {
                 return Ok(LockOutcome::AlreadyHeld);
             }
             let is_fast = mode.is_weak() && tag.has_fast_path();
+            backend.active.set(Holding::FastPathLocks);
             if is_fast && self.strong_slot(tag).count.load(Ordering::SeqCst) == 0 {
                 held.acquired(tag, mode, life, false);
                 drop(held);
@@ -130,8 +148,12 @@ impl LockManager {
             let lock = shard.entry(tag).or_default();
             if is_strong {
                 // Whoever takes a weak lock from now on sees the count; whoever took one before shows it here.
-                self.backends.for_each(|other| {
-                    other.held.lock().share_weak(tag).iter().for_each(|weak| lock.grant(other, weak));
+                self.backends.for_each_active(Holding::FastPathLocks, |other| {
+                    let mut held = other.held.lock();
+                    held.share_weak(tag).iter().for_each(|weak| lock.grant(other, weak));
+                    if !held.has_fast_path() {
+                        other.active.clear(Holding::FastPathLocks);
+                    }
                 });
             }
             let granted = lock.join_queue(backend, mode);
@@ -210,9 +232,12 @@ impl LockManager {
                 log(format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms"));
             }
         };
+        backend.last_waited_in.store(backend.local_xid(), Ordering::Relaxed);
+        let mut short_until = Some(start + SHORT_WAIT);
+        self.short_waits.fetch_add(1, Ordering::Relaxed);
         let failure = blocking(|| {
             loop {
-                let until = [look, give_up].into_iter().flatten().min();
+                let until = [look, give_up, short_until].into_iter().flatten().min();
                 if backend.interrupts().wait(until, || backend.granted.load(Ordering::SeqCst)) {
                     if look.is_none() {
                         log("acquired");
@@ -223,6 +248,9 @@ impl LockManager {
                     return Some(interrupt);
                 }
                 let now = Instant::now();
+                if short_until.take_if(|at| *at <= now).is_some() {
+                    self.short_waits.fetch_sub(1, Ordering::Relaxed);
+                }
                 if give_up.is_some_and(|at| at <= now) {
                     let message = "canceling statement due to lock timeout";
                     return Some(PgError::new(code::LOCK_NOT_AVAILABLE, message));
@@ -236,6 +264,7 @@ impl LockManager {
                 }
             }
         });
+        self.short_waits.fetch_sub(usize::from(short_until.is_some()), Ordering::Relaxed);
         let Some(failure) = failure else { return Ok(()) };
         let mut shard = self.shard(tag);
         let left = shard.get_mut(&tag).is_some_and(|lock| lock.leave_queue(backend));
@@ -438,6 +467,10 @@ impl LockManager {
     /// Locks are released when a commit is appended, not when it is durable: whoever gets one depends on
     /// the commits that released it. A strong lock may follow many weak ones, so it depends on all there are.
     fn inherit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
+        // This one only orders a queue. The row itself says whose commit is built on.
+        if matches!(tag, LockTag::Tuple { .. }) {
+            return;
+        }
         let slot = self.strong_slot(tag);
         let released =
             if mode == LockMode::AccessShare { &slot.access_exclusive_lsn } else { &slot.released_lsn };

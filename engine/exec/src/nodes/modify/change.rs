@@ -305,6 +305,15 @@ impl ModifyTableState {
     }
 }
 
+/// Whether the values of a changed row can decide nothing else: neither a result, nor a trigger, nor a conflict in an index.
+pub(super) fn is_blind(node: &ModifyTable) -> bool {
+    let is_indexed = |&(attno, _): &(i16, Slot)| node.indexed.get(attno as usize - 1) == Some(&true);
+    node.operation != CommandType::Merge
+        && !node.returning
+        && !node.has_triggers()
+        && !node.assigned.iter().any(is_indexed)
+}
+
 /// The action of a foreign key finds the latest rows. Above READ COMMITTED it may only change those that the
 /// transaction sees.
 fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {

@@ -1,0 +1,91 @@
+//! Bitmaps of the backends that may hold something, so that a scan passes over idle connections 64 at a time.
+//!
+//! A backend sets its bit, and a scan that finds it empty-handed clears it. Both hold the mutex of what the bit stands for.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering, fence};
+
+/// Backends in one word of a bitmap.
+pub(crate) const WORD_BACKENDS: usize = 64;
+
+/// What a bitmap is about.
+#[derive(Clone, Copy)]
+pub(crate) enum Holding {
+    Snapshots,
+    FastPathLocks,
+}
+
+/// One word of each bitmap.
+#[derive(Default)]
+pub(crate) struct ActiveWords([AtomicU64; 2]);
+
+impl ActiveWords {
+    /// The places of the bits that are set.
+    pub(crate) fn places(&self, holding: Holding) -> impl Iterator<Item = usize> {
+        let word = self.0[holding as usize].load(Ordering::SeqCst);
+        let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
+        rests.take_while(|rest| *rest != 0).map(|rest| rest.trailing_zeros() as usize)
+    }
+}
+
+/// One backend's bits. The default is in no bitmap.
+#[derive(Default)]
+pub(crate) struct ActiveBits {
+    words: Arc<ActiveWords>,
+    mask: u64,
+}
+
+impl ActiveBits {
+    pub(crate) fn new(words: Arc<ActiveWords>, place: usize) -> Self {
+        Self { words, mask: 1 << (place % WORD_BACKENDS) }
+    }
+
+    /// Either a scan finds the bit, or the caller reads from now on what the scanner read or wrote before it began.
+    #[inline]
+    pub(crate) fn set(&self, holding: Holding) {
+        let word = &self.words.0[holding as usize];
+        if word.load(Ordering::Relaxed) & self.mask == 0 {
+            word.fetch_or(self.mask, Ordering::SeqCst);
+            fence(Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn clear(&self, holding: Holding) {
+        self.words.0[holding as usize].fetch_and(!self.mask, Ordering::SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Isolation, LockMode, LockOutcome, LockTag, LockWait, TxnManager};
+    use redoubt_buffer::{BufferPool, MemVolume, Space};
+
+    #[test]
+    fn scans_pass_over_idle_backends() {
+        let space = Space::create(&BufferPool::new(Arc::new(MemVolume::new()), 256), 1).expect("a volume");
+        let txns = TxnManager::open(Arc::new(space)).expect("opened");
+        let table = LockTag::Relation { database: 1, relation: 1 };
+        let backends = Vec::from_iter((1..=200).map(|pid| txns.connect(pid)));
+        let read = |place: usize| {
+            let txn = txns.begin(&backends[place], Isolation::RepeatableRead);
+            txn.statement_snapshot().expect("a snapshot");
+            txn.lock(table, LockMode::AccessShare, LockWait::NoWait).expect("a lock");
+            txn
+        };
+        (0..200).for_each(|place| drop(read(place)));
+        for place in [63, 64, 199] {
+            let (_reader, before) = (read(place), txns.space().pool().vdl());
+            let writer = txns.begin(&backends[0], Isolation::ReadCommitted);
+            let locked = writer.lock(table, LockMode::AccessExclusive, LockWait::NoWait);
+            assert_eq!(locked.expect("an answer"), LockOutcome::NotAvailable);
+            writer.xid().and_then(|_| writer.commit()).expect("a commit");
+            assert_eq!(txns.horizon().lsn(), before);
+            for (holding, expected) in [(Holding::Snapshots, 1), (Holding::FastPathLocks, 0)] {
+                let mut visited = 0;
+                txns.inner.backends.for_each_active(holding, |_| visited += 1);
+                assert_eq!(visited, expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Admission control. A statement that waits for a lock keeps its thread and its other locks. So while many wait,
+//! sessions that are likely to join them queue before their next transaction, where they hold neither.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// So many waits for locks are enough to keep a core busy.
+const WAITS_PER_SEAT: usize = 16;
+/// How often the head of the queue looks at their number.
+const TICK: Duration = Duration::from_millis(1);
+
+/// The queue of one server.
+#[derive(Default)]
+pub(crate) struct Admission {
+    max_waits: AtomicUsize,
+    /// How many may still pass in this tick. The mutex is fair, and its waiters are the queue.
+    credit: Mutex<usize>,
+}
+
+impl Admission {
+    pub(crate) fn set_seats(&self, seats: usize) {
+        self.max_waits.store(seats.max(2) * WAITS_PER_SEAT, Ordering::Relaxed);
+    }
+
+    /// Whether a transaction may begin without queueing.
+    pub(crate) fn is_open(&self, waits: usize) -> bool {
+        self.room(waits) > 0 && self.credit.try_lock().is_ok()
+    }
+
+    /// Queues until a transaction may begin.
+    pub(crate) async fn wait(&self, waits: impl Fn() -> usize) {
+        let mut credit = self.credit.lock().await;
+        while *credit == 0 {
+            tokio::time::sleep(TICK).await;
+            // Not all at once: those admitted reach their locks only some round trips later.
+            *credit = self.room(waits()).div_ceil(2);
+        }
+        *credit -= 1;
+    }
+
+    fn room(&self, waits: usize) -> usize {
+        self.max_waits.load(Ordering::Relaxed).saturating_sub(waits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn transactions_queue_until_the_waits_have_fallen() {
+        let (admission, waits) = (Admission::default(), Cell::new(35));
+        admission.set_seats(2);
+        assert!(admission.is_open(31) && !admission.is_open(32));
+        let mut first = std::pin::pin!(admission.wait(|| waits.replace(waits.get() - 1)));
+        assert!(first.as_mut().now_or_never().is_none());
+        assert!(!admission.is_open(0), "nobody overtakes");
+        first.await;
+        assert_eq!(waits.get(), 30);
+        assert!(admission.is_open(30));
+    }
+}
