@@ -278,7 +278,7 @@ impl Instance {
         self.durability.hasten(lsn);
     }
 
-    /// How many sessions have just begun to wait for locks.
+    /// How many sessions wait for locks in queues that move.
     pub fn short_lock_waits(&self) -> usize {
         self.shared.engine.txns().locks().short_waits()
     }

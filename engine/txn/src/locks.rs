@@ -4,6 +4,7 @@
 //! every statement takes, stay with the backend (its "fast path"): they cost one uncontended mutex and touch
 //! nothing shared until somebody wants a lock that conflicts with them.
 
+mod contention;
 mod deadlock;
 mod held;
 mod manager;

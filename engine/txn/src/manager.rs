@@ -20,12 +20,17 @@ use crate::rowlocks::RowLocks;
 use crate::serializable::{Graph, Serial};
 use crate::snapshot::{Horizon, Shared, Snapshot};
 use crate::status::{StatusLog, StatusMissing};
-use crate::table::{CommitTable, XidState};
+use crate::table::{CHUNK_XIDS, CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
 /// Numbers that are made safe to use by one record; so many are lost in a crash.
 const CEILING_STEP: u64 = 8192;
+/// Numbers that are made assignable at once. They share a status page and a chunk of the table.
+const ASSIGNABLE_STEP: u64 = 256;
+const _: () = assert!(
+    crate::status::PAGE_XIDS.is_multiple_of(ASSIGNABLE_STEP) && CHUNK_XIDS.is_multiple_of(ASSIGNABLE_STEP)
+);
 /// How far a snapshot moves the settled mark at most, so that none pays for all.
 const SETTLE_STEPS: usize = 1024;
 /// Between the Unix epoch and PostgreSQL's, 2000-01-01.
@@ -48,8 +53,10 @@ pub(crate) struct Inner {
     pub(crate) conflicts: Mutex<Graph>,
     pub(crate) prepared: PreparedTransactions,
     pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
-    /// Held while a number is given out.
-    pub(crate) assigning: Mutex<()>,
+    /// Numbers below this are under the ceiling, and have a status page and room in the table.
+    assignable: AtomicU64,
+    /// Held while that is raised.
+    extending: Mutex<()>,
     pub(crate) changes: ChangeLog,
     pub(crate) next_xid: AtomicU64,
     /// All transactions below have failed, or committed at or below what VDL was at some time.
@@ -98,7 +105,8 @@ impl TxnManager {
                 conflicts: Mutex::default(),
                 prepared: PreparedTransactions::default(),
                 exported: parking_lot::RwLock::default(),
-                assigning: Mutex::new(()),
+                assignable: AtomicU64::new(0),
+                extending: Mutex::new(()),
                 next_xid: AtomicU64::new(next.get()),
                 settled: AtomicU64::new(next.get()),
                 settling: Mutex::new(()),
@@ -324,21 +332,35 @@ impl Inner {
             let message = "cannot assign TransactionIds during recovery";
             return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
         }
-        let _turn = self.assigning.lock();
-        let xid = Xid::new(self.next_xid.load(Ordering::Relaxed));
+        loop {
+            let next = self.next_xid.load(Ordering::Acquire);
+            if next >= self.assignable.load(Ordering::Acquire) {
+                self.extend_assignable()?;
+                continue;
+            }
+            let is_ours = self.table.claim(Xid::new(next), backend);
+            // A snapshot that sees the number as given out finds its state in the table. Losers do not wait for the winner.
+            self.next_xid.fetch_max(next + 1, Ordering::AcqRel);
+            if is_ours {
+                return Ok(Xid::new(next));
+            }
+        }
+    }
+
+    #[cold]
+    fn extend_assignable(&self) -> PgResult<()> {
+        let _turn = self.extending.lock();
+        let xid = Xid::new(self.next_xid.load(Ordering::Acquire));
         if xid.get() >= self.space.ceiling(Ceiling::Xid) {
             self.space.raise_ceiling(Ceiling::Xid, xid.get() + CEILING_STEP)?;
         }
         self.status.ensure_page(&self.space, xid)?;
-        if !self.table.has_room(xid) {
-            let settled = Xid::new(self.settled.load(Ordering::Acquire));
-            let for_readers = self.journal.get().map_or(settled, |journal| journal.held.lock().1);
-            self.table.make_room(xid, settled.min(for_readers));
-        }
-        self.table.set_running(xid, backend);
-        // A snapshot that sees the number as given out finds its state in the table.
-        self.next_xid.store(xid.get() + 1, Ordering::Release);
-        Ok(xid)
+        let settled = Xid::new(self.settled.load(Ordering::Acquire));
+        let for_readers = self.journal.get().map_or(settled, |journal| journal.held.lock().1);
+        self.table.make_room(xid, settled.min(for_readers));
+        let end = (xid.get() + 1).next_multiple_of(ASSIGNABLE_STEP).min(self.space.ceiling(Ceiling::Xid));
+        self.assignable.store(end, Ordering::Release);
+        Ok(())
     }
 
     /// Commits `xids` (sorted): their status bits, one record, and the table and `on_append` told before it can be durable.

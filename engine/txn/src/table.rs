@@ -12,7 +12,7 @@ use redoubt_buffer::Lsn;
 use crate::backend::BackendId;
 use crate::xid::Xid;
 
-const CHUNK_XIDS: u64 = 8192;
+pub(crate) const CHUNK_XIDS: u64 = 8192;
 /// Chunks kept after all their transactions are settled: a million transactions, 8 MiB. What falls out is
 /// read from the status pages.
 const RETAINED_CHUNKS: usize = 128;
@@ -100,10 +100,6 @@ impl CommitTable {
         &self.stripes[STRIPE.with(|stripe| *stripe)].0
     }
 
-    pub(crate) fn has_room(&self, xid: Xid) -> bool {
-        self.current().read().word(xid).is_some()
-    }
-
     /// The directory of now.
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.current().read().clone()
@@ -130,6 +126,14 @@ impl CommitTable {
         let grown = Directory { first_chunk: now.first_chunk + drop as u64, chunks };
         assert!(grown.word(xid).is_some(), "transactions are given out in order");
         self.stripes.iter().for_each(|stripe| *stripe.0.write() = Arc::new(grown.clone()));
+    }
+
+    /// Enters `xid` as running, unless somebody else has taken the number.
+    pub(crate) fn claim(&self, xid: Xid, backend: BackendId) -> bool {
+        let running = RUNNING | u64::from(backend.get());
+        let take =
+            |word: &AtomicU64| word.compare_exchange(0, running, Ordering::AcqRel, Ordering::Acquire).is_ok();
+        self.current().read().word(xid).is_some_and(take)
     }
 
     pub(crate) fn set_running(&self, xid: Xid, backend: BackendId) {

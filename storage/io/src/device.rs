@@ -189,6 +189,7 @@ pub trait Storage {
 
     /// Runs a future to its end on this thread, by the executor that the devices need. Logs and page files are
     /// opened and used by what runs here; control files, names and removal work under any executor.
+    /// The future must share nothing with thread-locals, as [`crate::lend_thread`] may poll it elsewhere.
     ///
     /// # Errors
     /// When the system refuses what the executor needs.

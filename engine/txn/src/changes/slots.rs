@@ -179,8 +179,8 @@ impl HeldSlot {
     /// Those of waiting for a lock; what the volume says.
     pub fn start(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
         let (txns, pool) = (&self.txns, self.txns.space().pool());
-        // Whoever gets a number after this turn knows of the slot.
-        drop(txns.inner.assigning.lock());
+        // Whoever gets a number after this knows of the slot: both write the counter.
+        txns.inner.next_xid.fetch_add(0, std::sync::atomic::Ordering::AcqRel);
         for xid in (txns.settled().get()..txns.next_xid().get()).map(Xid::new) {
             txns.wait_for(backend, xid)?;
             txns.depend_on(backend, xid);

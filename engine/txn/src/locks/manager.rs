@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_buffer::{Lsn, blocking};
@@ -13,6 +13,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 use crate::active::Holding;
 use crate::backend::{Backend, Backends};
 use crate::interrupts::Interrupt;
+use crate::locks::contention::Contention;
 use crate::locks::deadlock::find_deadlock;
 use crate::locks::held::Released;
 use crate::locks::shard::{Lock, start_waiting};
@@ -24,8 +25,6 @@ use crate::xid::Xid;
 const SHARDS: usize = 64;
 /// Counters of strong locks, by hash of the tag; sharing one costs a detour, never a mistake.
 const STRONG_SLOTS: usize = 1024;
-/// A longer wait is for a long transaction, and says nothing about contention.
-const SHORT_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) type Shard = FxHashMap<LockTag, Lock>;
 
@@ -36,7 +35,7 @@ pub struct LockManager {
     strong: Box<[StrongSlot]>,
     /// Backends waiting, or about to, for a transaction to end.
     transaction_waits: AtomicUsize,
-    short_waits: AtomicUsize,
+    contention: Contention,
     last_commit: AtomicU64,
 }
 
@@ -73,7 +72,7 @@ impl LockManager {
             backends,
             strong: (0..STRONG_SLOTS).map(|_| StrongSlot::default()).collect(),
             transaction_waits: AtomicUsize::new(0),
-            short_waits: AtomicUsize::new(0),
+            contention: Contention::default(),
             last_commit: AtomicU64::new(0),
         }
     }
@@ -86,9 +85,9 @@ impl LockManager {
         self.last_commit.fetch_max(lsn.get(), Ordering::AcqRel);
     }
 
-    /// How many backends wait for a lock and have only just begun to: a measure of contention.
+    /// How many backends wait for a lock in a queue that moves: a measure of contention.
     pub fn short_waits(&self) -> usize {
-        self.short_waits.load(Ordering::Relaxed)
+        self.contention.waiting()
     }
 
     /// Whether some queue for `tag`, and all of them in this mode.
@@ -233,11 +232,10 @@ impl LockManager {
             }
         };
         backend.last_waited_in.store(backend.local_xid(), Ordering::Relaxed);
-        let mut short_until = Some(start + SHORT_WAIT);
-        self.short_waits.fetch_add(1, Ordering::Relaxed);
+        let mut counted = self.contention.count(start);
         let failure = blocking(|| {
             loop {
-                let until = [look, give_up, short_until].into_iter().flatten().min();
+                let until = [look, give_up, counted.review_at].into_iter().flatten().min();
                 if backend.interrupts().wait(until, || backend.granted.load(Ordering::SeqCst)) {
                     if look.is_none() {
                         log("acquired");
@@ -248,9 +246,7 @@ impl LockManager {
                     return Some(interrupt);
                 }
                 let now = Instant::now();
-                if short_until.take_if(|at| *at <= now).is_some() {
-                    self.short_waits.fetch_sub(1, Ordering::Relaxed);
-                }
+                counted.review(now);
                 if give_up.is_some_and(|at| at <= now) {
                     let message = "canceling statement due to lock timeout";
                     return Some(PgError::new(code::LOCK_NOT_AVAILABLE, message));
@@ -264,7 +260,6 @@ impl LockManager {
                 }
             }
         });
-        self.short_waits.fetch_sub(usize::from(short_until.is_some()), Ordering::Relaxed);
         let Some(failure) = failure else { return Ok(()) };
         let mut shard = self.shard(tag);
         let left = shard.get_mut(&tag).is_some_and(|lock| lock.leave_queue(backend));

@@ -71,6 +71,23 @@ fn a_borrowed_snapshot_counts_until_its_time_is_given_up() {
 }
 
 #[test]
+fn numbers_are_given_out_once_and_without_gaps() {
+    let txns = open(&MemVolume::new());
+    let first = txns.next_xid().get();
+    let take = || {
+        let backend = txns.connect(1);
+        Vec::from_iter(
+            (0..10_000).map(|_| txns.begin(&backend, Isolation::ReadCommitted).xid().unwrap().get()),
+        )
+    };
+    let mut all =
+        thread::scope(|scope| [(); 4].map(|()| scope.spawn(take)).map(|taker| taker.join().unwrap()))
+            .concat();
+    all.sort_unstable();
+    assert!(all.into_iter().eq(first..first + 40_000));
+}
+
+#[test]
 fn a_connection_waits_for_what_it_has_built_on() {
     let volume = MemVolume::new();
     let txns = open(&volume);

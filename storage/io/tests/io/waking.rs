@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{FutureExt, try_join_all};
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{Device, DiskStorage, IoBuf, LogDevice, Storage, Watch};
+use redoubt_io::{Device, DiskStorage, IoBuf, LogDevice, Storage, Watch, lend_thread};
 
 use crate::disk::devices;
 
@@ -221,5 +221,38 @@ fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
             dropped.iter().all(|byte| *byte <= 1) && awaited.iter().all(|byte| *byte == 2)
         });
         assert_eq!(checked, Some(true), "{device:?}");
+    }
+}
+
+#[test]
+fn threads_that_are_lent_write_and_lose_no_wake() {
+    for device in devices() {
+        let ended = drive(device, move |storage| async move {
+            let log = storage.open_log("log", 4096).await.expect("a log");
+            let (own, mut rounds, mut elsewhere) = (thread::current().id(), 0_usize, 0);
+            let lenders = [(); 2].map(|()| {
+                let (send, wakers) = mpsc::channel::<Waker>();
+                thread::spawn(move || wakers.into_iter().for_each(|waker| lend_thread(|| waker.wake())));
+                send
+            });
+            while rounds < 100 || device == Device::IoUring && elsewhere < 10 {
+                rounds += 1;
+                let mut is_sent = false;
+                poll_fn(|context| {
+                    if std::mem::replace(&mut is_sent, true) {
+                        return Poll::Ready(());
+                    }
+                    let some = &lenders[..=rounds % 2];
+                    some.iter().for_each(|lender| lender.send(context.waker().clone()).expect("it waits"));
+                    Poll::Pending
+                })
+                .await;
+                let bytes = [rounds as u8; 4096];
+                log.write_at_and_flush(0, IoBuf::from_slice(&bytes)).await.expect("written");
+                elsewhere += usize::from(thread::current().id() != own);
+                assert_eq!(log.read_at(0, 4096).await.expect("read")[..], bytes);
+            }
+        });
+        ended.unwrap_or_else(|| panic!("{device:?} loses a wake, or never uses a thread that is lent"));
     }
 }

@@ -1,0 +1,79 @@
+//! How many backends wait in queues that move. Admission control goes by this number.
+//!
+//! Those behind a long transaction do not count: holding others back would not shorten their wait.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+/// A wait stops counting when no other has ended for so long,
+const STANDSTILL: Duration = Duration::from_millis(100);
+/// or when it has lasted so long.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Contention {
+    waiting: AtomicUsize,
+    ended: AtomicUsize,
+}
+
+/// One backend's wait.
+pub(super) struct CountedWait<'a> {
+    contention: &'a Contention,
+    start: Instant,
+    ended_before: usize,
+    /// When [`CountedWait::review`] is due; none once it has stopped counting.
+    pub(super) review_at: Option<Instant>,
+}
+
+impl Contention {
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count(&self, start: Instant) -> CountedWait<'_> {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let ended_before = self.ended.load(Ordering::Relaxed);
+        CountedWait { contention: self, start, ended_before, review_at: Some(start + STANDSTILL) }
+    }
+}
+
+impl CountedWait<'_> {
+    pub(super) fn review(&mut self, now: Instant) {
+        if self.review_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let (ended, waited) = (self.contention.ended.load(Ordering::Relaxed), now - self.start);
+        if std::mem::replace(&mut self.ended_before, ended) != ended && waited < MAX_WAIT {
+            // Ever more seldom, as each review wakes a thread.
+            self.review_at = Some((now + waited).min(self.start + MAX_WAIT));
+        } else {
+            self.contention.waiting.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for CountedWait<'_> {
+    fn drop(&mut self) {
+        self.contention.ended.fetch_add(1, Ordering::Relaxed);
+        self.contention.waiting.fetch_sub(usize::from(self.review_at.is_some()), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_counts_while_others_end_and_not_for_ever() {
+        let (contention, start) = (Contention::default(), Instant::now());
+        for (others_end, after, counted) in
+            [(true, STANDSTILL, 1), (false, STANDSTILL, 0), (true, MAX_WAIT, 0)]
+        {
+            let mut wait = contention.count(start);
+            drop(others_end.then(|| contention.count(start)));
+            wait.review(start + after);
+            assert_eq!(contention.waiting(), counted);
+        }
+        assert_eq!(contention.waiting(), 0);
+    }
+}
