@@ -133,7 +133,7 @@ sqlsmith: build
 
 bench: build
 	@tools/install-client
-	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
+	@ulimit -n "$$(ulimit -Hn)"; REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
 	    $(if $(ONLY),--only $(ONLY),$(if $(QUICK),--tpch 0.01,--sustained 120 --io-methods 60 --kill-after-seconds 10,60,300 --tpch 0.1,1 --readers --repair 2048)) $(BENCH)
 
 MINUTES ?= 30

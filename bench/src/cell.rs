@@ -18,7 +18,35 @@ const SYSBENCH: [&str; 9] = [
     "bulk_insert",
 ];
 
-/// One of pgbench's built-in loads, or one of sysbench's.
+/// The loads in `bench/loads`.
+pub const SCRIPTED: [&str; 3] = ["tpcc", "queue", "hot-row"];
+
+/// So many clients are given to Redoubt only. PostgreSQL's processes would not fit a small machine's memory.
+pub const CROWD: u32 = 5000;
+
+/// The cells of `--only headline`, over which the geometric mean is taken.
+pub const HEADLINE: [Cell; 8] = [
+    Cell::prepared(Load::Tpcb, 1),
+    Cell::prepared(Load::Tpcb, 8),
+    Cell::prepared(Load::Tpcb, 64),
+    Cell::prepared(Load::Tpcb, 500),
+    Cell::prepared(Load::Select, 8),
+    Cell::prepared(Load::Sysbench("oltp_read_only"), 8),
+    Cell::prepared(Load::Sysbench("oltp_read_write"), 8),
+    Cell::prepared(Load::Sysbench("oltp_write_only"), 64),
+];
+
+/// Those of `--only contended`. TPC-B with 64 clients is what the crowd is compared with.
+const CONTENDED: [Cell; 6] = [
+    Cell::prepared(Load::Scripted("tpcc"), 8),
+    Cell::prepared(Load::Scripted("queue"), 8),
+    Cell::prepared(Load::Scripted("hot-row"), 8),
+    Cell::prepared(Load::Scripted("hot-row"), 64),
+    Cell::prepared(Load::Tpcb, 64),
+    Cell::prepared(Load::Tpcb, CROWD),
+];
+
+/// One of pgbench's built-in loads, of sysbench's, or of ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
     /// `tpcb-like`: five statements in a transaction.
@@ -29,6 +57,8 @@ pub enum Load {
     Select,
     /// One of sysbench's scripts.
     Sysbench(&'static str),
+    /// One of [`SCRIPTED`].
+    Scripted(&'static str),
 }
 
 impl Load {
@@ -38,7 +68,7 @@ impl Load {
             Load::Tpcb => "tpcb",
             Load::SimpleUpdate => "simple-update",
             Load::Select => "select",
-            Load::Sysbench(script) => script,
+            Load::Sysbench(script) | Load::Scripted(script) => script,
         }
     }
 
@@ -48,7 +78,7 @@ impl Load {
             Load::Tpcb => "tpcb-like",
             Load::SimpleUpdate => "simple-update",
             Load::Select => "select-only",
-            Load::Sysbench(script) => script,
+            Load::Sysbench(script) | Load::Scripted(script) => script,
         }
     }
 }
@@ -86,6 +116,12 @@ pub struct Cell {
     pub clients: u32,
     /// Sessions that are open besides, and idle.
     pub idle: u32,
+}
+
+impl Cell {
+    const fn prepared(load: Load, clients: u32) -> Cell {
+        Cell { load, protocol: Protocol::Prepared, clients, idle: 0 }
+    }
 }
 
 impl fmt::Display for Cell {
@@ -164,9 +200,19 @@ impl Plan {
             let load = Load::Sysbench(script);
             cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: 0 });
         }
+        for cell in HEADLINE.into_iter().chain(CONTENDED) {
+            if !self.quick && !cells.contains(&cell) {
+                cells.push(cell);
+            }
+        }
         let named = |cell: &Cell| {
             let name = format!("{cell}/");
-            words.is_empty() || words.iter().any(|word| name.contains(&format!("{word}/")))
+            words.is_empty()
+                || words.iter().any(|word| match word.as_str() {
+                    "headline" => HEADLINE.contains(cell),
+                    "contended" => CONTENDED.contains(cell),
+                    _ => name.contains(&format!("{word}/")),
+                })
         };
         cells.retain(named);
         cells
@@ -197,7 +243,8 @@ mod tests {
         check(false, &["select/prepared/8+2000idle"], "select/prepared/8+2000idle");
         check(false, &["oltp_delete", "bulk_insert"], "oltp_delete/prepared/8 bulk_insert/prepared/8");
         check(true, &["nothing"], "");
-        assert_eq!(Plan::new(false, None, None, None, &[]).cells(&[]).len(), 47);
+        assert_eq!(Plan::new(false, None, None, None, &[]).cells(&[]).len(), 55);
+        assert_eq!(Plan::new(false, None, None, None, &[]).cells(&["headline".into()]).len(), 8);
         assert_eq!(Plan::new(true, None, None, None, &[]).cells(&["pg-single".into()]).len(), 9);
     }
 }

@@ -24,12 +24,13 @@ mod repair;
 mod report;
 mod results;
 mod scenarios;
+mod scripted;
 mod sustained;
 mod sysbench;
 mod tpch;
 mod tpch_queries;
 
-use cell::{Cell, Load, Plan};
+use cell::{CROWD, Cell, Load, Plan, SCRIPTED};
 use clap::Parser;
 use measurement::Measurement;
 use peer::{Peer, PeerName};
@@ -49,7 +50,8 @@ struct Arguments {
     #[arg(long)]
     quick: bool,
     /// Only cells and peers with one of these words in their names, separated by commas: `tpcb/simple/8`,
-    /// `select`, `redoubt-embedded`. Peers that are not named take part if no peer is. The scenarios `archive`,
+    /// `select`, `redoubt-embedded`; or the sets of cells `headline` and `contended`.
+    /// Peers that are not named take part if no peer is. The scenarios `archive`,
     /// `costs`, `readers` and `serverless` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
@@ -162,13 +164,19 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         }
         let seconds = pgbench::load(&suite, peer, plan.scale)?;
         results.note_load(peer, seconds)?;
+        for load in
+            SCRIPTED.into_iter().filter(|load| cells.iter().any(|cell| cell.load == Load::Scripted(load)))
+        {
+            scripted::set_up(&suite, peer, load)?;
+        }
     }
-    measure_cells(&suite, sysbench.as_ref(), &plan, &cells, &mut peers, &mut results)?;
+    measure_cells(&suite, sysbench.as_ref(), &plan, &cells, &peers, &mut results)?;
     measure_recoveries(&suite, &plan, &mut peers, &mut results)?;
     workloads.iter().try_for_each(|workload| {
         analytics::run(&suite, &mut peers, workload, arguments.readers, &mut results)
     })?;
     println!("{}", report::table(&results));
+    print!("{}", report::summary(&results));
     results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
     results.write_charts()?;
     println!("results: {}", results.path().display());
@@ -262,15 +270,17 @@ fn measure_cells(
     sysbench: Option<&Sysbench>,
     plan: &Plan,
     cells: &[Cell],
-    peers: &mut [Peer],
+    peers: &[Peer],
     results: &mut Results,
 ) -> Result<(), String> {
     let total = plan.rounds as usize * cells.len() * peers.len();
     let (mut done, mut measured_now, started) = (0, 0, Instant::now());
     for round in 0..plan.rounds {
         for cell in cells {
-            for peer in peers.iter_mut() {
-                if !results.has(cell, round, peer.name) {
+            // Each round begins with another peer, so that none always runs beside what the same other has left to do.
+            for peer in peers.iter().cycle().skip(round as usize).take(peers.len()) {
+                let takes_part = cell.clients < CROWD || peer.name.is_redoubt();
+                if takes_part && !results.has(cell, round, peer.name) {
                     let progress = report::progress(done, total, measured_now, started.elapsed());
                     eprint!("\r\x1b[K{progress}  round {} {cell} {}", round + 1, peer.name);
                     let measured = Measurement::take(suite, sysbench, peer, cell, plan.seconds)?;

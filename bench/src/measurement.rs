@@ -112,6 +112,10 @@ impl Measurement {
         let peak_memory_kb = watcher.join().map_err(|_| "the watcher of memory died".to_string())?;
         drop(idle);
         let log_after = peer.log_bytes(suite)?;
+        let run = run.and_then(|run| match cell.load {
+            Load::Scripted(load) => crate::scripted::check(suite, peer, load).map(|()| run),
+            _ => Ok(run),
+        });
         let (run, trouble) = match run {
             Ok(run) => (run, None),
             Err(trouble) => (Run { failed: 1, ..Run::default() }, Some(trouble)),

@@ -1,6 +1,6 @@
 //! Running pgbench, and reading what it says.
 
-use crate::cell::Cell;
+use crate::cell::{Cell, Load};
 use crate::figures::percentile;
 use crate::measurement::Run;
 use crate::peer::{Peer, output_of};
@@ -19,10 +19,16 @@ pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
 
 /// Runs a cell for some seconds. Latencies are taken from pgbench's own log of every transaction.
 pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run, String> {
+    let script = match cell.load {
+        Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
+        load => ["-b".into(), load.script().into()],
+    };
+    // pgbench's time includes connecting, and every client should get to several transactions.
+    let seconds = seconds.max(cell.clients / 250);
     let directory = redoubt_conformance::scratch_dir("pgbench");
     let prefix = directory.join("log");
     let mut command = suite.program("pgbench");
-    command.args(["-n", "-b", cell.load.script(), "-M", cell.protocol.as_str()]);
+    command.args(script).args(["-n", "-M", cell.protocol.as_str()]);
     command.args(["-c", &cell.clients.to_string(), "-j", "2", "-T", &seconds.to_string()]);
     command.arg("-l").arg(format!("--log-prefix={}", prefix.display())).args(connection(peer));
     let said = output_of(&mut command);

@@ -55,7 +55,7 @@ impl Redoubt {
     /// Settings that are not the defaults.
     pub fn settings(&self) -> Vec<String> {
         let mut settings = vec![
-            "max_connections=2200".to_string(),
+            "max_connections=5200".to_string(),
             format!("redoubt.metrics_address=127.0.0.1:{}", self.metrics_port),
             format!("unix_socket_directories={}", self.home.display()),
         ];

@@ -1,6 +1,7 @@
 //! The table at the end, and the line that shows how far a run is.
 
 use crate::analytics::Answered;
+use crate::cell::HEADLINE;
 use crate::figures::Spread;
 use crate::measurement::Measurement;
 use crate::peer::PeerName;
@@ -89,6 +90,32 @@ pub fn table(results: &Results) -> String {
     }
     let _written = writeln!(out, "failed transactions: {}", results.failed());
     out
+}
+
+/// A Markdown table of one process of ours beside one PostgreSQL, with the geometric mean if all headline cells have run.
+pub fn summary(results: &Results) -> String {
+    let peers = [PeerName::PgSingle, PeerName::Embedded];
+    let against = |cell: &str| results.ratio(cell, peers[1], peers[0], |m| m.tps);
+    let row = |cell: &String| {
+        let both = |figure: fn(&Measurement) -> f64| {
+            peers.map(|peer| results.spread(cell, peer, figure).map_or(0.0, |spread| spread.median))
+        };
+        let ([theirs, ours], [their_us, our_us]) = (both(|m| m.tps), both(|m| m.cpu_us_per_transaction));
+        let ratio = ratio(Some(against(cell)?));
+        Some(format!("| {cell} | {theirs:.0} | {ours:.0} | {ratio} | {their_us:.0}; {our_us:.0} |\n"))
+    };
+    let mut rows: String = results.cells().iter().filter_map(row).collect();
+    if rows.is_empty() {
+        return rows;
+    }
+    let product: Option<f64> = HEADLINE.iter().map(|cell| Some(against(&cell.to_string())?.median)).product();
+    if let Some(mean) = product.map(|product| product.powf(1.0 / HEADLINE.len() as f64)) {
+        rows += &format!("| geometric mean of the headline cells | | | {mean:.2} | |\n");
+    }
+    format!(
+        "| cell | PostgreSQL, tps | Redoubt | ratio (least-greatest) | processor us a transaction |\n\
+         |---|---|---|---|---|\n{rows}\n"
+    )
 }
 
 /// A Markdown table with a column for each pass: the median seconds of each query. Then what was wrong or refused.

@@ -2,6 +2,7 @@
 
 mod authentication;
 mod caches;
+mod contention;
 mod deployment;
 mod devices;
 mod documents;

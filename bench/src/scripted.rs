@@ -1,0 +1,35 @@
+//! The loads in `bench/loads`. Each has `setup.sql` for psql, `transaction.sql` for pgbench, and `check.sql`, whose rows
+//! name what is inconsistent.
+
+use crate::peer::{Peer, output_of};
+use redoubt_conformance::{Suite, project_path, shown};
+
+/// Makes the tables of a load. pgbench's own are there already.
+pub fn set_up(suite: &Suite, peer: &Peer, load: &str) -> Result<(), String> {
+    psql(suite, peer, load, "setup").map(drop)
+}
+
+/// What makes pgbench run it.
+pub fn pgbench_arguments(suite: &Suite, peer: &Peer, load: &str) -> Result<[String; 2], String> {
+    Ok([format!("--file={}", file(load, "transaction")), format!("--scale={}", scale(suite, peer)?)])
+}
+
+/// Fails if its tables are inconsistent.
+pub fn check(suite: &Suite, peer: &Peer, load: &str) -> Result<(), String> {
+    let broken = psql(suite, peer, load, "check")?;
+    if broken.is_empty() { Ok(()) } else { Err(broken) }
+}
+
+fn psql(suite: &Suite, peer: &Peer, load: &str, part: &str) -> Result<String, String> {
+    let mut psql = suite.program("psql");
+    psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-v", &format!("scale={}", scale(suite, peer)?)]);
+    output_of(psql.args(["-f", &file(load, part)]).args(peer.address()))
+}
+
+fn scale(suite: &Suite, peer: &Peer) -> Result<String, String> {
+    peer.sql(suite, "SELECT count(*) FROM pgbench_branches")
+}
+
+fn file(load: &str, part: &str) -> String {
+    shown(&project_path(&format!("bench/loads/{load}/{part}.sql")))
+}

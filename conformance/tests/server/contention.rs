@@ -1,0 +1,37 @@
+//! Many sessions on the same rows.
+
+use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{Server, pgbench, project_path, scratch_dir, unused_port};
+use std::process::Command;
+
+/// More clients than admission lets wait for locks on a few cores.
+#[test]
+fn contended_loads_stay_consistent() {
+    let server = Server::start_with(
+        &scratch_dir("contention").join("data"),
+        unused_port(),
+        &["-c", "max_connections=200"],
+    );
+    for load in ["hot-row", "queue"] {
+        let path = |part: &str| project_path(&format!("bench/loads/{load}/{part}.sql"));
+        let run = |part| server.psql(&std::fs::read_to_string(path(part)).expect("a script"));
+        run("setup");
+        let mut clients = Command::new(pgbench());
+        clients.args(["-n", "-M", "prepared", "-c", "100", "-t", "6", "-h", "127.0.0.1", "-U", "postgres"]);
+        clients.args(["-p", &server.port.to_string(), "-f"]).arg(path("transaction")).arg("postgres");
+        let output = clients.output().expect("pgbench runs");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("processed: 600/600"), "{output:?}");
+        assert_eq!(run("check"), "");
+    }
+}
+
+#[test]
+fn connections_may_outnumber_the_soft_limit_of_open_files() {
+    let (dir, port) = (scratch_dir("open-files").join("data"), unused_port());
+    let (start, mut shell) =
+        (Server::command(&dir, port, &["-c", "max_connections=200"]), Command::new("sh"));
+    shell.args(["-c", "ulimit -Sn 128 && exec \"$@\"", "sh"]).arg(start.get_program()).args(start.get_args());
+    let server = Server::start_by(shell, &dir, port);
+    let _open = Vec::from_iter((0..150).map(|_| RawClient::session(port)));
+    assert_eq!(server.psql("SELECT 1"), "1");
+}
