@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    LSN_ALLOCATION_LIMIT, Membership, Message, NodeId, StoredLayout, SurveyCore, VolumeCounters,
+    LSN_ALLOCATION_LIMIT, Member, Membership, Message, NodeId, StoredLayout, SurveyCore, VolumeCounters,
     VolumeLayout, Zone,
 };
 
@@ -185,12 +185,61 @@ fn restore(
     Ok(())
 }
 
-/// A node that has gained its first segment since was added, and one that has lost its last was drained.
+/// A node that has gained its first segment since was added, and one that has lost its last was drained. An earlier
+/// restore may have rewritten some of the groups already, so every zone is also given the nodes that a group needs.
 fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
     fn holders<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()
     }
     let (before, now) = (holders(stored.groups.iter().flatten()), holders(layout.groups.iter()));
     let kept = stored.active.iter().filter(|node| now.contains(node) || !before.contains(node));
-    kept.chain(now.difference(&before).filter(|node| !stored.active.contains(node))).copied().collect()
+    let mut active: Vec<_> = kept.copied().collect();
+    let mut members: Vec<_> =
+        layout.groups.iter().flat_map(|group| group.members().iter().map(move |m| (group, m))).collect();
+    members.sort_by_key(|(_, member)| std::cmp::Reverse(member.segment));
+    let (kept_count, first_unknown) = (active.len(), stored.counters.next_segment);
+    for (group, &Member { segment, node, zone, .. }) in members {
+        let needed = group
+            .members()
+            .iter()
+            .filter(|m| m.zone == zone && group.alternatives()[0].write.names(m.segment));
+        let is_short = active.iter().filter(|(_, of)| *of == zone).count() < needed.count();
+        let is_new = segment.get() >= first_unknown || !before.contains(&(node, zone));
+        if (is_new || is_short) && !active.contains(&(node, zone)) {
+            active.push((node, zone));
+        }
+    }
+    active[kept_count..].sort();
+    active
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_page::{Lsn, MembershipEpoch};
+    use redoubt_protocol::{SegmentId, VolumeId};
+
+    #[test]
+    fn a_restore_that_was_cut_short_leaves_no_zone_short() {
+        let (zone, join_point) = (Zone::new(0), Lsn::ZERO);
+        let group = |members: [(u16, u64); 2]| {
+            let members = members.map(|(node, id)| Member {
+                segment: SegmentId::new(id),
+                node: NodeId::new(node),
+                zone,
+                join_point,
+            });
+            Arc::new(Membership::uniform(MembershipEpoch::new(1), members.into()).expect("a group"))
+        };
+        let nodes = |ids: [u16; 2]| ids.map(|id| (NodeId::new(id), zone)).to_vec();
+        // Node 7 has replaced node 2, and the key of group 0 says so already.
+        for next_segment in [5, 20] {
+            let counters = VolumeCounters { next_segment, ..VolumeCounters::NONE };
+            let groups = vec![group([(1, 1), (7, 10)]), group([(1, 3), (7, 11)])];
+            let keys = vec![Some(groups[0].clone()), Some(group([(1, 3), (2, 4)]))];
+            let stored = StoredLayout { counters, active: nodes([1, 2]), groups: keys };
+            let layout = VolumeLayout { volume: VolumeId::new([1; 16]), segment_pages: 1, counters, groups };
+            assert_eq!(active_nodes(&stored, &layout), nodes([1, 7]));
+        }
+    }
 }

@@ -74,10 +74,15 @@ impl Placement {
     /// # Errors
     /// When the volume is not in its zone, or the metadata store fails.
     pub fn add(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
-        Self::change(metadata, |nodes| {
+        let add = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
+            if nodes.iter().all(|(_, other)| *other != zone) {
+                return Err(VolumeError::ZoneTooSmall);
+            }
             nodes.retain(|(known, _)| *known != node);
             nodes.push((node, zone));
-        })
+            Ok(())
+        };
+        change_volume(metadata, add).map(drop)
     }
 
     /// Has the writer move a node's segments to others of its zone.
@@ -85,20 +90,13 @@ impl Placement {
     /// # Errors
     /// When too few would be left there, or the metadata store fails.
     pub fn drain(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
-        Self::change(metadata, |nodes| nodes.retain(|(known, _)| *known != node))
-    }
-
-    fn change(
-        metadata: &dyn MetadataStore,
-        change: impl Fn(&mut Vec<(NodeId, Zone)>),
-    ) -> Result<(), VolumeError> {
-        let checked = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
-            change(nodes);
-            let is_whole =
-                |zone| nodes.iter().filter(|(_, other)| other == zone).count() >= SEGMENTS_PER_ZONE;
-            if nodes.iter().all(|(_, zone)| is_whole(zone)) { Ok(()) } else { Err(VolumeError::ZoneTooSmall) }
+        let drain = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
+            let Some(at) = nodes.iter().position(|(known, _)| *known == node) else { return Ok(()) };
+            let (_, zone) = nodes.remove(at);
+            let left = nodes.iter().filter(|(_, other)| *other == zone).count();
+            if left >= SEGMENTS_PER_ZONE { Ok(()) } else { Err(VolumeError::ZoneTooSmall) }
         };
-        change_volume(metadata, checked).map(drop)
+        change_volume(metadata, drain).map(drop)
     }
 
     /// The nodes of a zone, the emptiest first.

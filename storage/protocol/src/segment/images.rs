@@ -90,7 +90,9 @@ impl SegmentCore {
         if let Err(reason) = self.admit_fill(ask.epochs, ask.source) {
             return self.refuse(from, RequestId::new(0), reason);
         }
-        let is_known = ask.at <= self.persisted.vdl && ask.pg_tail <= ask.at.min(self.links.scl());
+        // In an idle group the point may be a later VDL than this segment has heard of.
+        let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.at };
+        let is_known = needed <= self.persisted.vdl && ask.pg_tail <= ask.at.min(self.links.scl());
         // The read floor is no matter: what a page was as of this point is known for as long as no image passes it.
         let is_served = ask.at >= self.coalesced.max(self.collected);
         let is_here = ask.at > Lsn::ZERO && self.durable.pages().contains(&ask.first_page.get());
@@ -162,7 +164,7 @@ impl SegmentCore {
         let Some(receiving) = self.receiving.as_mut().filter(is_shared) else { return false };
         let sources = &mut receiving.sources;
         match sources.contains(offer.from) {
-            false if offer.at >= receiving.at => sources.add(offer.from, from),
+            false if offer.pg_tail >= receiving.pg_tail => sources.add(offer.from, from),
             true if sources.all().len() == 1 => return false,
             true if offer.at != receiving.at => sources.remove(offer.from),
             _ => {}

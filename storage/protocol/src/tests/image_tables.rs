@@ -67,7 +67,12 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
 #[test]
 fn peers_share_the_pages_and_take_over_from_a_silent_one() {
     let of_helper = |at, first_page, next_page| match images_of(first_page, next_page) {
-        Message::Images(images) => Message::Images(Images { from: SegmentId::new(4), at: lsn(at), ..images }),
+        Message::Images(images) => Message::Images(Images {
+            from: SegmentId::new(4),
+            at: lsn(at),
+            pg_tail: lsn(at).min(images.pg_tail),
+            ..images
+        }),
         other => other,
     };
     let mut core = segment();
@@ -75,9 +80,9 @@ fn peers_share_the_pages_and_take_over_from_a_silent_one() {
     core.on_images_staged();
     said(&mut core);
     assert_eq!((core.image_invitations().len(), core.image_invitations().len()), (4, 0));
-    core.on_message(WRITER, of_helper(39, 0, Some(20)));
+    core.on_message(WRITER, of_helper(29, 0, Some(20)));
     check(&mut core, "");
-    core.on_message(WRITER, of_helper(45, 0, Some(20)));
+    core.on_message(WRITER, of_helper(35, 0, Some(20)));
     check(&mut core, "ask@1 0..60 at 40");
     core.on_message(WRITER, of_helper(40, 60, None));
     check(&mut core, "stage 8192, ask@1 0..40 at 40");
