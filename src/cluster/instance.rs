@@ -154,7 +154,14 @@ impl Run {
 
     fn assemble(&self, front: Front, engine: &Arc<Engine>, catalog: Arc<Catalog>) -> Result<Server> {
         let durability = Box::new(Leased { state: self.state.clone(), commits: OnceLock::new() });
-        let server = front.assemble(&self.start, &self.home, engine, catalog, durability)?;
+        let server = front.assemble(
+            &self.start,
+            &self.home,
+            self.state.written.clone(),
+            engine,
+            catalog,
+            durability,
+        )?;
         server.instance.join_cluster(self.state.clone());
         server.instance.share_queries(self.state.clone(), program::VERSION);
         self.state.server.get_or_init(|| (server.instance.clone(), server.host.clone()));

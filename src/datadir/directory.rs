@@ -7,6 +7,7 @@
 //! DIR/configuration.json  its copy of the cluster's configuration (`shared_config`)
 //! DIR/keys/             with encryption at rest: the nodes' key, encrypted
 //! DIR/pgsql_tmp/        what statements hold back: files without names, nothing of it durable
+//! DIR/file_cache/       pages that the buffer pool has dropped, and their index
 //! DIR/prewarm           which pages were cached: a hint for the next start
 //! DIR/archive/          the archive, unless it is kept elsewhere
 //! DIR/archive_location  where it was last kept: a hint for ctl backup and restore

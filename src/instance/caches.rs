@@ -3,33 +3,57 @@
 //! `DIR/prewarm` lists the pages that were cached, as lines `FIRST COUNT`. It is a hint: it is never flushed, and
 //! whatever it says, pages come from the volume.
 
+mod file;
+mod saved_index;
+
 use crate::datadir::settings;
 use redoubt_buffer::{Access, BufferPool};
-use redoubt_page::{PAGE_BYTES, PageId};
+use redoubt_client::Volume;
+use redoubt_page::PageId;
 use redoubt_session::settings::{Parameter, Settings};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fs, io};
 
-/// Unless it is set, the file cache is no larger than this: its index takes a 160th of it in memory.
-const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// The first connections have storage to themselves for so long.
 const WARM_AFTER: Duration = Duration::from_millis(500);
 const SAVE_EVERY: Duration = Duration::from_secs(30);
 pub(crate) const PAGES_TOGETHER: usize = 64;
 
-/// Warms the caches, then keeps the list of their pages up to date, for the last time when it is dropped.
-pub(crate) struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
+/// The threads that record what is cached, for the last time when this is dropped.
+pub(crate) struct Caches {
+    _prewarm: Prewarm,
+    _file: Option<file::Saving>,
+}
 
-/// Gives the pool its file cache, and begins to warm it.
-pub(crate) fn start(pool: &BufferPool, directory: &Path, settings: &Settings) -> io::Result<Prewarm> {
+/// Warms the caches, then keeps the list of their pages up to date.
+struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
+
+/// Gives the pool its file cache, and begins to warm it. `written` is there once this is the writer.
+pub(crate) fn start(
+    pool: &BufferPool,
+    written: Arc<OnceLock<Volume>>,
+    directory: &Path,
+    settings: &Settings,
+) -> io::Result<Caches> {
     keep_read_floor_moving(pool.clone())?;
-    let file_pages = add_file_cache(pool, directory, settings).unwrap_or_else(|error| {
+    let file = file::start(pool, written, directory, settings).unwrap_or_else(|error| {
         tracing::warn!(%error, "there is no file cache");
-        0
+        None
     });
+    let file_pages = file.as_ref().map_or(0, |file| file.capacity_pages);
+    Ok(Caches { _prewarm: prewarm(pool, file_pages, directory, settings)?, _file: file })
+}
+
+fn prewarm(
+    pool: &BufferPool,
+    file_pages: usize,
+    directory: &Path,
+    settings: &Settings,
+) -> io::Result<Prewarm> {
     if !settings.bool(Parameter::Prewarm) {
         return Ok(Prewarm(None));
     }
@@ -43,22 +67,6 @@ pub(crate) fn start(pool: &BufferPool, directory: &Path, settings: &Settings) ->
     let thread =
         thread::Builder::new().name("redoubt-prewarm".into()).spawn(move || warmer.run(room_pages))?;
     Ok(Prewarm(Some((keep, thread))))
-}
-
-/// Returns its size in pages. The file has no name, so that nothing of it outlives the process.
-fn add_file_cache(pool: &BufferPool, directory: &Path, settings: &Settings) -> io::Result<usize> {
-    let bytes = match u64::try_from(settings.int(Parameter::FileCacheSize)) {
-        Ok(size_kb) => size_kb * 1024,
-        Err(_) => {
-            let disk = rustix::fs::statvfs(directory)?;
-            (disk.f_bavail / 10).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_BYTES)
-        }
-    };
-    let pages = bytes as usize / PAGE_BYTES;
-    if pages > 0 {
-        pool.set_file_cache(tempfile::tempfile_in(directory)?, pages);
-    }
-    Ok(pages)
 }
 
 impl Drop for Prewarm {

@@ -73,7 +73,7 @@ pub(crate) struct Server {
     _reloads: std::sync::mpsc::Sender<()>,
     engine: Arc<Engine>,
     front: Front,
-    _prewarm: caches::Prewarm,
+    _caches: caches::Caches,
     _capacity: Option<std::sync::mpsc::Sender<()>>,
 }
 
@@ -112,17 +112,19 @@ impl Front {
         Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
     }
 
-    /// Puts sessions over an engine, whose local files are in `caches`.
+    /// Puts sessions over an engine, whose local files are in `caches`. `written` is there once this is the writer.
     pub(crate) fn assemble(
         self,
         start: &Start,
         caches: &Path,
+        written: Arc<OnceLock<Volume>>,
         engine: &Arc<Engine>,
         catalog: Arc<Catalog>,
         durability: Box<dyn Durability>,
     ) -> Result<Server> {
         engine.pool().check_redo(checks_redo(&self.settings));
-        let _prewarm = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
+        let _caches =
+            caches::start(engine.pool(), written, caches, &self.settings).map_err(Error::Threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.start_sampling().map_err(Error::Threads)?;
         instance.start_renewing_columns().map_err(Error::Threads)?;
@@ -141,7 +143,7 @@ impl Front {
             host,
             engine: engine.clone(),
             front: self,
-            _prewarm,
+            _caches,
         })
     }
 }

@@ -104,7 +104,8 @@ fn serve(
     let engine = open_engine(&volume, &front.settings)?;
     prepare_catalogs(start, found, mode, &engine)?;
     let durability = Box::new(GroupCommit::new(volume.clone()));
-    let server = front.assemble(start, &start.directory, &engine, Catalog::new(), durability)?;
+    let written = Arc::new(volume.clone().into());
+    let server = front.assemble(start, &start.directory, written, &engine, Catalog::new(), durability)?;
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
     let (host, upgrades) =
         (server.host.clone(), serve_upgrades(start.clone(), home, volume.volume_epoch().get()));

@@ -4,7 +4,6 @@
 //! or below the durable end (storage.md, Reading). See the README for the locking rules.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -22,6 +21,7 @@ use crate::volume::PageVolume;
 use crate::{Count, Wait};
 
 mod clock;
+mod file;
 mod filtered;
 mod replay;
 mod unread;
@@ -176,17 +176,6 @@ impl BufferPool {
         BufferPool { inner }
     }
 
-    /// Keeps up to so many of the pages that are dropped from now on in a file, whose contents do not matter.
-    ///
-    /// # Panics
-    /// When it has a file cache already.
-    pub fn set_file_cache(&self, file: File, capacity_pages: usize) {
-        assert!(
-            self.inner.file_cache.set(FileCache::new(file, capacity_pages)).is_ok(),
-            "a pool has one file cache"
-        );
-    }
-
     /// About how many pages it keeps.
     pub fn capacity_pages(&self) -> usize {
         self.inner.shards.len() * self.inner.shard_capacity.load(Ordering::Relaxed)
@@ -298,7 +287,7 @@ impl BufferPool {
     /// Whether a page can be had without asking storage.
     fn is_local(&self, id: PageId) -> bool {
         self.shard(id).table.read().places.contains_key(&id)
-            || self.inner.file_cache.get().is_some_and(|cache| cache.contains(id))
+            || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
 
     /// A backtrack has made the space allocator forget which pages below this one have had records.

@@ -45,6 +45,7 @@ pub(super) fn assemble(
     let server = front.assemble(
         start,
         &start.directory,
+        Arc::default(),
         &engine,
         catalog.clone(),
         Box::new(Shown(following.clone())),

@@ -86,6 +86,11 @@ impl DiskFull {
             && (unacked_bytes < LOW_UNACKED_BYTES || self.low_at.is_none_or(|at| at.elapsed() > LOW_FOR))
     }
 
+    /// Whether a node has lately said that its disk is full, or nearly so.
+    pub(crate) fn is_short(&self) -> bool {
+        self.since.is_some() || self.low_at.is_some_and(|at| at.elapsed() <= LOW_FOR)
+    }
+
     /// This thread needs the log to become durable up to `lsn`.
     pub(crate) fn note_need(&mut self, lsn: Lsn) {
         if FreeingSpace::is_active() && self.freeing.is_none_or(|(known, _)| known < lsn) {

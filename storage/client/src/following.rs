@@ -127,6 +127,11 @@ impl Follower {
         lsn <= writer.vdl() && !writer.history().is_voided(lsn)
     }
 
+    /// Whether a node's disk is full, or nearly so. What is discarded above the read floor frees no space.
+    pub fn is_disk_short(&self) -> bool {
+        self.core.writing.lock().disk_full.is_short()
+    }
+
     /// The cluster's metadata, for what a follower must know under the next writer.
     pub fn metadata(&self) -> &dyn MetadataStore {
         &*self.core.metadata

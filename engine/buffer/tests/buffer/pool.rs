@@ -240,7 +240,11 @@ fn add_one(pool: &BufferPool, id: PageId) {
 /// A small pool of counters over a file cache.
 fn pool_with_file(file: &File, file_pages: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
     let pool = pool_of(&MemVolume::new(), 8);
-    pool.set_file_cache(file.try_clone().expect("a descriptor"), file_pages);
+    pool.set_file_cache(
+        redoubt_crypto::ScratchFile::new(file.try_clone().expect("a descriptor"), 8192),
+        file_pages,
+        &[],
+    );
     let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
     ids.iter().for_each(|id| make_counter(&pool, *id));
     pool.drop_unpinned();

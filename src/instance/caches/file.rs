@@ -1,0 +1,198 @@
+//! The folder `file_cache`, which one writer leaves to the next.
+//!
+//! A saved index counts only for the writer that directly follows its own, on the same volume. That one reads the log since
+//! the index was saved, and forgets the pages in it. At any doubt the cache starts empty.
+
+use super::saved_index::SavedIndex;
+use crate::error::Result;
+use redoubt_buffer::BufferPool;
+use redoubt_client::{Follower, Volume};
+use redoubt_crypto::{Cipher, KEY_BYTES, ScratchFile, TRAILER_BYTES};
+use redoubt_page::{Lsn, PAGE_BYTES, PageId, records};
+use redoubt_session::settings::{Parameter, Settings};
+use rustix::fs::FallocateFlags;
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+const FOLDER: &str = "file_cache";
+/// In the cluster's metadata: the token of the last writer that saved an index. It tells a volume from its copies.
+const TOKEN_KEY: &str = "file-cache";
+/// Unless it is set, the file cache is no larger than this: its index takes a 140th of it in memory.
+const MAX_DEFAULT_BYTES: u64 = 16 << 30;
+/// Between two saves is a second, and one more for so many pages. So saves write at most 240 kB a second.
+const PAGES_PER_SECOND: usize = 10_000;
+/// How long a server that stops waits for the last save.
+const STOP_LIMIT: Duration = Duration::from_secs(1);
+
+/// Has the index saved for the last time when it is dropped.
+pub(super) struct Saving {
+    pub(super) capacity_pages: usize,
+    stop: mpsc::Sender<mpsc::Sender<()>>,
+}
+
+impl Drop for Saving {
+    fn drop(&mut self) {
+        let (done, wait) = mpsc::channel();
+        drop(self.stop.send(done));
+        let _done_or_late = wait.recv_timeout(STOP_LIMIT);
+    }
+}
+
+/// Gives the pool its file cache, unless that is turned off.
+pub(super) fn start(
+    pool: &BufferPool,
+    written: Arc<OnceLock<Volume>>,
+    directory: &Path,
+    settings: &Settings,
+) -> Result<Option<Saving>> {
+    let (folder, size_kb) = (directory.join(FOLDER), settings.int(Parameter::FileCacheSize));
+    let (mut token, mut key) = ([0; 8], [0; KEY_BYTES]);
+    getrandom::fill(&mut token).and(getrandom::fill(&mut key)).map_err(|error| error.to_string())?;
+    let (token, path) = (u64::from_le_bytes(token), |token: u64| folder.join(format!("pages-{token:016x}")));
+    let saved = written
+        .get()
+        .filter(|_| size_kb != 0)
+        .and_then(|volume| SavedIndex::read(&folder).filter(|saved| is_predecessor(saved, volume)))
+        .filter(|saved| fs::rename(path(saved.token), path(token)).is_ok());
+    for entry in
+        fs::read_dir(&folder).into_iter().flatten().flatten().filter(|entry| entry.path() != path(token))
+    {
+        let _tried_at_the_next_start = fs::remove_file(entry.path());
+    }
+    let capacity_pages =
+        capacity_bytes(size_kb.try_into().ok(), directory, &path(token))? as usize / PAGE_BYTES;
+    if size_kb == 0 {
+        return Ok(None);
+    }
+    fs::create_dir_all(&folder)?;
+    let file =
+        File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path(token))?;
+    let (key, since, pages) =
+        saved.map_or((key, None, Vec::new()), |saved| (saved.key, Some(saved.lsn), saved.pages));
+    let blocks = pages.iter().map(|page| page.block.saturating_add(1)).max().unwrap_or(0);
+    file.set_len(blocks.min(capacity_pages as u64) * block_bytes())?;
+    let cipher = redoubt_crypto::is_on().then(|| Cipher::new(key));
+    pool.set_file_cache(
+        ScratchFile::with_cipher(file.try_clone()?, PAGE_BYTES, cipher),
+        capacity_pages,
+        &pages,
+    );
+    let (saver, (stop, stopped)) = (
+        Saver { pool: pool.clone(), written, folder, file, key, token, is_token_stored: false },
+        mpsc::channel(),
+    );
+    std::thread::Builder::new().name("redoubt-cache".into()).spawn(move || saver.run(since, &stopped))?;
+    Ok(Some(Saving { capacity_pages, stop }))
+}
+
+fn capacity_bytes(size_kb: Option<u64>, directory: &Path, pages: &Path) -> io::Result<u64> {
+    let (disk, own_bytes) =
+        (rustix::fs::statvfs(directory)?, pages.metadata().map_or(0, |file| file.blocks() * 512));
+    let tenth = disk.f_bavail.saturating_mul(disk.f_frsize) / 10 + own_bytes / 10;
+    Ok(size_kb.map_or(tenth.min(MAX_DEFAULT_BYTES), |size_kb| size_kb * 1024))
+}
+
+fn block_bytes() -> u64 {
+    (PAGE_BYTES + if redoubt_crypto::is_on() { TRAILER_BYTES } else { 0 }) as u64
+}
+
+/// Whether the writer before this one saved it, and the volume has not gone back since, as a snapshot of its disk does.
+fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
+    let log = volume.follow(0, || ());
+    saved.epoch.checked_add(1) == Some(volume.volume_epoch().get())
+        && log.is_durable(saved.pages.iter().map(|page| page.lsn).fold(saved.lsn, Lsn::max))
+        && log
+            .metadata()
+            .read(TOKEN_KEY)
+            .ok()
+            .flatten()
+            .is_some_and(|token| token.value == saved.token.to_string().as_bytes())
+}
+
+/// The last record of each page that has one above `after`; nothing if the nodes do not give them all.
+fn changes_since(volume: &Volume, mut after: Lsn) -> Option<HashMap<PageId, Lsn>> {
+    let (log, mut changes) = (volume.follow(0, || ()), HashMap::new());
+    log.wait_for_appended().ok()?;
+    let end = volume.vdl();
+    while after < end {
+        let stretch = log.records(after, end).ok()??;
+        for record in records(&stretch.records) {
+            let record = record.ok()?;
+            changes.insert(record.page_id(), record.lsn());
+        }
+        after = stretch.upto;
+    }
+    Some(changes)
+}
+
+struct Saver {
+    pool: BufferPool,
+    written: Arc<OnceLock<Volume>>,
+    folder: PathBuf,
+    file: File,
+    key: [u8; KEY_BYTES],
+    token: u64,
+    is_token_stored: bool,
+}
+
+impl Saver {
+    fn run(mut self, since: Option<Lsn>, stop: &mpsc::Receiver<mpsc::Sender<()>>) {
+        if let Some((volume, since)) = self.written.get().zip(since) {
+            let changes = changes_since(volume, since);
+            let is_current =
+                |id, lsn| changes.as_ref().is_some_and(|last| last.get(&id).is_none_or(|last| *last == lsn));
+            let pages = self.pool.verify_file_cache(&is_current);
+            tracing::info!(pages, "the file cache is verified");
+        }
+        let (mut saved, mut pause, mut was_failing) = (None, Duration::ZERO, false);
+        loop {
+            let stopping = stop.recv_timeout(pause);
+            let stats = self.pool.stats();
+            let state = Some((self.pool.vdl(), stats.pages_dropped, self.pool.is_replaying()));
+            if saved != state && stats.file_pages > 0 {
+                let done = self.save();
+                if let (Err(error), false) = (&done, std::mem::replace(&mut was_failing, done.is_err())) {
+                    tracing::warn!(%error, "the file cache's index was not saved");
+                }
+                saved = state.filter(|_| done.is_ok());
+            }
+            if !matches!(stopping, Err(RecvTimeoutError::Timeout)) {
+                return;
+            }
+            self.punch_holes();
+            pause = Duration::from_secs(1 + (stats.file_pages / PAGES_PER_SECOND) as u64);
+        }
+    }
+
+    fn save(&mut self) -> Result<()> {
+        let Some(volume) = self.written.get().filter(|_| !self.pool.is_replaying()) else { return Ok(()) };
+        if !self.is_token_stored {
+            store_token(&volume.follow(0, || ()), self.token).map_err(io::Error::other)?;
+            self.is_token_stored = true;
+        }
+        let ((lsn, pages), epoch) = (self.pool.checkpoint_file_cache(), volume.volume_epoch().get());
+        Ok(SavedIndex { key: self.key, token: self.token, epoch, lsn, pages }.write(&self.folder)?)
+    }
+
+    /// Gives back the space of pages that were forgotten, such as those of a dropped table.
+    fn punch_holes(&self) {
+        let mut blocks = self.pool.take_free_file_blocks();
+        blocks.sort_unstable();
+        for run in blocks.chunk_by(|a, b| a + 1 == *b) {
+            let (flags, bytes) = (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, block_bytes());
+            let _unsupported =
+                rustix::fs::fallocate(&self.file, flags, run[0] * bytes, run.len() as u64 * bytes);
+        }
+    }
+}
+
+fn store_token(log: &Follower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
+    let revision = log.metadata().read(TOKEN_KEY)?.map(|stored| stored.revision);
+    log.metadata().compare_and_set(TOKEN_KEY, revision, token.to_string().as_bytes())
+}

@@ -1,0 +1,66 @@
+//! The file cache's index on disk. Numbers are little-endian. With encryption, all of it is under the master key.
+//!
+//! ```text
+//! "RdCache1", the key of the pages, then as u64: token, volume epoch, LSN, and block, page and LSN of each page; CRC-32C
+//! ```
+
+use redoubt_buffer::CachedPage;
+use redoubt_crypto::{KEY_BYTES, MasterKeys};
+use redoubt_page::{Lsn, PageId};
+use std::path::Path;
+use std::{fs, io};
+
+const MAGIC: &[u8] = b"RdCache1";
+const FILE: &str = "index";
+
+pub(super) struct SavedIndex {
+    pub(super) key: [u8; KEY_BYTES],
+    /// Random for each process. It names the file of pages, and the writer has put it into the cluster's metadata.
+    pub(super) token: u64,
+    pub(super) epoch: u64,
+    /// None of the pages lacks a record up to here.
+    pub(super) lsn: Lsn,
+    pub(super) pages: Vec<CachedPage>,
+}
+
+impl SavedIndex {
+    /// Nothing if it is missing, damaged, or under another key.
+    pub(super) fn read(folder: &Path) -> Option<Self> {
+        let mut bytes = fs::read(folder.join(FILE)).ok()?;
+        if redoubt_crypto::is_on() {
+            bytes = MasterKeys::get().ok()?.decrypt(MAGIC, &bytes).ok()?;
+        }
+        let (body, _) =
+            bytes.split_last_chunk().filter(|(body, sum)| crc32c::crc32c(body).to_le_bytes() == **sum)?;
+        let (key, rest) = body.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let mut triples =
+            rest.as_chunks::<8>().0.as_chunks::<3>().0.iter().map(|triple| triple.map(u64::from_le_bytes));
+        let [token, epoch, lsn] = triples.next()?;
+        let page = |[block, id, lsn]: [u64; 3]| {
+            Some(CachedPage { block, id: PageId::try_new(id)?, lsn: Lsn::new(lsn) })
+        };
+        Some(Self {
+            key: *key,
+            token,
+            epoch,
+            lsn: Lsn::new(lsn),
+            pages: triples.map(page).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Nothing is flushed: an older index is as true as this one, and a torn one is none.
+    pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
+        let pages = self.pages.iter().flat_map(|page| [page.block, page.id.get(), page.lsn.get()]);
+        let mut bytes = [MAGIC, &self.key].concat();
+        bytes.extend(
+            [self.token, self.epoch, self.lsn.get()].into_iter().chain(pages).flat_map(u64::to_le_bytes),
+        );
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        if redoubt_crypto::is_on() {
+            bytes = MasterKeys::get().map_err(io::Error::other)?.encrypt(MAGIC, &bytes);
+        }
+        let unfinished = folder.join(FILE).with_extension("tmp");
+        fs::write(&unfinished, bytes)?;
+        fs::rename(unfinished, folder.join(FILE))
+    }
+}
