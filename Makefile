@@ -54,7 +54,7 @@ run:
 	@echo "  psql -h 127.0.0.1 -p $(PORT) -U postgres"
 	@$(if $(CONSOLE),echo "  console: http://$(CONSOLE)/")
 	@echo
-	@exec $(BIN) start -D $(DATA) -p $(PORT) -c redoubt.console_address=$(CONSOLE)
+	@exec $(BIN) start -D $(DATA) --init-archive -p $(PORT) -c redoubt.console_address=$(CONSOLE)
 
 try:
 	@tools/install-client

@@ -60,8 +60,14 @@ fn carry_out(place: &str, request: Request) -> Result<Value> {
             return Err("the clone's directory must be an absolute path".into());
         }
         Request::Clone { directory } => {
-            let at =
-                cloning::run(place, &RecoveryTarget::Log(Target::Latest), &directory, Mode::Embedded, None)?;
+            let at = cloning::run(
+                place,
+                &RecoveryTarget::Log(Target::Latest),
+                &directory,
+                Mode::Embedded,
+                None,
+                false,
+            )?;
             json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
         }
     })

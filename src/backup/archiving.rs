@@ -90,7 +90,7 @@ fn new_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
     // What is pinned is measured in the archiver's buffers, which never fill to the last byte.
     let limit_bytes =
         (bytes(Parameter::ArchiveBuffers) / 8 * 7).min(bytes(Parameter::LogSize) / LOG_PER_PINNED);
-    LogPin::start(volume, limit_bytes).map_err(Error::Threads)
+    LogPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::Threads)
 }
 
 /// Begins to archive, if the settings say so. For the writer, once its volume holds a database.

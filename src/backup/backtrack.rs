@@ -8,12 +8,15 @@ use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory::Mode;
 use crate::error::Result;
 use crate::progress;
-use redoubt_archive::{Archiver, Request, Stop, Target};
+use redoubt_archive::{Archiver, Backtrack, Request, Stop, Target};
 use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::settings::Settings;
 use std::path::Path;
+
+/// Holds the log before the target, sorted by pages.
+const SCRATCH: &str = "backtrack.tmp";
 
 /// What a backtrack has done.
 pub(crate) struct Backtracked {
@@ -36,6 +39,7 @@ pub(crate) fn run(
         volume.inherit(&cloning::opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
         let report = go(place, target, volume, &archiver);
+        let _absent = std::fs::remove_dir_all(dir.join(SCRATCH));
         archiver.stop(stop);
         report
     })
@@ -49,12 +53,19 @@ fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver
         RecoveryTarget::Snapshot(name) => Target::Lsn(archive.snapshot(name)?.catalog.end()),
         RecoveryTarget::Log(target) => target.clone(),
     };
-    let mut past = restore::read(&archive, &archive.plan(&target)?.sparse(), Path::new(place))?;
+    let (plan, scratch) = (archive.plan(&target)?, Path::new(place).join(SCRATCH));
+    let backtrack = progress::show("reading", |progress| {
+        Backtrack::read(&archive, &plan, restore::commit_time, volume.vdl(), &scratch, progress)
+    })?;
+    let mut afterwards = backtrack.past.page(control)?;
+    restore::check(&backtrack.past.manifest(), &afterwards)?;
     let mut meanwhile = volume.read_page(control, present)?;
     let (origin, touched_pages) =
         (backtrack_origin(&meanwhile)?.unwrap_or(present), pages_in_use(&meanwhile));
     note_backtrack(&mut meanwhile, Some(origin), touched_pages);
-    note_backtrack(past.page(control)?, None, touched_pages);
-    let pages = progress::show("writing", |progress| past.put_back(volume, archiver, &meanwhile, progress))?;
-    Ok(Backtracked { pages, to: AsOf::new(past.lsn, past.last_commit), from: origin })
+    note_backtrack(&mut afterwards, None, touched_pages);
+    let pages = progress::show("writing", |progress| {
+        backtrack.put_back(volume, archiver, &meanwhile, afterwards, progress)
+    })?;
+    Ok(Backtracked { pages, to: cloning::describe(&backtrack.past), from: origin })
 }

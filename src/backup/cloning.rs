@@ -85,9 +85,10 @@ pub(crate) fn run(
     directory: &Path,
     mode: Mode,
     joining: Option<&Joining>,
+    is_on_demand: bool,
 ) -> Result<AsOf> {
     restore::make_directory(from, target, directory, mode, joining, |archive, plan, dir, mode| {
-        let origin = begin(archive, plan, dir)?;
+        let origin = begin(archive, &plan.clone().on_demand(is_on_demand), dir)?;
         // Its first base backup would take the space that it has saved.
         config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
@@ -133,14 +134,22 @@ pub(crate) fn wish_detached(dir: &Path) -> Result<()> {
     StateStore::of(dir)?.set(&State::Detaching { error: None })
 }
 
-/// For a writer: detaches its volume when that is wished.
+/// For a writer: completes its origin, and detaches its volume when that is wished.
 pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) =
         (volume.clone(), pool.clone(), dir.join(ORIGIN), StateStore::of(dir)?);
     let attend = move || {
+        let mut is_fetched = volume.origin_lsn().is_none();
         while volume.ended().is_none() {
             match store.get() {
                 Ok(State::Detached) => return,
+                Ok(State::Attached) if !is_fetched => match fetch_rest(&origin) {
+                    Ok(()) => is_fetched = true,
+                    Err(error) => {
+                        tracing::warn!(%error, "the clone still needs its parent's archive");
+                        thread::park_timeout(RETRY_AFTER);
+                    }
+                },
                 Ok(State::Attached) | Err(_) => thread::park_timeout(LOOK),
                 Ok(State::Detaching { .. }) => {
                     if let Err(error) =
@@ -157,8 +166,16 @@ pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<(
     thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::Threads)
 }
 
+fn fetch_rest(origin: &Path) -> Result<()> {
+    if Origin::fetch_rest(origin)? {
+        tracing::info!("the clone no longer needs its parent's archive");
+    }
+    Ok(())
+}
+
 fn take_over(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {
     if volume.origin_lsn().is_some() {
+        fetch_rest(origin)?;
         let (end, mut last) = (pages_in_use(&pool.pin(PageId::new(0))?.read()), Lsn::ZERO);
         for first in (0..end).step_by(PAGES_TOGETHER) {
             let ids: Vec<_> = (first..end).take(PAGES_TOGETHER).map(PageId::new).collect();

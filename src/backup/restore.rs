@@ -145,7 +145,7 @@ pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Re
 }
 
 /// The volume at a plan's target, if an engine can open that.
-pub(crate) fn read<'a>(archive: &'a Archive, plan: &Plan, scratch: &Path) -> Result<Restored<'a>> {
+fn read<'a>(archive: &'a Archive, plan: &Plan, scratch: &Path) -> Result<Restored<'a>> {
     let mut past =
         progress::show("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
     check(&past.manifest.clone(), past.page(PageId::new(0))?)?;

@@ -78,6 +78,9 @@ pub(crate) struct CloneArguments {
     /// Makes a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
+    /// Copies no pages now. The clone reads them from the archive, until it has fetched them all in the background.
+    #[arg(long, conflicts_with = "join")]
+    on_demand: bool,
     /// Makes the first instance of the new cluster on several machines that has this token. REDOUBT_JOIN is not read.
     #[arg(long, value_name = "TOKEN", conflicts_with = "processes")]
     join: Option<String>,
@@ -154,10 +157,11 @@ pub(super) fn backtrack(
 }
 
 pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
-    let CloneArguments { directory, from, target, processes, join, advertise, json } = arguments;
+    let CloneArguments { directory, from, target, processes, on_demand, join, advertise, json } = arguments;
     let joining = join.is_some().then_some(Joining { join, advertise });
     backups::flush(&from);
-    let at = cloning::run(&from, &target.into(), &directory, super::mode(processes), joining.as_ref())?;
+    let at =
+        cloning::run(&from, &target.into(), &directory, super::mode(processes), joining.as_ref(), on_demand)?;
     let document =
         json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory.display().to_string() });
     output::either(json, &document, &format!("cloned at {at}\n{}", how_to_start(&directory, processes)))

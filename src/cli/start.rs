@@ -34,6 +34,9 @@ pub(crate) struct StartArguments {
     /// a directory that is new. 1310720 (10 GiB) by default.
     #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
     segment_pages: Option<u64>,
+    /// If the directory is new, writes `archive_mode = on` into its postgresql.conf. Not for a member that joins a cluster.
+    #[arg(long)]
+    init_archive: bool,
     /// Runs engine and storage nodes as processes of their own, which this one owns.
     #[arg(long)]
     processes: bool,
@@ -121,6 +124,7 @@ impl StartArguments {
             mode: super::mode(self.processes),
             readers: self.readers,
             endpoint: self.endpoint.clone(),
+            init_archive: self.init_archive,
         }
     }
 }

@@ -17,6 +17,7 @@
 //! What a cluster of processes keeps beside these is in `members`.
 
 use crate::datadir::encryption;
+use crate::datadir::options::Start;
 use crate::error::{Context, Result};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -149,6 +150,27 @@ pub fn begin(dir: &Path) -> io::Result<()> {
     encryption::make_key(dir)?;
     write_durably(&dir.join("postgresql.conf"), DEFAULT_CONFIGURATION)?;
     write_durably(&dir.join("pg_hba.conf"), redoubt_wire::DEFAULT_HBA_FILE)
+}
+
+const ARCHIVE_LINE: &str = "archive_mode = on\n";
+
+/// As [`begin`], for a server that makes its own directory.
+pub(crate) fn begin_for(start: &Start) -> io::Result<()> {
+    begin(&start.directory)?;
+    if start.init_archive {
+        write_durably(
+            &start.directory.join("postgresql.conf"),
+            &[DEFAULT_CONFIGURATION, ARCHIVE_LINE].concat(),
+        )?;
+    }
+    Ok(())
+}
+
+/// Whether a directory that is not finished will archive. The process that has begun it may be another.
+pub(crate) fn begins_with_archive(start: &Start) -> bool {
+    start.init_archive
+        || fs::read_to_string(start.directory.join("postgresql.conf"))
+            .is_ok_and(|text| text.ends_with(ARCHIVE_LINE))
 }
 
 /// Marks the directory as a finished cluster.

@@ -20,6 +20,8 @@ pub(crate) struct Start {
     pub(crate) mode: Mode,
     pub(crate) readers: u16,
     pub(crate) endpoint: Vec<CustomEndpoint>,
+    /// A directory that is still to be made gets `archive_mode = on`.
+    pub(crate) init_archive: bool,
 }
 
 /// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.

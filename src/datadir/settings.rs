@@ -70,6 +70,8 @@ pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
     set(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), Source::Default, "")?;
     if made {
         load_file(&mut settings, &start.directory)?;
+    } else if directory::begins_with_archive(start) {
+        set(&mut settings, "archive_mode", "on", Source::ConfigurationFile, "")?;
     }
     load_arguments(&mut settings, &start.settings)?;
     if let Some((_, max)) = capacity_bounds(&settings)? {

@@ -39,7 +39,7 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
     directory::upgrade(dir)?;
     let volume = directory::volume_dir(dir);
     if *found != Found::Cluster {
-        directory::begin(dir).context(format!("could not make directory \"{}\"", dir.display()))?;
+        directory::begin_for(start).context(format!("could not make directory \"{}\"", dir.display()))?;
     }
     options.shard.cipher = encryption::cipher_of(dir)?;
     let open = if *found == Found::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };

@@ -65,7 +65,7 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         .then(|| BoundRouter::new(start, &settings))
         .transpose()?;
     let wanted = router.as_ref().and_then(BoundRouter::wanted);
-    let (cluster, _lock) = prepare(&start.directory, &found)?;
+    let (cluster, _lock) = prepare(start, &found)?;
     if has_other_machines {
         waiting::for_origin(&cluster)?;
     }
@@ -96,9 +96,10 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
 }
 
 /// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
-fn prepare(directory: &Path, found: &Found) -> Result<(Cluster, DirectoryLock)> {
+fn prepare(start: &Start, found: &Found) -> Result<(Cluster, DirectoryLock)> {
+    let directory = start.directory.as_path();
     if *found != Found::Cluster {
-        directory::begin(directory)
+        directory::begin_for(start)
             .context(format!("could not make directory \"{}\"", directory.display()))?;
     }
     let lock = DirectoryLock::acquire(directory).map_err(|error| match error {

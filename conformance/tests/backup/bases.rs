@@ -51,3 +51,32 @@ fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
     }
     assert!(!create(&[]).0, "nor on a file that cannot be read");
 }
+
+#[test]
+fn an_incremental_backup_reads_only_the_pages_that_have_changed() {
+    let home = Home::new("unread");
+    let parent = start(&home.0, &["autovacuum=off"]);
+    parent.psql(
+        "CREATE TABLE u (n int); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
+    );
+    for _the_first_may_have_been_under_way in 0..2 {
+        redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    }
+    // A clone, since its pages can be made unreadable.
+    let (child, settings) = (crate::clone(&home.0, &[]), ["autovacuum=off", "redoubt.prewarm=off"]);
+    let server = start(&child.0, &settings);
+    server.psql("SELECT pg_switch_wal(); INSERT INTO u VALUES (1)");
+    assert_eq!(server.stop(), Some(0));
+    let images: Vec<_> = fs::read_dir(child.0.join("origin/images"))
+        .expect("a folder")
+        .flatten()
+        .map(|file| file.path())
+        .collect();
+    let ending = format!("-{}-0", images.len() - 2);
+    fs::remove_file(images.iter().find(|path| path.to_string_lossy().ends_with(&ending)).expect("a part"))
+        .expect("removed");
+    let server = start(&child.0, &settings);
+    server.try_psql("SELECT count(*) FROM t").expect_err("no pages");
+    redoubt(&["ctl", "backup", "create"], &child.0).expect("a base backup");
+    assert_eq!(ask_restored(&child.0, &[], "SELECT count(*) FROM t, u"), "6000");
+}

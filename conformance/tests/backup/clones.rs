@@ -1,6 +1,6 @@
 //! Clones: what they share, what they do not, and that they need nobody.
 
-use crate::{Home, ask_cloned, ask_restored, clone, folder, redoubt, start, verify, wait_until};
+use crate::{Home, ask_cloned, ask_restored, clone, count, folder, redoubt, start, verify, wait_until};
 use redoubt_conformance::{Server, unused_port};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -20,6 +20,17 @@ fn images(within: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<_> = objects.map(|entry| entry.expect("an object").path()).collect();
     paths.sort();
     paths
+}
+
+fn in_heads(heads: &Path, kind: &str) -> Vec<PathBuf> {
+    let within =
+        |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    within(heads.into()).flat_map(|head| within(head.join(kind))).collect()
+}
+
+fn set(server: &Server, assignment: &str) {
+    server.psql(&format!("ALTER SYSTEM SET {assignment}"));
+    server.psql("SELECT pg_reload_conf()");
 }
 
 #[test]
@@ -133,8 +144,8 @@ fn a_clone_reads_only_the_log_after_the_head() {
     let moment = parent.psql("SELECT now(), pg_current_wal_lsn()");
     let (time, lsn) = moment.split_once('|').expect("two values");
     add("101, 1000");
-    let files = |kind| fs::read_dir(head.join(kind)).into_iter().flatten().flatten().map(|file| file.path());
-    wait_until("there is a head", || files("index").count() == 1);
+    let files = |kind| in_heads(&head, kind).into_iter();
+    wait_until("there is a head", || files("index").count() >= 1);
     add("1001, 1010");
     for target in [["--time", time], ["--lsn", lsn]] {
         assert_eq!(ask_cloned(&home.0, &target, ROWS), "100\n100", "{target:?}");
@@ -154,6 +165,68 @@ fn a_clone_reads_only_the_log_after_the_head() {
     fs::remove_file(&changes).expect("removed");
     assert_eq!(ask_cloned(&home.0, &[], ROWS), "1010\n1010");
     redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-    wait_until("the head is gone", || !head.exists());
+    set(&parent, "redoubt.archive_retention = '1s'");
+    wait_until("the head is gone", || files("index").chain(files("changes")).count() == 0);
     assert_eq!(Server::start(&child.0).psql(ROWS), "1010\n1010");
+}
+
+#[test]
+fn any_moment_is_reached_from_the_checkpoint_before_it() {
+    let home = Home::new("checkpoints");
+    let parent = start(&home.0, &["redoubt.archive_head_lag=64kB", "archive_timeout=1h", "autovacuum=off"]);
+    parent.psql(&format!("SELECT pg_switch_wal(); {TABLE}"));
+    let archive = folder(&home.0);
+    let checkpoints = || in_heads(&archive.join("head"), "index").len();
+    let step = |n: usize| {
+        let before = checkpoints();
+        parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert(&format!("{n}000, {n}249"))));
+        wait_until("there is a checkpoint", || checkpoints() > before);
+        (
+            parent.psql("SELECT now()"),
+            archive.join(parent.psql("SELECT last_archived_wal FROM pg_stat_archiver")),
+        )
+    };
+    let steps: Vec<_> = (1..=20).map(step).collect();
+    redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    fs::write(&steps[0].1, "unreadable").expect("written");
+    assert_eq!(ask_cloned(&home.0, &["--time", &steps[2].0], ROWS), "750\n750");
+    redoubt(&["backtrack", "--time", &steps[18].0], &home.0).expect("backtracked");
+    assert_eq!(parent.psql(ROWS), "4750\n4750");
+
+    let child = clone(&home.0, &["--on-demand", "--time", &steps[17].0]);
+    assert!(!child.0.join("origin/images").exists());
+    set(&parent, "redoubt.archive_retention = '1s'");
+    wait_until("its base backup expires", || count(&home.0, "base_backups") == 1);
+    let server = Server::start(&child.0);
+    assert_eq!(server.psql(ROWS), "4500\n4500");
+    wait_until("it has all", || Server::log(&child.0).contains("no longer needs"));
+    assert_eq!(fs::read_dir(archive.join("holds")).expect("a folder").count(), 0);
+    fs::remove_dir_all(parent.kill()).expect("removed");
+    assert_eq!(Server::start(&server.kill()).psql(ROWS), "4500\n4500");
+}
+
+#[test]
+fn checkpoints_are_thinned_out_when_they_take_too_much() {
+    let home = Home::new("thinned");
+    let settings = [
+        "redoubt.archive_head_lag=64kB",
+        "redoubt.archive_size=16MB",
+        "archive_timeout=1h",
+        "autovacuum=off",
+    ];
+    let parent = start(&home.0, &settings);
+    parent.psql("SELECT pg_switch_wal(); CREATE TABLE t (bytes bytea)");
+    let (heads, mut seen, mut moments) = (folder(&home.0).join("head"), Vec::new(), Vec::new());
+    wait_until("a checkpoint goes", || {
+        moments.push(parent.psql(
+            "INSERT INTO t SELECT string_agg(sha512(random()::text::bytea), '')
+             FROM generate_series(1, 200) n, generate_series(1, 25) GROUP BY n; COMMIT; SELECT pg_switch_wal()",
+        ));
+        seen.extend(in_heads(&heads, "index"));
+        seen.iter().any(|index| !index.exists())
+    });
+    for steps in [moments.len() - 2, moments.len() - 1] {
+        let rows = ask_cloned(&home.0, &["--lsn", &moments[steps - 1]], "SELECT count(*) FROM t");
+        assert_eq!(rows, (steps * 200).to_string());
+    }
 }

@@ -139,3 +139,20 @@ fn what_no_quorum_had_is_never_restored() {
     );
     assert_eq!(ask_restored(&home.0, &[], "SELECT sum(n) FROM t"), "11");
 }
+
+#[test]
+fn a_stall_does_not_release_log_that_is_not_archived() {
+    let home = Home::new("stalled");
+    let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
+    let archived = server
+        .psql("CREATE TABLE t (n int); INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal() - '0/0'");
+    server.psql("INSERT INTO t VALUES (2)");
+    let signal = |name| {
+        (1..=3).for_each(|n| redoubt_conformance::members::signal(&home.0, &format!("node-{n}"), name))
+    };
+    signal("-STOP");
+    server.psql("SET synchronous_commit = off; BEGIN; INSERT INTO t VALUES (3); SELECT pg_sleep(2)");
+    signal("-CONT");
+    let floor = status(&home.0)["writer"]["read_floor"].as_u64().expect("an LSN");
+    assert!(floor <= archived.parse().expect("an LSN"), "{floor} {archived}");
+}

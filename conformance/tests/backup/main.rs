@@ -4,6 +4,7 @@ mod backtrack;
 mod bases;
 mod clones;
 mod faults;
+mod merging;
 mod moments;
 mod operating;
 mod ownership;

@@ -147,3 +147,22 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     fs::remove_dir_all(&home.0).expect("removed");
     verify(&moved).expect("a snapshot needs nothing else");
 }
+
+#[test]
+fn init_archive_counts_only_for_a_new_directory() {
+    let mode_after = |dir: &std::path::Path, words: &str| {
+        let words: Vec<_> = words.split_whitespace().collect();
+        let server = redoubt_conformance::Server::start_with(dir, redoubt_conformance::unused_port(), &words);
+        let mode = server.psql("SHOW archive_mode");
+        assert_eq!(server.stop(), Some(0));
+        mode
+    };
+    for (first, second, mode) in [
+        ("--init-archive", "", "on"),
+        ("--processes --init-archive", "--processes", "on"),
+        ("", "--init-archive", "off"),
+    ] {
+        let home = Home::new("initial");
+        assert_eq!([mode_after(&home.0, first), mode_after(&home.0, second)], [mode; 2], "{first}");
+    }
+}

@@ -30,6 +30,7 @@ fn with_seaweedfs() {
     std::thread::scope(|scope| {
         for test in [
             every_use,
+            a_clone_fetches_on_demand,
             a_failing_store_stops_no_write_and_loses_none,
             a_region_is_lost,
             a_region_takes_over,
@@ -77,6 +78,30 @@ fn every_use(store: &Store) {
     assert!(
         refusal(format!("{}&regoin=x", url.display()).as_ref(), &[]).contains("invalid option \"regoin\"")
     );
+}
+
+fn a_clone_fetches_on_demand(store: &Store) {
+    let (home, (url, link)) = (Home::new("demand"), store.location("demand"));
+    let parent = start(&home.0, &[&archived_at(&url), "redoubt.archive_head_lag=1MB", "autovacuum=off"]);
+    parent.psql(
+        "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
+    );
+    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    parent.psql("INSERT INTO t TABLE t LIMIT 2000; COMMIT; SELECT pg_switch_wal()");
+    let child = crate::clone(&url, &["--on-demand"]);
+    assert!(!Server::log(&home.0).contains("could not be sorted"));
+    parent.kill();
+    // Nothing can be stored, so sessions read from the bucket.
+    let incoming = child.0.join("origin/incoming");
+    fs::remove_dir_all(&incoming).and_then(|()| fs::write(&incoming, "")).expect("replaced");
+    let server = start(&child.0, &["archive_mode=off"]);
+    assert_eq!(server.psql(ROWS), "8000");
+    server.kill();
+    fs::remove_file(&incoming).expect("removed");
+    let server = start(&child.0, &["archive_mode=off"]);
+    wait_until("it has all", || Server::log(&child.0).contains("no longer needs"));
+    link(Link::Away);
+    assert_eq!(Server::start(&server.kill()).psql(ROWS), "8000");
 }
 
 fn a_failing_store_stops_no_write_and_loses_none(store: &Store) {

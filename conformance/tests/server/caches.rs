@@ -1,11 +1,15 @@
 //! More data than `shared_buffers`: the file cache spares storage, and a server that starts warms itself.
 
-use redoubt_conformance::{Server, metrics, scratch_dir, unused_port};
+use redoubt_conformance::{Server, metrics, redoubt_binary, scratch_dir, unused_port};
+use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The table has more pages than this, and `shared_buffers` a quarter as many.
 const PAGES: f64 = 2000.0;
+const TABLE: &str =
+    "CREATE TABLE t AS SELECT g AS k, 1 AS n, repeat('x', 900) AS filler FROM generate_series(1, 20000) g";
 
 fn start(dir: &Path, setting: &str) -> (Server, u16) {
     let port = unused_port();
@@ -17,7 +21,25 @@ fn start(dir: &Path, setting: &str) -> (Server, u16) {
         &format!("redoubt.metrics_address=127.0.0.1:{port}"),
     ];
     let arguments: Vec<&str> = settings.into_iter().flat_map(|setting| ["-c", setting]).collect();
-    (Server::start_with(dir, unused_port(), &arguments), port)
+    let sql_port = unused_port();
+    let mut command = Server::command(dir, sql_port, &arguments);
+    command.envs(
+        Some(dir.with_file_name("key")).filter(|key| key.exists()).map(|key| ("REDOUBT_KEY_FILE", key)),
+    );
+    (Server::start_by(command, dir, sql_port), port)
+}
+
+fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_so() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::yield_now();
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    let _absent = fs::remove_dir_all(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 
 /// Scans the table, and checks the answer and where its pages came from.
@@ -36,26 +58,92 @@ fn check((server, port): &(Server, u16), sum: &str, is_from_storage: bool, why: 
 fn pages_come_from_the_file_cache_and_return_to_it_after_a_start() {
     let dir = scratch_dir("caches").join("data");
     let running = start(&dir, "redoubt.file_cache_size=-1");
-    running.0.psql("CREATE TABLE t AS SELECT g AS k, 1 AS n, repeat('x', 900) AS filler FROM generate_series(1, 20000) g");
+    running.0.psql(TABLE);
     check(&running, "20000", false, "as they were written");
     running.0.psql("UPDATE t SET n = 2 WHERE k % 10 = 0");
     check(&running, "22000", false, "changed");
     assert_eq!(running.0.stop(), Some(0));
 
+    fs::remove_dir_all(dir.join("file_cache")).expect("removed");
     let running = start(&dir, "redoubt.prewarm=on");
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !Server::log(&dir).contains("caches are warm") {
-        assert!(Instant::now() < deadline, "{}", running.0.log_tail());
-        std::thread::yield_now();
-    }
+    wait_until("it is warm", || Server::log(&dir).contains("caches are warm"));
     check(&running, "22000", false, "warmed");
     running.0.kill();
 
+    fs::write(dir.join("file_cache/index"), "torn").expect("written");
     let running = start(&dir, "redoubt.prewarm=off");
-    check(&running, "22000", true, "nothing of the file outlives its server");
+    check(&running, "22000", true, "without its index");
     check(&running, "22000", false, "read before");
     running.0.kill();
 
     let running = start(&dir, "redoubt.file_cache_size=0");
     (0..2).for_each(|_| check(&running, "22000", true, "without the file cache"));
+}
+
+/// Starts a server that finds its predecessor's file cache.
+fn start_warm(dir: &Path) -> (Server, u16) {
+    let _absent = fs::remove_file(dir.join("prewarm"));
+    let running = start(dir, "archive_mode=on");
+    // The old index is gone by now, and the new one follows the verification.
+    wait_until("it is verified", || dir.join("file_cache/index").exists());
+    running
+}
+
+#[test]
+fn the_file_cache_survives_a_stop_and_a_power_loss() {
+    for is_encrypted in [false, true] {
+        let dir = scratch_dir("warm").join("data");
+        let cache = dir.join("file_cache");
+        if is_encrypted {
+            fs::write(dir.with_file_name("key"), "5a".repeat(32)).expect("written");
+            fs::set_permissions(
+                dir.with_file_name("key"),
+                std::os::unix::fs::PermissionsExt::from_mode(0o600),
+            )
+            .expect("private");
+        }
+        let running = start(&dir, "archive_mode=on");
+        // What is not archived stays in the nodes' log.
+        running.0.psql("ALTER SYSTEM SET archive_timeout = '1h'");
+        running.0.psql(&format!("SELECT pg_switch_wal(); {TABLE}"));
+        running.0.psql("CREATE TABLE pushes_it_out AS TABLE t LIMIT 9000");
+        // The file has the old version of a page that stays in memory.
+        running.0.psql("DELETE FROM t WHERE ctid = '(5,1)'");
+        assert_eq!(running.0.stop(), Some(0));
+        let running = start_warm(&dir);
+        // All that the disk has of the cache is from before the next change.
+        fs::copy(cache.join("index"), dir.with_file_name("index")).expect("copied");
+        check(&running, "19999", false, "after a stop");
+        running.0.psql("DELETE FROM t WHERE ctid = '(900,1)'");
+        running.0.kill();
+        fs::rename(dir.with_file_name("index"), cache.join("index")).expect("moved");
+        let running = start_warm(&dir);
+        check(&running, "19998", false, "after a power loss");
+        running.0.kill();
+        let found =
+            Command::new("grep").args(["-rq", "xxxxxxxxxxxx"]).arg(&cache).status().expect("grep runs");
+        assert_eq!(found.success(), !is_encrypted);
+    }
+}
+
+#[test]
+fn the_file_cache_of_another_history_is_not_used() {
+    let (dir, cold) = (scratch_dir("histories").join("data"), "redoubt.prewarm=off");
+    let (twin, running) = (dir.with_file_name("twin"), start(&dir, "archive_mode=on"));
+    running.0.psql(&format!("SELECT pg_switch_wal(); {TABLE}; COMMIT; SELECT pg_create_restore_point('p')"));
+    running.0.psql("DELETE FROM t WHERE k % 100 = 0");
+    assert_eq!(running.0.stop(), Some(0));
+    let backtrack =
+        Command::new(redoubt_binary()).args(["backtrack", "--name", "p", "-D"]).arg(&dir).output();
+    assert!(backtrack.expect("the binary starts").status.success());
+    copy(&dir, &twin);
+    // Both give the same pages the same LSNs.
+    for (dir, n, sum) in [(&dir, 2, "20200"), (&twin, 3, "20400")] {
+        let running = start(dir, cold);
+        running.0.psql(&format!("UPDATE t SET n = {n} WHERE k % 100 = 1"));
+        check(&running, sum, false, "after a backtrack");
+        assert_eq!(running.0.stop(), Some(0));
+    }
+    copy(&twin.join("file_cache"), &dir.join("file_cache"));
+    check(&start(&dir, cold), "20200", true, "with its twin's cache");
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use redoubt_crypto::ScratchFile;
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 use rustix::io::{ReadWriteFlags, preadv2};
 

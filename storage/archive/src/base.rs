@@ -1,19 +1,25 @@
 //! A base backup: every page, each as of whenever it was read. The records of the meantime make them consistent.
-//! An incremental one leaves out the pages that have not changed since its parent, a full one, began.
+//! An incremental one reads and stores only the pages that the log names since its parent, a full one, began.
 
-use std::ops::Range;
+use std::collections::BTreeMap;
 
 use redoubt_client::Follower;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::Catalog;
 use crate::error::{Result, damaged};
-use crate::name::Name;
+use crate::name::{Kind, Name};
+use crate::parallel::ahead;
+use crate::replay::records_above;
+use crate::store::Store;
 
 /// Object `n` has those of the pages from `n` times this on that were ever written.
 pub(crate) const PART_PAGES: u64 = 512;
 /// Pages asked for together.
 const READ_PAGES: usize = 32;
+/// Objects of the log that are read in one turn of the archiver.
+const SCAN_OBJECTS: usize = 16;
 
 /// What a restored volume is made like.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,32 +30,142 @@ pub struct Manifest {
     pub segment_pages: u64,
 }
 
+/// The content of an object of [`Kind::Base`]. Format 3 wrote only `manifest`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Contents {
+    #[serde(flatten)]
+    pub(crate) manifest: Manifest,
+    /// Its objects and its parent's, with their sizes.
+    pub(crate) objects: Option<Vec<(Name, u64)>>,
+    /// The pages of an incremental one.
+    pub(crate) changed: Option<PageSet>,
+}
+
+impl Contents {
+    /// The objects of the base backup, by parts. Pages in a later one replace those in an earlier one.
+    pub(crate) fn images(&self, base: &Name) -> Vec<Name> {
+        match &self.objects {
+            Some(objects) => objects.iter().map(|(name, _)| *name).collect(),
+            None => base.possible_images().collect(),
+        }
+    }
+}
+
+/// A bitmap for each part that has any of the pages.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct PageSet(BTreeMap<u64, [u64; PART_PAGES as usize / 64]>);
+
+impl PageSet {
+    fn insert(&mut self, page: u64) {
+        self.0.entry(page / PART_PAGES).or_default()[(page % PART_PAGES / 64) as usize] |= 1 << (page % 64);
+    }
+
+    fn contains(&self, page: u64) -> bool {
+        let bitmap = self.0.get(&(page / PART_PAGES));
+        bitmap.is_some_and(|bitmap| bitmap[(page % PART_PAGES / 64) as usize] & 1 << (page % 64) != 0)
+    }
+
+    fn count(&self) -> u64 {
+        self.0.values().flatten().map(|word| u64::from(word.count_ones())).sum()
+    }
+}
+
 /// A base backup under way.
 pub(crate) struct Copying {
-    /// Its name, but for where and when it ends.
+    /// Its name, but for where and when it ends. The parts below `part` are done.
     pub(crate) name: Name,
-    /// The pages still to be read. Those that the volume gains meanwhile are in the log from their first record on.
-    pub(crate) pages: Range<u64>,
+    /// Pages that the volume gains meanwhile are in the log from their first record on.
+    page_count: u64,
+    /// For an incremental one: the pages with records from its parent's beginning up to `scanned`.
+    changed: Option<PageSet>,
+    scanned: Lsn,
 }
 
 impl Copying {
-    /// The name and the content of the next object, and the highest LSN in it.
-    pub(crate) fn next_part(&mut self, follower: &Follower) -> Result<(Name, Vec<u8>, Lsn)> {
-        let ids: Vec<_> = self.pages.by_ref().take(PART_PAGES as usize).map(PageId::new).collect();
+    pub(crate) fn full(name: Name, page_count: u64) -> Self {
+        Self { name, page_count, changed: None, scanned: name.after }
+    }
+
+    /// Goes on from the pages of the newest base backup; nothing if that does not tell them.
+    pub(crate) fn incremental(
+        name: Name,
+        page_count: u64,
+        store: &Store,
+        catalog: &Catalog,
+    ) -> Result<Option<Self>> {
+        let newest = catalog.of(Kind::Base).next_back().filter(|base| Some(base.as_parent()) == name.parent);
+        let Some(newest) = newest else { return Ok(None) };
+        let changed = match newest.parent {
+            Some(_) => store.get_json::<Contents>(newest)?.changed,
+            None => Some(PageSet::default()),
+        };
+        Ok(changed.is_some().then_some(Self { name, page_count, changed, scanned: newest.after }))
+    }
+
+    /// Whether it is known which pages to read.
+    pub(crate) fn is_scanned(&self) -> bool {
+        self.scanned >= self.name.after
+    }
+
+    /// Reads more of the log. Returns whether it should stay incremental: not after a gap, nor when a third of the pages
+    /// have changed. Freed ones count, so that a large table that was dropped leaves the archive.
+    pub(crate) fn scan(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
+        let (from, changed) = (self.scanned, self.changed.get_or_insert_default());
+        let is_needed = |log: &&Name| log.after.max(from) < log.upto.min(self.name.after);
+        let log: Vec<_> = catalog.log_from(from).filter(is_needed).take(SCAN_OBJECTS).collect();
+        for (name, content) in log.iter().zip(ahead(&log, |name| store.get(name))) {
+            for record in records_above(name, &content?, self.scanned)? {
+                changed.insert(record.page_id().get());
+            }
+            self.scanned = name.upto;
+        }
+        Ok(self.scanned > from && changed.count() <= self.page_count / 3)
+    }
+
+    /// The name and the content of the next object, and the highest LSN in it; nothing after the last.
+    pub(crate) fn next_part(
+        &mut self,
+        follower: &Follower,
+        catalog: &Catalog,
+    ) -> Result<Option<(Name, Vec<u8>, Lsn)>> {
+        let is_due = |part: &u64| self.has_part(*part) && !catalog.contains(&self.name.images(*part));
+        let Some(part) = (self.name.part..self.part_count()).find(is_due) else { return Ok(None) };
+        let is_wanted = |page: &u64| {
+            self.changed.as_ref().map_or(*page < self.page_count, |changed| changed.contains(*page))
+        };
+        let ids: Vec<_> =
+            (part * PART_PAGES..(part + 1) * PART_PAGES).filter(is_wanted).map(PageId::new).collect();
         let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
-        let parent = self.name.parent_images(self.name.part);
-        let is_needed =
-            |page: &Page| page.is_initialised() && parent.is_none_or(|parent| page.lsn() > parent.after);
         for ids in ids.chunks(READ_PAGES) {
-            for mut page in follower.read_pages(ids)?.into_iter().filter(is_needed) {
+            for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
                 highest = highest.max(page.lsn());
                 page.seal(page.page_id());
                 content.extend_from_slice(page.bytes());
             }
         }
-        let name = self.name.images(self.name.part);
-        self.name.part += 1;
-        Ok((name, content, highest))
+        self.name.part = part + 1;
+        Ok(Some((self.name.images(part), content, highest)))
+    }
+
+    /// Its name, but for where and when it ends, and its content.
+    pub(crate) fn finish(self, manifest: Manifest, catalog: &Catalog) -> (Name, Contents) {
+        let name = Name { part: self.part_count(), ..self.name };
+        let objects =
+            name.possible_images().filter(|images| images.parent.is_none() || self.has_part(images.part));
+        let objects = Some(objects.map(|images| (images, catalog.bytes_of(&images))).collect());
+        (name, Contents { manifest, objects, changed: self.changed })
+    }
+
+    fn has_part(&self, part: u64) -> bool {
+        self.changed.as_ref().is_none_or(|changed| changed.0.contains_key(&part))
+    }
+
+    fn part_count(&self) -> u64 {
+        let changed = self.changed.iter().filter_map(|changed| changed.0.keys().next_back());
+        changed
+            .map(|part| part + 1)
+            .fold(self.page_count.div_ceil(PART_PAGES), u64::max)
+            .max(self.name.full().part)
     }
 }
 

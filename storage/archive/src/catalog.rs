@@ -88,6 +88,28 @@ impl Catalog {
         self.bytes -= self.objects.remove(name).unwrap_or(0);
     }
 
+    /// Adds what another listing has.
+    pub(crate) fn absorb(&mut self, other: Catalog) {
+        self.extend(other.objects);
+    }
+
+    /// Takes out the objects that a merge has made superfluous or left unfinished, and returns them.
+    pub(crate) fn remove_merged(&mut self) -> Vec<Name> {
+        let replaced_by = |merged: &Name| {
+            let (merged, first) = (*merged, Name { kind: Kind::Log, after: merged.after, ..Name::default() });
+            let within = self.objects.range(first..=Name { after: merged.upto, upto: Lsn::MAX, ..first });
+            within.map(|(name, _)| *name).filter(move |name| merged.replaces(name))
+        };
+        let mut gone: Vec<_> =
+            self.of(Kind::Log).filter(|log| log.level() > 0).flat_map(replaced_by).collect();
+        gone.iter().for_each(|name| self.remove(name));
+        gone.extend(
+            self.of(Kind::Times).filter(|times| !self.contains(&Name { kind: Kind::Log, ..**times })),
+        );
+        gone.iter().for_each(|name| self.remove(name));
+        gone
+    }
+
     /// The highest record, whether it can be reached or not.
     pub fn end(&self) -> Lsn {
         self.names().map(|name| name.upto).max().unwrap_or_default()

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
+use crate::merge::Merged;
 use crate::name::{Kind, Name};
 use crate::owner::{Owner, StoredDeparture};
 use crate::restore::CommitTime;
@@ -85,7 +86,7 @@ impl OwnedFolder {
                 }
                 OwnershipStep::List { folder, wants_proof } => {
                     let store = Store::existing(place(folder))?;
-                    catalog = store.as_ref().map(Store::list).transpose()?.unwrap_or_default();
+                    catalog = store.as_ref().map(Store::list_by_manifests).transpose()?.unwrap_or_default();
                     garbage = owner.remove_void(&mut catalog);
                     let (newest_epoch, end) = (catalog.names().map(|name| name.epoch).max(), catalog.end());
                     let lineage = match store.filter(|_| newest_epoch.is_some()) {
@@ -102,6 +103,7 @@ impl OwnedFolder {
                     });
                 }
                 OwnershipStep::Owned(folder) => {
+                    garbage.extend(catalog.remove_merged());
                     let (store, previous) =
                         (Store::open(place(folder))?, catalog.of(Kind::Log).next_back().copied());
                     return Ok(Self { name: folder_name(folder), store, catalog, garbage, previous, core });
@@ -120,6 +122,17 @@ impl OwnedFolder {
         self.catalog.extend([(name, bytes)]);
         self.previous = Some(name);
         Ok(())
+    }
+
+    /// Adds an object of the log that replaces others. Those are deleted later, so that a listing meanwhile has no hole.
+    pub(crate) fn put_merged(&mut self, merged: &Merged) -> Result<()> {
+        let (newest, times) = (self.previous, merged.name.times());
+        // An interrupted merge may have left it.
+        self.garbage.retain(|name| *name != times);
+        let put = self.put_json(times, &merged.ends).and_then(|()| self.put(merged.name, &merged.records));
+        self.previous = newest;
+        self.garbage.extend(self.catalog.remove_merged());
+        put
     }
 
     pub(crate) fn put_json(&mut self, name: Name, content: &impl Serialize) -> Result<()> {

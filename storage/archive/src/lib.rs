@@ -8,6 +8,7 @@ mod claim;
 mod error;
 mod keys;
 mod location;
+mod merge;
 mod mirror;
 mod moment;
 mod name;
@@ -38,7 +39,7 @@ pub use origin::Origin;
 pub use replay::Restored;
 pub use restore::{Archive, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
-pub use writing::fill_volume;
+pub use writing::{Backtrack, fill_volume};
 
 /// Configuration files: their names and texts.
 pub type Files = std::collections::BTreeMap<String, String>;

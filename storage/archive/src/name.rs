@@ -27,6 +27,10 @@ pub enum Kind {
     Changes,
     /// In an origin: which objects make up each part as of `upto`.
     Index,
+    /// The ends of the objects that were merged into the one of the log with the same name.
+    Times,
+    /// Nothing: a clone still reads from the base backup with the same name but for `time`, and from its head.
+    Hold,
 }
 
 impl Kind {
@@ -35,7 +39,7 @@ impl Kind {
     }
 }
 
-const FOLDERS: [(Kind, &str); 8] = [
+const FOLDERS: [(Kind, &str); 10] = [
     (Kind::Base, "bases"),
     (Kind::Images, "images"),
     (Kind::Point, "points"),
@@ -44,6 +48,8 @@ const FOLDERS: [(Kind, &str); 8] = [
     (Kind::Files, "files"),
     (Kind::Changes, "changes"),
     (Kind::Index, "index"),
+    (Kind::Times, "times"),
+    (Kind::Hold, "holds"),
 ];
 
 /// An object's name. Within a kind, names are in the order of the log.
@@ -88,6 +94,29 @@ impl Name {
         self.kind == Kind::Log && self.part == 1
     }
 
+    /// How often the records in this object of the log have been merged.
+    pub(crate) fn level(&self) -> u64 {
+        self.part.saturating_sub(1)
+    }
+
+    /// Whether this object of the log was merged from others, and makes `other` superfluous.
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
+        self.level() > other.level()
+            && self.after <= other.after
+            && self.after < other.upto
+            && (other.upto, other.epoch, other.serial) <= (self.upto, self.epoch, self.serial)
+    }
+
+    /// What goes with a merged object of the log.
+    pub(crate) fn times(&self) -> Self {
+        Self { kind: Kind::Times, ..*self }
+    }
+
+    /// Whether these are images of a base backup, rather than something that an origin has made.
+    pub(crate) fn is_of_base(&self) -> bool {
+        self.kind == Kind::Images && self.time == Time(0)
+    }
+
     /// One part of the pages of this base backup.
     pub(crate) fn images(&self, part: u64) -> Self {
         Self { kind: Kind::Images, upto: self.after, part, time: Time(0), ..*self }
@@ -118,14 +147,9 @@ impl Name {
         self.parent.filter(|parent| part < parent.parts).map(|_| self.full().images(part))
     }
 
-    /// The objects that make up one part of this base backup. Pages in a later one replace those in an earlier one.
-    pub(crate) fn layers(&self, part: u64) -> impl Iterator<Item = Self> + use<> {
-        self.parent_images(part).into_iter().chain([self.images(part)])
-    }
-
-    /// The same for all parts.
-    pub(crate) fn all_images(&self) -> Vec<Self> {
-        (0..self.part).flat_map(|part| self.layers(part)).collect()
+    /// The objects that this base backup may have, by parts. Pages in a later one replace those in an earlier one.
+    pub(crate) fn possible_images(&self) -> impl Iterator<Item = Self> {
+        (0..self.part).flat_map(|part| self.parent_images(part).into_iter().chain([self.images(part)]))
     }
 
     /// Nothing for what is not ours.

@@ -3,6 +3,7 @@
 
 pub(crate) mod head;
 mod saving;
+mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -13,7 +14,7 @@ use redoubt_client::{Inherited, VolumeError};
 use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
-use crate::base::{Manifest, PART_PAGES, images_in};
+use crate::base::{Contents, Manifest, PART_PAGES, images_in};
 use crate::error::{Result, damaged};
 use crate::moment::Time;
 use crate::name::{Kind, Name};
@@ -22,6 +23,7 @@ use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
+use source::{Held, Source};
 
 /// Records are saved by parts when so many have gathered.
 const UNSAVED_BYTES: usize = 64 << 20;
@@ -31,6 +33,8 @@ const IMPLAUSIBLE_S: u64 = 365 * 86_400;
 /// See the module. Any thread may read pages; one at a time moves it on or saves it.
 pub struct Origin {
     pub(crate) store: Store,
+    /// Where the objects are that `store` lacks.
+    source: Option<Source>,
     state: Mutex<State>,
 }
 
@@ -44,9 +48,26 @@ struct Index {
     last_commit_us: Option<i64>,
     /// The objects of each part: its images, if it has any, then its changes in their order.
     parts: BTreeMap<u64, Vec<Name>>,
+    /// For a clone that has not fetched all objects yet.
+    #[serde(default)]
+    held: Option<Held>,
 }
 
 impl Index {
+    /// That of a base backup without any log, and its position.
+    fn of_base(archive: &Store, base: Name) -> Result<(Index, Lsn)> {
+        let (contents, mut parts) = (archive.get_json::<Contents>(&base)?, BTreeMap::<_, Vec<_>>::new());
+        contents.images(&base).into_iter().for_each(|name| parts.entry(name.part).or_default().push(name));
+        Ok((
+            Index { manifest: contents.manifest, base: Some(base), last_commit_us: None, parts, held: None },
+            base.after,
+        ))
+    }
+
+    fn objects(&self) -> impl Iterator<Item = Name> {
+        self.parts.values().flatten().copied()
+    }
+
     /// With the position that it is of.
     fn newest(store: &Store) -> Result<(Index, Lsn)> {
         let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
@@ -66,7 +87,7 @@ struct State {
 }
 
 impl Origin {
-    /// Makes one in a new directory. It needs the archive no longer.
+    /// Makes one in a new directory. It needs the archive no longer, unless the plan is [`Plan::on_demand`].
     ///
     /// # Errors
     /// When a store fails, or the log is damaged. Images are checked when they are read.
@@ -79,37 +100,57 @@ impl Origin {
     ) -> Result<Self> {
         let base = plan.base();
         let must_encrypt = redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)?;
-        let shared = if must_encrypt { None } else { Self::on_head(archive, plan, directory) };
-        let origin = shared.map_or_else(|| Self::on_base(archive, base, must_encrypt, directory), Ok)?;
-        origin.read_log(archive, plan, commit_time, progress)?;
-        Ok(origin)
-    }
-
-    fn on_base(archive: &Archive, base: Name, must_encrypt: bool, directory: &Path) -> Result<Self> {
-        let store = Store::create(directory.to_owned().into())?;
-        let images = base.all_images();
-        if must_encrypt {
-            ahead(&images, |name| store.put(name, &archive.store.get(name)?).map(drop))
-                .collect::<Result<()>>()?;
-        } else {
-            archive.store.share(&images, &store)?;
+        // Writers of format 3 know no holds.
+        if plan.is_on_demand && !must_encrypt && archive.store.get_json::<Contents>(&base)?.objects.is_some()
+        {
+            return Self::create_on_demand(archive, plan, commit_time, directory, progress);
         }
-        let parts = (0..base.part).map(|part| (part, base.layers(part).collect())).collect();
-        let manifest = archive.store.get_json(&base)?;
-        Self::at(
-            store,
-            Index { manifest, base: Some(base), last_commit_us: None, parts },
-            base.after,
-            directory,
-        )
+        let (store, source) =
+            (Store::create(directory.to_owned().into())?, Source::open(archive.location(), &base)?);
+        let take = |(index, lsn): (Index, Lsn)| -> Result<_> {
+            let objects: Vec<_> = index.objects().collect();
+            match must_encrypt {
+                true => ahead(&objects, |name| store.put(name, &source.get(name)?).map(drop))
+                    .collect::<Result<()>>()?,
+                false => source.share(objects, &store)?,
+            }
+            Ok((index, lsn))
+        };
+        let start = match source.checkpoint(plan).map(take) {
+            Some(Ok(start)) => start,
+            _ => take(Index::of_base(&archive.store, base)?)?,
+        };
+        let origin = Self::at(store, None, start, directory)?;
+        origin.read_log(archive, plan, commit_time, Self::save, progress)?;
+        origin.save().map(|()| origin)
     }
 
-    /// Moves on to a plan's target, and saves.
+    /// One that reads from the archive, and is not saved. `directory` gets the log after the checkpoint, if that is long.
+    pub(crate) fn borrow(
+        archive: &Archive,
+        plan: &Plan,
+        uses_head: bool,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
+        let (store, source) =
+            (Store::create(directory.to_owned().into())?, Source::open(archive.location(), &plan.base())?);
+        let checkpoint = if uses_head { source.checkpoint(plan) } else { None };
+        // A backtrack reads all that it needs before it relies on it.
+        let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.is_whole(index));
+        let start = checkpoint.map_or_else(|| Index::of_base(&archive.store, plan.base()), Ok)?;
+        let origin = Self::at(store, Some(source), start, directory)?;
+        origin.read_log(archive, plan, commit_time, Self::save, progress).map(|()| origin)
+    }
+
+    /// Moves on to a plan's target. `save` is called when memory is full.
     fn read_log(
         &self,
         archive: &Archive,
         plan: &Plan,
         commit_time: CommitTime,
+        save: fn(&Self) -> Result<()>,
         progress: Progress<'_>,
     ) -> Result<()> {
         let (base, lsn) = (plan.base(), self.lsn());
@@ -120,11 +161,11 @@ impl Origin {
                 break;
             }
             if self.is_save_due() {
-                self.save()?;
+                save(self)?;
             }
             progress(done as u64, log.len() as u64);
         }
-        self.save()
+        Ok(())
     }
 
     /// Opens one as it was last saved.
@@ -134,7 +175,8 @@ impl Origin {
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
         let (index, lsn) = Index::newest(&store)?;
-        Self::at(store, index, lsn, directory)
+        let source = index.held.as_ref().map(Held::source).transpose()?;
+        Self::at(store, source, (index, lsn), directory)
     }
 
     /// The consistency point that its pages are of.
@@ -175,9 +217,9 @@ impl Origin {
         self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= UNSAVED_BYTES
     }
 
-    fn at(store: Store, index: Index, lsn: Lsn, scratch: &Path) -> Result<Self> {
+    fn at(store: Store, source: Option<Source>, (index, lsn): (Index, Lsn), scratch: &Path) -> Result<Self> {
         let (unsaved, unpacked, pages) = (BTreeMap::new(), BTreeSet::new(), Pages::new(scratch)?);
-        Ok(Self { store, state: Mutex::new(State { index, lsn, unsaved, unpacked, pages }) })
+        Ok(Self { store, source, state: Mutex::new(State { index, lsn, unsaved, unpacked, pages }) })
     }
 
     /// Takes whole mini-transactions, and breaks at the target. Up to `consistent` a page may be ahead of its record.
@@ -242,8 +284,7 @@ impl Origin {
             }
             Ok(())
         };
-        for name in objects {
-            let content = self.store.get(name)?;
+        for (name, content) in objects.iter().zip(self.get_all(objects)?) {
             match name.kind {
                 Kind::Images => {
                     pages.extend(images_in(name, &content)?.into_iter().map(|page| (page.page_id(), page)))

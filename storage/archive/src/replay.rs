@@ -1,12 +1,11 @@
-//! Applying the log to a base backup. Its objects of pages are read when one of their pages is first wanted.
+//! Applying the log to a base backup.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
-use crate::base::{Manifest, PART_PAGES, images_in};
+use crate::base::{Contents, Manifest, images_in};
 use crate::error::{Result, damaged};
 use crate::moment::Time;
 use crate::name::Name;
@@ -22,32 +21,31 @@ pub struct Restored<'a> {
     pub lsn: Lsn,
     /// When the last transaction committed, if one did after the base backup.
     pub last_commit: Option<Time>,
-    pub(crate) archive: &'a Archive,
+    archive: &'a Archive,
     pub(crate) pages: Pages,
     base: Name,
-    read_parts: BTreeSet<u64>,
+    images: Vec<Name>,
 }
 
 impl<'a> Restored<'a> {
     /// One of its pages.
     ///
     /// # Errors
-    /// When the object that holds it is damaged, or the temporary file fails.
+    /// When the temporary file fails.
     pub fn page(&mut self, id: PageId) -> Result<&mut Page> {
-        self.read_part(id.get() / PART_PAGES)?;
         self.pages.page(id)
     }
 
     pub(crate) fn begin(archive: &'a Archive, base: Name, scratch: &Path) -> Result<Self> {
-        let (manifest, pages) = (archive.store.get_json(&base)?, Pages::new(scratch)?);
+        let (contents, pages) = (archive.store.get_json::<Contents>(&base)?, Pages::new(scratch)?);
         Ok(Self {
-            manifest,
+            images: contents.images(&base),
+            manifest: contents.manifest,
             lsn: base.after,
             last_commit: None,
             archive,
             pages,
             base,
-            read_parts: BTreeSet::new(),
         })
     }
 
@@ -59,7 +57,7 @@ impl<'a> Restored<'a> {
     ) -> Result<()> {
         let (catalog, base) = (&self.archive.catalog, self.base);
         let (store, log) = (&self.archive.store, self.archive.log_of(plan, &base));
-        let images = if plan.is_sparse { Vec::new() } else { base.all_images() };
+        let images = std::mem::take(&mut self.images);
         let (mut done_bytes, total_bytes) =
             (0, images.iter().chain(&log).map(|name| catalog.bytes_of(name)).sum());
         let mut count = |name: &Name| {
@@ -67,7 +65,7 @@ impl<'a> Restored<'a> {
             progress(done_bytes, total_bytes);
         };
         for (name, content) in images.iter().zip(ahead(&images, |name| store.get(name))) {
-            self.take_part(name, &content?)?;
+            images_in(name, &content?)?.iter().try_for_each(|page| self.pages.write(page))?;
             count(name);
         }
         for (name, content) in log.iter().zip(ahead(&log, |name| store.get(name))) {
@@ -76,19 +74,6 @@ impl<'a> Restored<'a> {
             }
             count(name);
         }
-        Ok(())
-    }
-
-    pub(crate) fn read_part(&mut self, part: u64) -> Result<()> {
-        if part >= self.base.part || self.read_parts.contains(&part) {
-            return Ok(());
-        }
-        self.base.layers(part).try_for_each(|name| self.take_part(&name, &self.archive.store.get(&name)?))
-    }
-
-    fn take_part(&mut self, name: &Name, content: &[u8]) -> Result<()> {
-        images_in(name, content)?.iter().try_for_each(|page| self.pages.write(page))?;
-        self.read_parts.extend((*name == self.base.images(name.part)).then_some(name.part));
         Ok(())
     }
 

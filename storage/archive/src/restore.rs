@@ -9,7 +9,8 @@ use crate::Files;
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result, damaged};
 use crate::location::Location;
-use crate::moment::{Position, Time};
+use crate::merge::ends_in;
+use crate::moment::{Moment, Position, Time};
 use crate::name::{Kind, Name};
 use crate::owner::Owner;
 use crate::replay::Restored;
@@ -56,7 +57,7 @@ pub struct Plan {
     pub(crate) until: Option<Time>,
     /// Configuration files of a later time do not count.
     pub(crate) files_until: Option<Time>,
-    pub(crate) is_sparse: bool,
+    pub(crate) is_on_demand: bool,
 }
 
 impl Plan {
@@ -65,9 +66,9 @@ impl Plan {
         self.bases[self.bases.len() - 1]
     }
 
-    /// For a backtrack: only those parts of the base backup are read that hold a page which is wanted.
-    pub fn sparse(self) -> Self {
-        Self { is_sparse: true, ..self }
+    /// For a clone: objects stay in the archive until [`crate::Origin::fetch_rest`].
+    pub fn on_demand(self, is_on_demand: bool) -> Self {
+        Self { is_on_demand, ..self }
     }
 }
 
@@ -98,6 +99,7 @@ impl Archive {
         // After the listing, so that it has the fences of every writer in there.
         let owner = Owner::read(&store)?;
         owner.remove_void(&mut catalog);
+        catalog.remove_merged();
         Ok(Self { store, catalog, owner })
     }
 
@@ -128,7 +130,7 @@ impl Archive {
             Target::Latest => (Some(self.catalog.end()), None, None),
             Target::Lsn(lsn) => (Some(*lsn), None, None),
             Target::Name(name) => self.point(name).map(|point| (Some(point.upto), None, Some(point.time)))?,
-            Target::Time(time) => (self.lsn_past(*time), Some(*time), Some(*time)),
+            Target::Time(time) => (self.lsn_past(*time)?, Some(*time), Some(*time)),
         };
         let upto = upto.ok_or_else(|| self.out_of_reach(target))?;
         let leads_there = |base: &&Name| {
@@ -140,7 +142,7 @@ impl Archive {
         if bases.is_empty() {
             Err(self.out_of_reach(target))
         } else {
-            Ok(Plan { bases, upto, until, files_until, is_sparse: false })
+            Ok(Plan { bases, upto, until, files_until, is_on_demand: false })
         }
     }
 
@@ -193,12 +195,18 @@ impl Archive {
     }
 
     /// A position that every commit is below which was acknowledged before this time.
-    fn lsn_past(&self, time: Time) -> Option<Lsn> {
-        let base = self.catalog.of(Kind::Base).rfind(|base| base.time <= time)?;
-        self.catalog
-            .log_from(base.after)
-            .find(|log| log.upto >= base.upto && log.time >= time)
-            .map(|log| log.upto)
+    fn lsn_past(&self, time: Time) -> Result<Option<Lsn>> {
+        let Some(base) = self.catalog.of(Kind::Base).rfind(|base| base.time <= time) else { return Ok(None) };
+        let is_past = |end: &Moment| end.lsn >= base.upto && end.time >= time;
+        let Some(log) = self.catalog.log_from(base.after).find(|log| is_past(&log.end())) else {
+            return Ok(None);
+        };
+        let ends = match ends_in(&self.store, log) {
+            // The times of the commits still decide.
+            Err(ArchiveError::Damaged { .. }) => Vec::new(),
+            ends => ends?,
+        };
+        Ok(Some(ends.into_iter().find(is_past).map_or(log.upto, |end| end.lsn.min(log.upto))))
     }
 
     fn point(&self, wanted: &str) -> Result<&Name> {

@@ -59,17 +59,17 @@ impl Limits {
         let goes = |name: &&Name| match name.kind {
             Kind::Base => name == oldest,
             Kind::Point => name.upto < next.upto,
-            Kind::Log | Kind::Gap => name.upto < next.after,
+            Kind::Log | Kind::Times | Kind::Gap => name.upto < next.after,
             Kind::Files => files.is_some_and(|files| *name < files),
-            Kind::Images | Kind::Changes | Kind::Index => false,
+            Kind::Images | Kind::Changes | Kind::Index | Kind::Hold => false,
         };
         catalog.names().filter(goes).copied().collect()
     }
 }
 
-/// Images that no base backup needs, nor the one under way.
-pub(crate) fn orphans(catalog: &Catalog, under_way: Option<&Name>) -> Vec<Name> {
-    let bases = catalog.of(Kind::Base).chain(under_way);
+/// Images that no base backup needs, nor any of `others`: the one under way, and holds.
+pub(crate) fn orphans(catalog: &Catalog, others: &[Name]) -> Vec<Name> {
+    let bases = catalog.of(Kind::Base).chain(others);
     let needed: Vec<_> = bases.flat_map(|base| [base.images(0), base.full().images(0)]).collect();
     catalog.of(Kind::Images).filter(|images| !needed.contains(&images.images(0))).copied().collect()
 }

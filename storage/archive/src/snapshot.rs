@@ -3,9 +3,11 @@
 
 use redoubt_page::Lsn;
 
+use crate::base::Contents;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::name::{Kind, Name};
+use crate::parallel::ahead;
 use crate::restore::{Archive, Target};
 use crate::store::Store;
 
@@ -24,13 +26,25 @@ impl Archive {
         }
         let plan = self.plan(&Target::Lsn(lsn))?;
         let base = plan.base();
-        let mut names = base.all_images();
+        let mut names = self.store.get_json::<Contents>(&base)?.images(&base);
         names.extend(self.files_name(&plan));
-        names.extend(self.catalog.log_from(base.after).filter(|log| log.upto <= lsn));
+        let is_needed = |log: &&Name| log.upto <= lsn || log.level() > 0 && log.after < lsn;
+        let log = self.catalog.log_from(base.after).filter(is_needed);
+        // Of a merged object that goes further, only the first records are kept.
+        let log: Vec<_> = log
+            .map(
+                |log| {
+                    if log.upto > lsn { Name { upto: lsn, part: 0, time: base.time, ..*log } } else { *log }
+                },
+            )
+            .collect();
         // It marks the end, so that the loss of the last records is noticed.
-        let end = Name { kind: Kind::Point, after: lsn, upto: lsn, ..names[names.len() - 1] };
+        let end = Name { kind: Kind::Point, after: lsn, upto: lsn, ..*log.last().unwrap_or(&base) };
         let kept = Store::create(place)?;
-        let made = self.store.share(&names, &kept).and_then(|()| kept.put(&end, name.as_bytes()));
+        let made = self
+            .share_log(&log, &kept)
+            .and_then(|()| self.store.share(&names, &kept))
+            .and_then(|()| kept.put(&end, name.as_bytes()));
         // Until it has the manifest, nothing can be restored from it.
         made.and_then(|_| self.store.share(&[base], &kept)).inspect_err(|_| {
             let _in_vain = kept.destroy();
@@ -68,7 +82,20 @@ impl Archive {
     /// # Errors
     /// When there is none of this name, or the store fails.
     pub fn drop_snapshot(&self, name: &str) -> Result<()> {
-        Store::open(self.existing(name)?)?.destroy()
+        let store = Store::open(self.existing(name)?)?;
+        if let Some(hold) = store.list_kinds(&[Kind::Hold])?.names().next() {
+            return Err(ArchiveError::Refused(format!(
+                "a clone still reads from snapshot \"{name}\"; start that, or delete it and the snapshot's object \"{hold}\""
+            )));
+        }
+        store.destroy()
+    }
+
+    /// Objects that were merged meanwhile are made again.
+    fn share_log(&self, log: &[Name], to: &Store) -> Result<()> {
+        let copy =
+            |name: &Name| if to.has(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) };
+        self.store.share(log, to).or_else(|_| ahead(log, copy).collect())
     }
 
     fn has_snapshot(&self, name: &str) -> Result<bool> {

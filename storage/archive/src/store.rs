@@ -18,15 +18,18 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use redoubt_crypto::{KeyId, MasterKeys};
 use redoubt_page::Lsn;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
+use crate::base::Contents;
 use crate::catalog::Catalog;
-use crate::error::{Result, damaged};
+use crate::error::{ArchiveError, Result, damaged};
 use crate::location::{Location, Place};
+use crate::merge;
 use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 use crate::s3;
@@ -49,6 +52,8 @@ pub(crate) struct Store {
     /// Only a bucket needs one.
     runtime: Option<&'static Runtime>,
     pub(crate) location: Location,
+    /// The merged object of the log that was last read in the place of another.
+    merged: Mutex<Option<(Name, Vec<u8>)>>,
 }
 
 impl Store {
@@ -62,7 +67,7 @@ impl Store {
             })
         };
         let (objects, prefix, runtime) = connect().map_err(|error| location.failed(error))?;
-        Ok(Self { objects, prefix, runtime, location })
+        Ok(Self { objects, prefix, runtime, location, merged: Mutex::default() })
     }
 
     /// Nothing for a directory that is missing.
@@ -123,7 +128,34 @@ impl Store {
 
     /// All that an archive has, void objects included.
     pub(crate) fn list(&self) -> Result<Catalog> {
-        self.list_kinds(&[Kind::Base, Kind::Images, Kind::Point, Kind::Log, Kind::Gap, Kind::Files])
+        self.list_kinds(&[
+            Kind::Base,
+            Kind::Images,
+            Kind::Point,
+            Kind::Log,
+            Kind::Times,
+            Kind::Gap,
+            Kind::Files,
+        ])
+    }
+
+    /// The same for a writer. Manifests name their images, so only newer ones are listed, and older orphans are missing.
+    pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
+        let mut catalog =
+            self.list_kinds(&[Kind::Base, Kind::Point, Kind::Log, Kind::Times, Kind::Gap, Kind::Files])?;
+        let (bases, folder): (Vec<_>, _) = (catalog.of(Kind::Base).copied().collect(), Kind::Images.folder());
+        let named: Option<Vec<_>> = ahead(&bases, |base| self.get_json::<Contents>(base))
+            .map(|contents| contents.ok()?.objects)
+            .collect();
+        let Some((named, Name { after, epoch, serial, .. })) = named.zip(bases.last()) else {
+            catalog.absorb(self.list_kinds(&[Kind::Images])?);
+            return Ok(catalog);
+        };
+        catalog.extend(named.into_iter().flatten());
+        // The dot sorts just after the dash that the newest one's images have there.
+        let offset = self.path(&format!("{folder}/{0:016X}-{0:016X}-{epoch}-{serial}.", after.get()));
+        catalog.absorb(self.catalog_of(self.objects.list_with_offset(Some(&self.path(folder)), &offset))?);
+        Ok(catalog)
     }
 
     pub(crate) fn list_kinds(&self, kinds: &[Kind]) -> Result<Catalog> {
@@ -182,7 +214,26 @@ impl Store {
         self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
 
+    /// An object's content. One of the log may have been merged since it was listed.
     pub(crate) fn get(&self, name: &Name) -> Result<Vec<u8>> {
+        let error = match self.unpack(name) {
+            Err(error @ ArchiveError::Damaged { .. }) if name.kind == Kind::Log => error,
+            content => return content,
+        };
+        let mut merged = self.merged.lock();
+        if merged.as_ref().is_none_or(|(merged, _)| !merged.replaces(name)) {
+            let found = self
+                .list_kinds(&[Kind::Log])?
+                .names()
+                .copied()
+                .filter(|log| log.replaces(name))
+                .max_by_key(Name::level);
+            *merged = found.map(|found| self.unpack(&found).map(|content| (found, content))).transpose()?;
+        }
+        merged.as_ref().map_or(Err(error), |(merged, content)| merge::cut(merged, content, name))
+    }
+
+    fn unpack(&self, name: &Name) -> Result<Vec<u8>> {
         let object = self.read(name)?;
         let stored = checked(name, &object)?;
         let decrypt = || {
@@ -193,8 +244,12 @@ impl Store {
         let decrypted = object.starts_with(ENCRYPTED_MAGIC).then(decrypt).transpose()?;
         let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
-        // An index grows with its volume.
-        let most_bytes = if name.kind == Kind::Index { 32 * MAX_CONTENT_BYTES } else { MAX_CONTENT_BYTES };
+        // These grow with their volume.
+        let most_bytes = if matches!(name.kind, Kind::Index | Kind::Base) {
+            32 * MAX_CONTENT_BYTES
+        } else {
+            MAX_CONTENT_BYTES
+        };
         zstd::bulk::decompress(packed, content_bytes.min(most_bytes) as usize)
             .map_err(|error| damaged(name, error))
     }
@@ -250,6 +305,9 @@ impl Store {
             let folder = root.join(name.kind.folder());
             // The store would make a root that has gone, and nobody would notice that all else is missing.
             make_directory(&folder)?;
+            if name.kind == Kind::Hold {
+                give_to_owner_of(root, &folder)?;
+            }
             check_room(root)?;
             // The store flushes nothing by itself.
             let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));

@@ -34,7 +34,7 @@ impl Archive {
         for (at, base) in bases.iter().enumerate() {
             let upto = bases.get(at + 1).map_or(catalog.end(), |next| next.upto);
             let (plan, before_bytes) = (
-                Plan { bases: vec![*base], upto, until: None, files_until: None, is_sparse: false },
+                Plan { bases: vec![*base], upto, until: None, files_until: None, is_on_demand: false },
                 done_bytes,
             );
             let restored = self.restore(&plan, |_| None, scratch, &mut |bytes, _| {
@@ -55,7 +55,7 @@ impl Archive {
                 _ => problems.insert(error.to_string()),
             };
         }
-        problems.extend(head::verify(self.location())?.iter().map(|error| format!("in \"head\": {error}")));
+        problems.extend(head::verify(&self.store)?.iter().map(|error| format!("in \"head\": {error}")));
         Ok(problems)
     }
 }

@@ -2,6 +2,7 @@
 //! into the one that they came from.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use redoubt_client::{PendingRecord, Volume};
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, OpsBuf, Page, PageId};
@@ -10,10 +11,11 @@ use crate::archiver::{Archiver, Request};
 use crate::base::PART_PAGES;
 use crate::error::{ArchiveError, Result};
 use crate::moment::Position;
+use crate::name::Kind;
 use crate::origin::Origin;
 use crate::parallel::ahead;
 use crate::replay::{Restored, records_above};
-use crate::restore::Progress;
+use crate::restore::{Archive, CommitTime, Plan, Progress};
 
 impl Restored<'_> {
     /// Writes all pages to a volume whose LSNs begin above `self.lsn`, since indexes keep LSNs in their pages and compare them.
@@ -24,23 +26,64 @@ impl Restored<'_> {
     pub fn fill(&self, volume: &Volume, progress: Progress<'_>) -> Result<()> {
         fill_volume(volume, self.pages.end(), |id| self.pages.copy(id), progress)
     }
+}
 
-    /// Makes the archived volume itself what it was. Nobody else may write to it, and the archive must have been opened with
-    /// all of its log. Page 0 is `meanwhile` from the first step on, and is put back last. Returns how many pages had changed.
+/// The old images of the pages that have changed since a moment.
+pub struct Backtrack {
+    /// That moment.
+    pub past: Origin,
+    changed: BTreeSet<PageId>,
+}
+
+impl Backtrack {
+    /// Reads them into the new directory `scratch`. The archive must have been opened with all of its volume's log, up to `end`.
     ///
     /// # Errors
-    /// Before anything is written, when the archive lacks something; later, when the store or the volume fails.
+    /// When the archive lacks something that cannot be done without, or the store fails.
+    pub fn read(
+        archive: &Archive,
+        plan: &Plan,
+        commit_time: CommitTime,
+        end: Lsn,
+        scratch: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
+        let (mut plan, mut uses_head) = (plan.clone(), true);
+        loop {
+            let read =
+                Origin::borrow(archive, &plan, uses_head, commit_time, scratch, progress).and_then(|past| {
+                    let changed = archive.changed_between(past.lsn(), end)?;
+                    changed.iter().chain([&PageId::new(0)]).try_for_each(|id| past.page(*id).map(drop))?;
+                    Ok(Self { past, changed })
+                });
+            match read {
+                Err(ref error @ ArchiveError::Damaged { ref name, .. })
+                    if name.kind != Kind::Log && (uses_head || plan.bases.len() > 1) =>
+                {
+                    tracing::warn!("{error}; reading from further back");
+                    if !std::mem::take(&mut uses_head) {
+                        plan.bases.pop();
+                    }
+                }
+                read => return read,
+            }
+        }
+    }
+
+    /// Makes the archived volume itself what it was. Nobody else may write to it. Page 0 is `meanwhile` from the first step
+    /// on, and `afterwards` with the last. Returns how many other pages had changed.
+    ///
+    /// # Errors
+    /// When the store or the volume fails.
     pub fn put_back(
-        &mut self,
+        &self,
         volume: &Volume,
         archiver: &Archiver,
         meanwhile: &Page,
+        afterwards: Page,
         progress: Progress<'_>,
     ) -> Result<usize> {
-        let first = meanwhile.page_id();
-        let changed: Vec<_> =
-            self.changed_up_to(volume.vdl())?.into_iter().filter(|id| *id != first).collect();
-        changed.iter().chain([&first]).try_for_each(|id| self.read_part(id.get() / PART_PAGES))?;
+        let changed: Vec<_> = self.changed.iter().copied().filter(|id| *id != meanwhile.page_id()).collect();
         // The next attempt needs every record of an interrupted one, so the archive is never left far behind.
         let write = |images: &[Page]| {
             overwrite(volume, images)?;
@@ -49,17 +92,18 @@ impl Restored<'_> {
         write(std::slice::from_ref(meanwhile))?;
         for (step, ids) in (0..).zip(changed.chunks(PART_PAGES as usize)) {
             progress(step * PART_PAGES, changed.len() as u64);
-            write(&ids.iter().map(|id| self.pages.copy(*id)).collect::<Result<Vec<_>>>()?)?;
+            write(&ids.iter().map(|id| self.past.page(*id)).collect::<Result<Vec<_>>>()?)?;
         }
-        write(&[self.pages.copy(first)?])?;
+        write(&[afterwards])?;
         Ok(changed.len())
     }
+}
 
-    /// The pages with records above this moment.
-    fn changed_up_to(&self, end: Lsn) -> Result<BTreeSet<PageId>> {
-        let (mut changed, mut last) = (BTreeSet::new(), self.lsn);
-        let (store, log): (_, Vec<_>) =
-            (&self.archive.store, self.archive.catalog.log_from(self.lsn).collect());
+impl Archive {
+    /// The pages with records above `last`.
+    fn changed_between(&self, mut last: Lsn, end: Lsn) -> Result<BTreeSet<PageId>> {
+        let (mut changed, store) = (BTreeSet::new(), &self.store);
+        let log: Vec<_> = self.catalog.log_from(last).collect();
         for (name, content) in log.iter().zip(ahead(&log, |name| store.get(name))) {
             changed.extend(records_above(name, &content?, last)?.iter().map(|record| record.page_id()));
             last = name.upto;
@@ -97,7 +141,7 @@ impl Origin {
     }
 }
 
-/// Writes the pages below `end` to a new volume. They go in order, so those of an interrupted call are the first ones.
+/// Writes the pages below `end` to a new volume, but for the free ones. They go in order, so those of an interrupted call are the first ones.
 ///
 /// # Errors
 /// When the volume or `page` fails.
@@ -111,7 +155,11 @@ pub fn fill_volume(
     for first in (0..end).step_by(MAX_MTR_PAGES) {
         let mut records = Vec::new();
         for id in (first..end).take(MAX_MTR_PAGES).map(PageId::new) {
-            records.extend(image_record(&page(id)?, Lsn::ZERO));
+            records.extend(
+                Some(page(id)?)
+                    .filter(|page| !page.is_blank())
+                    .and_then(|page| image_record(&page, Lsn::ZERO)),
+            );
         }
         if let Some(record) = records.first().filter(|_| is_skipping) {
             is_skipping = record.page.get() < volume.page_count()
@@ -124,6 +172,8 @@ pub fn fill_volume(
         }
         progress(first, end);
     }
+    // Free pages at the end are used again without being reserved.
+    volume.reserve_pages(PageId::new(end.saturating_sub(1)))?;
     Ok(volume.wait_durable_blocking(last)?)
 }
 
@@ -145,7 +195,12 @@ fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
 fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
     image.is_initialised().then(|| {
         let mut ops = OpsBuf::default();
-        ops.push(&Op::FullImage { bytes: image.bytes() });
+        let (op, prev_page_lsn) = if image.is_blank() {
+            (Op::Discard, Lsn::ZERO)
+        } else {
+            (Op::FullImage { bytes: image.bytes() }, prev_page_lsn)
+        };
+        ops.push(&op);
         PendingRecord { page: image.page_id(), prev_page_lsn, ops }
     })
 }

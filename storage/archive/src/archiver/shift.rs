@@ -1,5 +1,6 @@
 //! The archiver's work, from a listing of the store until something fails.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use redoubt_client::STRETCH_BYTES;
@@ -10,15 +11,21 @@ use crate::Files;
 use crate::base::{Copying, Manifest, PART_PAGES};
 use crate::claim::OwnedFolder;
 use crate::error::{ArchiveError, Result};
+use crate::merge;
 use crate::moment::{Moment, Position, Time};
 use crate::name::{Kind, Name};
 use crate::origin::head::{self, HeadKeeper};
 use crate::owner::Heartbeat;
+use crate::parallel::ahead;
 use crate::retention::{Limits, orphans};
 
 /// The whole catalog is looked at this often, and whenever it has grown by a part of its limit.
 const REVIEW: Duration = Duration::from_secs(60);
 const REVIEWS_PER_LIMIT: u32 = 32;
+/// So many objects of a full base backup are read back before another builds on it.
+const CHECKED_PARTS: usize = 64;
+/// Objects of the log that are archived between two looks for some to merge.
+const MERGE_EVERY: u64 = 16;
 
 pub(super) struct Shift<'a> {
     worker: &'a Worker,
@@ -30,6 +37,11 @@ pub(super) struct Shift<'a> {
     copying: Option<Copying>,
     files: Option<Files>,
     head: HeadKeeper,
+    /// The count of archived objects at which to look for some to merge, and those that could not be.
+    merge_at: u64,
+    unmergeable: BTreeSet<Name>,
+    /// Whether the catalog has the images that no manifest names.
+    knows_orphans: bool,
     /// When the log was last looked at, and the catalog, which had this size then.
     flushed: Instant,
     reviewed: (Instant, u64),
@@ -58,6 +70,9 @@ impl<'a> Shift<'a> {
             end,
             from,
             copying: None,
+            merge_at: 0,
+            unmergeable: BTreeSet::new(),
+            knows_orphans: false,
             files,
             flushed: now,
             reviewed: (now, 0),
@@ -69,8 +84,8 @@ impl<'a> Shift<'a> {
         }
         let flushed = shift.flush();
         // The store may be full, so room is made whether or not that has worked.
-        if flushed.is_err() {
-            head::remove(&shift.folder.store.location);
+        if matches!(flushed, Err(ArchiveError::Store { .. })) && worker.location.directory().is_some() {
+            let _in_vain = head::remove_others(&shift.folder.store, &[]);
         }
         flushed.and(shift.review(&worker.host.limits()))?;
         worker.host.note_caught_up();
@@ -100,9 +115,12 @@ impl<'a> Shift<'a> {
         }
         self.worker.is_copying.set(self.copying.is_some());
         self.copy_part(&limits)?;
-        self.head.turn(limits.head_lag_bytes, self.from.and(self.folder.catalog.of(Kind::Base).next_back()));
+        if self.from.is_some() {
+            self.head.turn(&limits, &self.folder.catalog);
+        }
         self.publish();
         self.answer(asked)?;
+        self.merge_log()?;
         Ok(match (&self.copying, self.from) {
             (_, None) => Duration::ZERO,
             // While an older base backup serves, the nodes have half of their time for others.
@@ -209,6 +227,29 @@ impl<'a> Shift<'a> {
         Ok(())
     }
 
+    /// Makes one merge at most, so that new records do not wait long.
+    fn merge_log(&mut self) -> Result<()> {
+        let count = self.worker.status.lock().archived_count;
+        if count < self.merge_at {
+            return Ok(());
+        }
+        let Some((run, level)) = merge::next_run(&self.folder.catalog, &self.unmergeable) else {
+            self.merge_at = count + MERGE_EVERY;
+            return Ok(());
+        };
+        match merge::merge(&self.folder.store, &run, level).and_then(|merged| self.folder.put_merged(&merged))
+        {
+            Ok(()) => {}
+            Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
+            Err(error) => {
+                tracing::warn!(%error, "some objects of the log are not merged");
+                self.unmergeable.extend(run);
+                self.merge_at = count + MERGE_EVERY;
+            }
+        }
+        Ok(())
+    }
+
     fn keep_files(&mut self) -> Result<()> {
         let files = self.worker.host.files();
         if self.files.as_ref() != Some(&files) {
@@ -222,6 +263,8 @@ impl<'a> Shift<'a> {
         if self.copying.is_some() {
             return Ok(());
         }
+        // It takes its pages from the archived log.
+        self.flush_if_changed()?;
         let parts = self.pages_in_use()?.div_ceil(PART_PAGES);
         let name =
             Name { parent: limits.parent(&self.folder.catalog, parts, Time::now()), ..self.name(Kind::Base) };
@@ -229,7 +272,35 @@ impl<'a> Shift<'a> {
         let is_usable = name
             .parent_images(0)
             .is_some_and(|images| self.folder.store.has_current_key(&images).unwrap_or(false));
-        if is_usable { self.copy_from(name) } else { self.begin_full_base() }
+        if is_usable && self.unless_unreadable(self.is_parent_sound(&name))? {
+            self.copy_from(name)
+        } else {
+            self.begin_full_base()
+        }
+    }
+
+    fn is_parent_sound(&self, base: &Name) -> Result<bool> {
+        let parent = base.full();
+        let first = getrandom::u64().unwrap_or(0) % parent.part.max(1);
+        let (store, parts) = (&self.folder.store, (first..parent.part).chain(0..first).take(CHECKED_PARTS));
+        for read in ahead(&parts.collect::<Vec<_>>(), |part| store.get(&parent.images(*part))) {
+            if self.is_damaged(read)? {
+                return Ok(false);
+            }
+        }
+        Ok(parent.possible_images().all(|images| self.folder.catalog.contains(&images)))
+    }
+
+    /// A full base backup is the cure for what an incremental one cannot read. But a bucket may only be throttling.
+    fn unless_unreadable<T: Default>(&self, read: Result<T>) -> Result<T> {
+        read.or_else(|error| {
+            if matches!(error, ArchiveError::Store { .. }) && self.folder.store.location.directory().is_none()
+            {
+                return Err(error);
+            }
+            tracing::error!(%error, "an incremental base backup is not possible; making a full one");
+            Ok(T::default())
+        })
     }
 
     /// Gives up an incremental one that is under way.
@@ -242,9 +313,12 @@ impl<'a> Shift<'a> {
 
     /// Goes on with a base backup at `name.part`.
     fn copy_from(&mut self, name: Name) -> Result<()> {
-        let pages = name.part * PART_PAGES..self.pages_in_use()?;
-        self.copying = Some(Copying { name, pages });
-        Ok(())
+        let (pages, OwnedFolder { store, catalog, .. }) = (self.pages_in_use()?, &self.folder);
+        self.copying = match name.parent {
+            None => Some(Copying::full(name, pages)),
+            Some(_) => self.unless_unreadable(Copying::incremental(name, pages, store, catalog))?,
+        };
+        if self.copying.is_none() { self.begin_full_base() } else { Ok(()) }
     }
 
     fn pages_in_use(&self) -> Result<u64> {
@@ -253,21 +327,15 @@ impl<'a> Shift<'a> {
 
     fn copy_part(&mut self, limits: &Limits) -> Result<()> {
         let Some(copying) = &mut self.copying else { return Ok(()) };
-        if copying.pages.is_empty() {
+        if !copying.is_scanned() {
+            let goes_on = copying.scan(&self.folder.store, &self.folder.catalog);
+            return if self.unless_unreadable(goes_on)? { Ok(()) } else { self.begin_full_base() };
+        }
+        let Some((name, content, highest)) =
+            copying.next_part(&self.worker.follower, &self.folder.catalog)?
+        else {
             return self.finish_base(limits);
-        }
-        let (name, content, highest) = copying.next_part(&self.worker.follower)?;
-        // A new base backup is the cure for damage, so it builds on nothing unchecked.
-        match name.parent_images(name.part).map_or(Ok(false), |images| self.is_damaged(&images)) {
-            Ok(false) => {}
-            Ok(true) => return self.begin_full_base(),
-            // A bucket may be throttling, but a file on a bad block stays unreadable.
-            Err(error) if self.folder.store.location.directory().is_none() => return Err(error),
-            Err(error) => {
-                tracing::error!(%error, "the last full base backup cannot be read; making a new one");
-                return self.begin_full_base();
-            }
-        }
+        };
         // Log first: whoever resumes this backup has that log in its history, and so these pages.
         if highest > self.end.lsn {
             self.flush()?;
@@ -280,14 +348,13 @@ impl<'a> Shift<'a> {
         let (upto, time) = (self.worker.volume.vdl(), Time::now());
         self.flush()?;
         let Some(copying) = self.copying.take() else { return Ok(()) };
-        let name = Name { upto, time, ..copying.name };
-        let format_version = self.worker.host.format_version();
-        self.folder.put_json(
-            name,
-            &Manifest { format_version, segment_pages: self.worker.follower.segment_pages() },
-        )?;
+        let (format_version, segment_pages) =
+            (self.worker.host.format_version(), self.worker.follower.segment_pages());
+        let (name, contents) =
+            copying.finish(Manifest { format_version, segment_pages }, &self.folder.catalog);
+        let name = Name { upto, time, ..name };
+        self.folder.put_json(name, &contents)?;
         self.from.get_or_insert(name.end());
-        self.head.on_base();
         self.review(limits)?;
         let (bytes, from) = (self.folder.catalog.base_bytes(&name), self.from.unwrap_or_default());
         tracing::info!(bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
@@ -323,12 +390,20 @@ impl<'a> Shift<'a> {
 
     fn expire(&mut self, limits: &Limits) -> Result<()> {
         loop {
-            let unused = orphans(&self.folder.catalog, self.copying.as_ref().map(|copying| &copying.name));
+            let mut others: Vec<_> = self.copying.iter().map(|copying| copying.name).collect();
+            if !orphans(&self.folder.catalog, &others).is_empty() {
+                others.extend(self.folder.store.list_kinds(&[Kind::Hold])?.names());
+            }
+            let unused = orphans(&self.folder.catalog, &others);
             self.folder.delete(&[unused, self.folder.garbage.clone()].concat())?;
             self.folder.garbage.clear();
             let expired = limits.expired(&self.folder.catalog, Time::now());
             if expired.is_empty() {
                 return Ok(());
+            }
+            if !self.knows_orphans {
+                self.folder.catalog.absorb(self.folder.store.list_kinds(&[Kind::Images])?);
+                self.knows_orphans = true;
             }
             self.folder.delete(&expired)?;
             self.from = self.from.and(self.folder.catalog.windows().pop()).map(|window| window.from);
@@ -340,13 +415,17 @@ impl<'a> Shift<'a> {
         let Some(base) = self.folder.catalog.of(Kind::Base).next_back() else { return Ok(false) };
         let log = self.folder.catalog.log_from(base.after).filter(|log| log.upto > base.after);
         let lot = getrandom::u64().unwrap_or(0) as usize;
-        let names =
-            if lot.is_multiple_of(2) { base.all_images() } else { log.chain([base]).copied().collect() };
-        names.get(lot / 2 % names.len().max(1)).map_or(Ok(false), |name| self.is_damaged(name))
+        let images =
+            base.possible_images().filter(|name| name.parent.is_none() || self.folder.catalog.contains(name));
+        let names: Vec<_> =
+            if lot.is_multiple_of(2) { images.collect() } else { log.chain([base]).copied().collect() };
+        names
+            .get(lot / 2 % names.len().max(1))
+            .map_or(Ok(false), |name| self.is_damaged(self.folder.store.get(name)))
     }
 
-    fn is_damaged(&self, name: &Name) -> Result<bool> {
-        match self.folder.store.get(name) {
+    fn is_damaged(&self, read: Result<Vec<u8>>) -> Result<bool> {
+        match read {
             Err(error @ ArchiveError::Damaged { .. }) => {
                 tracing::error!(%error, "making a new base backup; redoubt ctl backup verify tells what else is damaged");
                 self.worker.status.lock().damaged_count += 1;

@@ -1,57 +1,64 @@
-//! The head: an origin within an archive's directory, which the writer keeps near the end of the log. A clone of a later
-//! moment links its objects and reads only the log after it. Nothing depends on it, so it is removed at any doubt.
+//! Heads: for each base backup, an origin within the archive that the writer has moved along the log, and whose earlier indexes
+//! it keeps as checkpoints. A clone or a backtrack reads only the log after the last one before its target.
+//! Only a hold makes anything depend on a head. Without one it is removed at any doubt.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
+
+use super::source::Source;
 use super::{Index, Origin};
+use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::name::{Kind, Name};
-use crate::restore::{Archive, CommitTime, Plan, Target};
+use crate::owner::Owner;
+use crate::parallel::ahead;
+use crate::restore::{Archive, CommitTime, Target};
+use crate::retention::Limits;
 use crate::store::Store;
 
-/// A move may write a file for each part. So much log for each is waited for, however small the setting.
+const FOLDER: &str = "head";
+const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
+/// A move may write an object for each part. So much log for each is waited for, however small the setting;
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
-/// A move deletes the objects that it has replaced, perhaps while a clone links them.
-const TRIES: usize = 3;
+/// and so much where each request has a price.
+const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
+/// Checkpoints are thinned out when all heads take this part of the archive's size limit.
+const LIMIT_PER_HEADS: u64 = 4;
+/// Their size is looked at after so many checkpoints.
+const CHECKPOINTS_PER_REVIEW: usize = 8;
+/// About how much the log shrinks in the store.
+const COMPRESSION: u64 = 4;
 
-fn directory_of(archive: &Location) -> Option<PathBuf> {
-    archive.directory().map(|directory| directory.join("head"))
+/// A move may outlive the shift that began it.
+static MOVING: Mutex<()> = Mutex::new(());
+
+/// Where the head of a base backup or a hold is.
+pub(super) fn location(archive: &Location, base: &Name) -> Location {
+    archive.join(FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
 
-fn store_of(archive: &Location) -> Option<Store> {
-    Store::open(directory_of(archive)?.into()).ok()
-}
-
-impl Origin {
-    /// A copy of the head in `directory`, if the head is on the way to a plan's target.
-    pub(super) fn on_head(archive: &Archive, plan: &Plan, directory: &Path) -> Option<Self> {
-        let head = store_of(archive.location())?;
-        let attempt = || -> Result<Option<Self>> {
-            let (index, lsn) = Index::newest(&head)?;
-            let is_late = index.last_commit_us.zip(plan.until).is_some_and(|(last, until)| last > until.0);
-            if index.base != Some(plan.base()) || lsn > plan.upto || is_late {
-                return Ok(None);
-            }
-            let mut objects: Vec<Name> = index.parts.values().flatten().copied().collect();
-            objects.sort_unstable();
-            let store = Store::create(directory.to_owned().into())?;
-            head.share(&objects, &store)?;
-            Self::at(store, index, lsn, directory).map(Some)
-        };
-        (0..TRIES).find_map(|_| attempt().ok())?
+/// The errors of reading each object of each head.
+pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
+    let mut errors = Vec::new();
+    for head in heads(archive)? {
+        let failed: Vec<_> = head
+            .list_kinds(&KINDS)?
+            .names()
+            .filter_map(|name| Some((*name, head.get(name).err()?)))
+            .collect();
+        let now = head.list_kinds(&KINDS)?;
+        errors.extend(failed.into_iter().filter(|(name, _)| now.contains(name)).map(|(_, error)| error));
     }
+    Ok(errors)
 }
 
-/// The errors of reading each of the head's objects.
-pub(crate) fn verify(archive: &Location) -> Result<Vec<ArchiveError>> {
-    let Some(head) = store_of(archive) else { return Ok(Vec::new()) };
-    let list = || head.list_kinds(&[Kind::Index, Kind::Images, Kind::Changes]);
-    let failed: Vec<_> = list()?.names().filter_map(|name| Some((*name, head.get(name).err()?))).collect();
-    let now = list()?;
-    Ok(failed.into_iter().filter(|(name, _)| now.contains(name)).map(|(_, error)| error).collect())
+/// Gives back the space of all heads but those of these base backups.
+pub(crate) fn remove_others(archive: &Store, bases: &[Name]) -> Result<()> {
+    let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
+    heads(archive)?.iter().filter(|head| !is_kept(head)).try_for_each(|head| prune(archive, head, |_| false))
 }
 
 /// The archiver's side. Moves run on a thread of their own, so that no record waits for one.
@@ -60,64 +67,158 @@ pub(crate) struct HeadKeeper {
     commit_time: CommitTime,
     /// Log that was archived since the last move began.
     behind_bytes: u64,
-    is_stale: bool,
+    /// The base backups that were to have heads then.
+    bases: Option<Vec<Name>>,
     moving: Option<JoinHandle<()>>,
 }
 
 impl HeadKeeper {
     pub(crate) fn new(archive: Location, commit_time: CommitTime) -> Self {
-        Self { archive, commit_time, behind_bytes: 0, is_stale: false, moving: None }
+        Self { archive, commit_time, behind_bytes: 0, bases: None, moving: None }
     }
 
     pub(crate) fn on_log(&mut self, bytes: usize) {
         self.behind_bytes += bytes as u64;
     }
 
-    /// A new base backup is nearer, and the head would keep the old one's space.
-    pub(crate) fn on_base(&mut self) {
-        (self.behind_bytes, self.is_stale) = (0, true);
-    }
-
-    /// Does what is due. With `lag_bytes` at 0 there is no head.
-    pub(crate) fn turn(&mut self, lag_bytes: u64, base: Option<&Name>) {
+    /// Does what is due, for an archive whose end can be restored.
+    pub(crate) fn turn(&mut self, limits: &Limits, catalog: &Catalog) {
         if self.moving.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
         }
-        if std::mem::take(&mut self.is_stale) || lag_bytes == 0 {
-            remove(&self.archive);
-        }
-        let Some((base, directory)) = base.zip(directory_of(&self.archive)).filter(|_| lag_bytes > 0) else {
+        let bases: Vec<_> = catalog.of(Kind::Base).filter(|_| limits.head_lag_bytes > 0).copied().collect();
+        let per_part = self.archive.directory().map_or(LOG_BYTES_PER_PART_IN_BUCKET, |_| LOG_BYTES_PER_PART);
+        let lag_bytes = bases.last().map_or(u64::MAX, |base| limits.head_lag_bytes.max(base.part * per_part));
+        let (is_due, has_other_bases) = (self.behind_bytes >= lag_bytes, self.bases.as_ref() != Some(&bases));
+        if !is_due && !has_other_bases {
             return;
+        }
+        let next = Move {
+            bases: bases.clone(),
+            commit_time: self.commit_time,
+            // How far behind an earlier writer has left the head, only the stored sizes tell.
+            least_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION },
+            budget_bytes: limits.size_bytes / LIMIT_PER_HEADS,
+            is_review_due: has_other_bases && self.bases.is_some(),
         };
-        if self.behind_bytes >= lag_bytes.max(base.part * LOG_BYTES_PER_PART) {
-            let (archive, commit_time) = (self.archive.clone(), self.commit_time);
-            let work = move || {
-                if let Err(error) = move_on(&archive, commit_time, &directory) {
-                    tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
-                    remove(&archive);
-                }
-            };
-            self.moving = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
+        let (archive, catalog) = (self.archive.clone(), catalog.clone());
+        let work = move || {
+            let _alone = MOVING.lock();
+            if let Err(error) = Store::open(archive)
+                .and_then(|store| next.run(&Archive { store, catalog, owner: Owner::default() }))
+            {
+                tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
+            }
+        };
+        self.moving = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
+        self.bases = Some(bases);
+        if is_due {
             self.behind_bytes = 0;
         }
     }
 }
 
-/// Gives the head's space back.
-pub(crate) fn remove(archive: &Location) {
-    let _absent = directory_of(archive).map(fs::remove_dir_all);
+struct Move {
+    bases: Vec<Name>,
+    commit_time: CommitTime,
+    /// Less log than this, as stored, is left for later.
+    least_bytes: u64,
+    budget_bytes: u64,
+    is_review_due: bool,
 }
 
-fn move_on(location: &Location, commit_time: CommitTime, directory: &Path) -> Result<()> {
-    let archive = Archive::open(location)?;
-    let plan = archive.plan(&Target::Latest)?;
-    let head = match Origin::open(directory) {
-        Ok(head) if head.state.lock().index.base == Some(plan.base()) => head,
-        _ => {
-            remove(location);
-            Origin::on_base(&archive, plan.base(), false, directory)?
+impl Move {
+    fn run(&self, archive: &Archive) -> Result<()> {
+        let removed = remove_others(&archive.store, &self.bases);
+        let Some(newest) = self.bases.last().map(|base| location(archive.location(), base)) else {
+            return removed;
+        };
+        let reviews = || -> Result<usize> {
+            let listed =
+                Store::existing(newest.clone())?.map(|head| head.list_kinds(&[Kind::Index])).transpose()?;
+            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_REVIEW)
+        };
+        let before = reviews()?;
+        if let Err(error) = self.advance(archive) {
+            // A bucket may be throttling, but a directory is more likely full.
+            if newest.directory().is_some() || matches!(error, ArchiveError::Damaged { .. }) {
+                remove_others(&archive.store, &self.bases[..self.bases.len() - 1])?;
+            }
+            return Err(error);
         }
+        if self.is_review_due || reviews()? > before {
+            self.thin(&archive.store, &newest)?;
+        }
+        removed
+    }
+
+    fn advance(&self, archive: &Archive) -> Result<()> {
+        let plan = archive.plan(&Target::Latest)?;
+        let (base, source) = (plan.base(), Source::open(archive.location(), &plan.base())?);
+        let start = source.checkpoint(&plan).map_or_else(|| Index::of_base(&archive.store, base), Ok)?;
+        let log = archive.log_of(&plan, &base);
+        if log.iter().filter(|log| log.upto > start.1).map(|log| archive.catalog.bytes_of(log)).sum::<u64>()
+            < self.least_bytes
+        {
+            return Ok(());
+        }
+        let store = Store::create(location(archive.location(), &base))?;
+        store.clear_incoming()?;
+        let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
+        let head = Origin::at(store, Some(source), start, &scratch)?;
+        head.read_log(archive, &plan, self.commit_time, |head| head.checkpoint().map(drop), &mut |_, _| {})?;
+        head.checkpoint().map(drop)
+    }
+
+    /// Over the budget, every other checkpoint goes. The newest stays.
+    fn thin(&self, archive: &Store, newest: &Location) -> Result<()> {
+        let heads = heads(archive)?;
+        if heads.iter().map(|head| Ok(head.list_kinds(&KINDS)?.bytes())).sum::<Result<u64>>()?
+            <= self.budget_bytes
+        {
+            return Ok(());
+        }
+        heads.iter().try_for_each(|head| {
+            prune(archive, head, |age| age.is_multiple_of(2) == (head.location == *newest))
+        })
+    }
+}
+
+/// Format 3 had one head, directly in the folder. Its subfolders pass for heads of no base backup.
+fn heads(archive: &Store) -> Result<Vec<Store>> {
+    let (folders, all) = (archive.folders(FOLDER)?, archive.location.join(FOLDER));
+    Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
+}
+
+/// Deletes all of a head but the checkpoints that `stays`, counted from the newest. README, rule 14, has the order.
+fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result<()> {
+    let is_held = || -> Result<bool> {
+        Ok(archive
+            .list_kinds(&[Kind::Hold])?
+            .names()
+            .any(|hold| location(&archive.location, hold) == head.location))
     };
-    head.store.clear_incoming()?;
-    head.read_log(&archive, &plan, commit_time, &mut |_, _| {})
+    if is_held()? {
+        return Ok(());
+    }
+    let all = head.list_kinds(&KINDS)?;
+    let kept: Vec<_> =
+        all.of(Kind::Index).rev().enumerate().filter(|(age, _)| stays(*age)).map(|(_, name)| *name).collect();
+    let mut needed: BTreeSet<_> = kept.iter().copied().collect();
+    for index in ahead(&kept, |name| head.get_json::<Index>(name)) {
+        match index {
+            Err(ArchiveError::Damaged { name, .. }) => drop(needed.remove(&*name)),
+            index => needed.extend(index?.objects()),
+        }
+    }
+    let (indexes, others): (Vec<Name>, Vec<Name>) =
+        all.names().filter(|name| !needed.contains(name)).partition(|name| name.kind == Kind::Index);
+    head.delete(&indexes)?;
+    if is_held()? {
+        return Ok(());
+    }
+    match head.location.directory().filter(|_| needed.is_empty()) {
+        Some(directory) => std::fs::remove_dir_all(directory).map_err(|error| head.location.failed(error)),
+        None => head.delete(&others),
+    }
 }

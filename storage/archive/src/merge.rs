@@ -1,0 +1,121 @@
+//! Merging small objects of the log, so that their number follows the bytes archived and not the seconds.
+
+use std::collections::BTreeSet;
+
+use redoubt_page::{Lsn, records};
+
+use crate::catalog::Catalog;
+use crate::error::{Result, damaged};
+use crate::moment::{Moment, Time};
+use crate::name::{Kind, Name};
+use crate::parallel::ahead;
+use crate::replay::records_above;
+use crate::store::Store;
+
+/// So many objects of one level make one of the next.
+const FAN_IN: usize = 64;
+/// Fewer are merged if a large object follows them.
+const MIN_FAN_IN: usize = 4;
+const LEVELS: u64 = 2;
+/// Standbys and new snapshots read the newest objects, which are left alone.
+const KEPT_OBJECTS: usize = 64;
+/// An object that takes so much is not merged.
+const LARGE_BYTES: u64 = 512 << 10;
+/// A merge ends with the object that brings its records to this size.
+const MERGED_BYTES: usize = 16 << 20;
+
+/// The objects to merge next, and the level of the result. The first has records, and each begins where the last ends or before.
+pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option<(Vec<Name>, u64)> {
+    let old = catalog.of(Kind::Log).count().checked_sub(KEPT_OBJECTS)?;
+    (1..=LEVELS).find_map(|level| {
+        let (mut run, mut weight) = (Vec::<Name>::new(), 0);
+        for log in catalog.of(Kind::Log).take(old) {
+            let is_small =
+                log.level() < level && catalog.bytes_of(log) < LARGE_BYTES && !unreadable.contains(log);
+            if !is_small || run.last().is_some_and(|last| !(log.after..=log.upto).contains(&last.upto)) {
+                if weight >= MIN_FAN_IN {
+                    return Some((run, level));
+                }
+                (run, weight) = (Vec::new(), 0);
+            }
+            if is_small && (log.after < log.upto || !run.is_empty()) {
+                run.push(*log);
+                weight += usize::from(log.level() + 1 == level);
+            }
+            if weight == FAN_IN {
+                return Some((run, level));
+            }
+        }
+        None
+    })
+}
+
+/// A new object of the log.
+pub(crate) struct Merged {
+    pub(crate) name: Name,
+    pub(crate) records: Vec<u8>,
+    /// The content of its object of [`Kind::Times`]: LSNs and times.
+    pub(crate) ends: Vec<(u64, i64)>,
+}
+
+/// Merges a run, or its first objects.
+pub(crate) fn merge(store: &Store, run: &[Name], level: u64) -> Result<Merged> {
+    let (after, mut records, mut ends) = (run[0].after, Vec::new(), Vec::new());
+    let mut name = Name { upto: after, ..run[0] };
+    for (log, read) in run.iter().zip(ahead(run, |log| Ok((store.get(log)?, ends_in(store, log)?)))) {
+        let (content, own_ends) = read?;
+        records_above(log, &content, name.upto)?
+            .iter()
+            .for_each(|record| records.extend_from_slice(record.bytes()));
+        ends.extend(own_ends.iter().map(|end| (end.lsn.get(), end.time.0)));
+        // With the epoch and end of an object that is not void, it is not void either.
+        name = Name { after, part: level + 1, time: name.time.max(log.time), ..*log };
+        if records.len() >= MERGED_BYTES {
+            break;
+        }
+    }
+    Ok(Merged { name, records, ends })
+}
+
+/// Where and when an object of the log ends, or those did that it was merged from.
+pub(crate) fn ends_in(store: &Store, log: &Name) -> Result<Vec<Moment>> {
+    if log.level() == 0 {
+        return Ok(vec![log.end()]);
+    }
+    let ends: Vec<(u64, i64)> = store.get_json(&log.times())?;
+    Ok(ends.into_iter().map(|(lsn, time)| Moment { lsn: Lsn::new(lsn), time: Time(time) }).collect())
+}
+
+/// The records of `wanted`, out of those of an object that replaces it.
+pub(crate) fn cut(merged: &Name, content: &[u8], wanted: &Name) -> Result<Vec<u8>> {
+    let mut cut = Vec::new();
+    for record in records(content) {
+        let record = record.map_err(|error| damaged(merged, error))?;
+        if wanted.after < record.lsn() && record.lsn() <= wanted.upto {
+            cut.extend_from_slice(record.bytes());
+        }
+    }
+    Ok(cut)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_objects_stay_few_and_leave_no_hole() {
+        let (mut catalog, mut end) = (Catalog::default(), 0);
+        for serial in 0..10_000 {
+            let after = Lsn::new(end);
+            end += serial % 7;
+            let name = Name { kind: Kind::Log, after, upto: Lsn::new(end), serial, ..Name::default() };
+            catalog.extend([(name, if serial == 300 { LARGE_BYTES } else { 100 })]);
+            if let Some((run, level)) = next_run(&catalog, &BTreeSet::new()) {
+                catalog.extend([(Name { after: run[0].after, part: level + 1, ..run[run.len() - 1] }, 100)]);
+                assert_eq!(catalog.remove_merged(), run);
+                assert_eq!(catalog.log_from(Lsn::ZERO).last(), Some(&name));
+            }
+            assert!(catalog.names().len() < 5 * FAN_IN);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Reading an origin's objects where they are: in the archive and in its head.
+
+use std::path::Path;
+use std::thread;
+
+use redoubt_page::Lsn;
+use serde::{Deserialize, Serialize};
+
+use super::{Index, Origin, head};
+use crate::error::{ArchiveError, Result};
+use crate::location::Location;
+use crate::moment::Time;
+use crate::name::{Kind, Name};
+use crate::parallel::ahead;
+use crate::restore::{Archive, CommitTime, Plan, Progress};
+use crate::store::Store;
+
+/// An archive, and the head of one of its base backups.
+pub(super) struct Source {
+    archive: Store,
+    head: Option<Store>,
+}
+
+/// An archive, and the object there which keeps a clone's objects from expiring.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Held {
+    archive: String,
+    hold: Name,
+}
+
+impl Held {
+    pub(super) fn source(&self) -> Result<Source> {
+        Source::open(
+            &Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Refused)?,
+            &self.hold,
+        )
+    }
+}
+
+impl Source {
+    pub(super) fn open(archive: &Location, base: &Name) -> Result<Self> {
+        Ok(Self {
+            archive: Store::open(archive.clone())?,
+            head: Store::open(head::location(archive, base)).ok(),
+        })
+    }
+
+    /// The head's last checkpoint that has no record or commit beyond a plan's target.
+    pub(super) fn checkpoint(&self, plan: &Plan) -> Option<(Index, Lsn)> {
+        let head = self.head.as_ref()?;
+        let is_before = |name: &&Name| {
+            name.upto <= plan.upto && plan.until.is_none_or(|until| name.serial.cast_signed() <= until.0)
+        };
+        let all = head.list_kinds(&[Kind::Index]).ok()?;
+        let read = |name: &Name| Some((head.get_json::<Index>(name).ok()?, name.upto));
+        all.of(Kind::Index)
+            .rev()
+            .filter(is_before)
+            .find_map(read)
+            .filter(|(index, _)| index.base == Some(plan.base()))
+    }
+
+    /// Whether the head has all of a checkpoint's objects.
+    pub(super) fn is_whole(&self, index: &Index) -> bool {
+        let listed = self.head().list_kinds(&[Kind::Images, Kind::Changes]);
+        listed.is_ok_and(|listed| index.objects().all(|name| name.is_of_base() || listed.contains(&name)))
+    }
+
+    pub(super) fn get(&self, name: &Name) -> Result<Vec<u8>> {
+        if name.is_of_base() { self.archive.get(name) } else { self.head().get(name) }
+    }
+
+    pub(super) fn share(&self, mut objects: Vec<Name>, to: &Store) -> Result<()> {
+        objects.sort_unstable();
+        let (of_base, of_head): (Vec<_>, Vec<_>) = objects.into_iter().partition(Name::is_of_base);
+        self.head().share(&of_head, to)?;
+        self.archive.share(&of_base, to)
+    }
+
+    /// Without a head, its objects are reported missing from the archive.
+    fn head(&self) -> &Store {
+        self.head.as_ref().unwrap_or(&self.archive)
+    }
+}
+
+impl Origin {
+    /// Copies what the origin in a directory still reads from its archive, and releases its hold there. The origin may be
+    /// in use. Returns whether there was anything to do.
+    ///
+    /// # Errors
+    /// When a store fails, or an object is damaged. The next call goes on from there.
+    pub fn fetch_rest(directory: &Path) -> Result<bool> {
+        let Some(store) = Store::existing(directory.to_owned().into())? else { return Ok(false) };
+        let (mut index, _) = Index::newest(&store)?;
+        let Some(held) = index.held.take() else { return Ok(false) };
+        let (source, here) = (held.source()?, store.list_kinds(&[Kind::Images, Kind::Changes, Kind::Index])?);
+        source.share(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
+        source.archive.delete(&[held.hold])?;
+        let newest =
+            here.of(Kind::Index).next_back().ok_or_else(|| store.location.failed("its index is missing"))?;
+        store.put_json(&Name { part: newest.part + 1, ..*newest }, &index).map(|_| true)
+    }
+
+    /// The hold comes before the manifest and the checkpoint are read; README, rule 14.
+    pub(super) fn create_on_demand(
+        archive: &Archive,
+        plan: &Plan,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
+        let hold = Name { kind: Kind::Hold, time: Time::now(), ..plan.base() };
+        archive.store.put(&hold, &[])?;
+        let made = archive.store.get(&plan.base()).and_then(|_| {
+            let origin = Self::borrow(archive, plan, true, commit_time, directory, progress)?;
+            origin.state.lock().index.held =
+                Some(Held { archive: archive.location().absolute().to_string(), hold });
+            origin.save().map(|()| origin)
+        });
+        made.inspect_err(|_| drop(archive.store.delete(&[hold])))
+    }
+
+    /// The contents of some of its objects.
+    pub(super) fn get_all(&self, names: &[Name]) -> Result<Vec<Vec<u8>>> {
+        let Some(source) = &self.source else {
+            return names.iter().map(|name| self.store.get(name)).collect();
+        };
+        let get = |name: &Name| match self.store.get(name) {
+            // It may be fetched, and then expire, between the first two attempts.
+            Err(ArchiveError::Damaged { .. }) => {
+                source.get(name).or_else(|error| self.store.get(name).or(Err(error)))
+            }
+            content => content,
+        };
+        // A session's thread belongs to a runtime, and must not enter that of the bucket.
+        thread::scope(|scope| {
+            let fetching =
+                thread::Builder::new().spawn_scoped(scope, || ahead(names, get).collect::<Result<Vec<_>>>());
+            fetching
+                .map_err(|error| self.store.location.failed(error))?
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+}
