@@ -3,7 +3,7 @@
 use crate::args::{FromDatum, arg, builtins};
 use crate::hash::Width;
 use crate::numeric::Numeric;
-use crate::{ArrayValue, CallContext, Datum, Jsonb, json};
+use crate::{ArrayValue, CallContext, Datum, Jsonb, JsonbValue, json};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
@@ -44,8 +44,14 @@ fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
 }
 
 /// Whether `whole` holds everything in `part`. An array holds a scalar that is one of its elements.
-fn contains(whole: &Jsonb, part: &Jsonb) -> PgResult<bool> {
-    match (whole, part) {
+fn contains(whole: &JsonbValue, part: &Jsonb) -> PgResult<bool> {
+    if let (true, Jsonb::Object(members)) = (whole.is_object(), part) {
+        // Only these members are decoded.
+        return crate::interrupts::all(members, |(key, value)| {
+            whole.field(key).map_or(Ok(false), |found| contains_nested(&found, value))
+        });
+    }
+    match (&**whole, part) {
         (Jsonb::Array(items), scalar) if scalar.is_scalar() => Ok(items.contains(scalar)),
         _ => contains_nested(whole, part),
     }
@@ -65,25 +71,27 @@ fn contains_nested(whole: &Jsonb, part: &Jsonb) -> PgResult<bool> {
     }
 }
 
-fn contained(part: &Jsonb, whole: &Jsonb) -> PgResult<bool> {
+fn contained(part: &Jsonb, whole: &JsonbValue) -> PgResult<bool> {
     contains(whole, part)
 }
 
 /// Whether a string is a key of the object, an element of the array, or the scalar itself.
-fn exists(value: &Jsonb, key: &str) -> bool {
+fn exists(value: &JsonbValue, key: &str) -> bool {
+    if value.is_object() {
+        return value.has_field(key);
+    }
     let is_key = |item: &Jsonb| matches!(item, Jsonb::String(text) if &**text == key);
-    match value {
-        Jsonb::Object(_) => value.member(key).is_some(),
+    match &**value {
         Jsonb::Array(items) => items.iter().any(is_key),
         scalar => is_key(scalar),
     }
 }
 
-fn exists_any(value: &Jsonb, keys: &ArrayValue) -> bool {
+fn exists_any(value: &JsonbValue, keys: &ArrayValue) -> bool {
     keys.elems.iter().any(|key| matches!(key, Datum::Text(key) if exists(value, key)))
 }
 
-fn exists_all(value: &Jsonb, keys: &ArrayValue) -> bool {
+fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> bool {
     keys.elems.iter().all(|key| !matches!(key, Datum::Text(key) if !exists(value, key)))
 }
 

@@ -64,9 +64,25 @@ impl JsonbValue {
 
     /// The member of an object.
     pub(crate) fn field(&self, key: &str) -> Option<Cow<'_, Jsonb>> {
-        match self.root() {
+        match self.root().filter(|_| self.decoded.get().is_none()) {
             Some(root) => root.container()?.member(key)?.decode().map(Cow::Owned),
             None => self.member(key).map(Cow::Borrowed),
+        }
+    }
+
+    /// Whether it is an object, which takes no decoding to tell.
+    pub(crate) fn is_object(&self) -> bool {
+        match self.root() {
+            Some(root) => root.container().is_some_and(|root| root.is_object()),
+            None => matches!(**self, Jsonb::Object(_)),
+        }
+    }
+
+    /// Whether it is an object with this key.
+    pub(crate) fn has_field(&self, key: &str) -> bool {
+        match self.root() {
+            Some(root) => root.container().and_then(|root| root.member(key)).is_some(),
+            None => self.member(key).is_some(),
         }
     }
 
@@ -267,6 +283,7 @@ mod tests {
         for at in 0..102 {
             let key = format!("k{at}");
             assert_eq!(stored.field(&key).is_some(), at < 100);
+            assert_eq!(stored.is_object() && stored.has_field(&key), at < 100);
             for index in ["0", "1", "2", "-1", "-2", "-3", "x"] {
                 for path in [&[&key, index][..], &[&key, index, "x"]] {
                     assert_eq!(stored.part(path), computed.part(path), "{path:?}");
