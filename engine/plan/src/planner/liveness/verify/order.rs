@@ -9,6 +9,7 @@ use crate::aggregate::AggStrategy;
 use crate::join::JoinType;
 use crate::node::{GroupKey, NodeId, NodeKind, Plan, SortKey};
 use crate::program::Step;
+use crate::relabel::conversion;
 use crate::scan::{IndexScan, ScanColumns};
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::{CallForm, Expr};
@@ -236,7 +237,10 @@ impl Classes {
     fn slot_of(&self, expr: &Expr) -> Option<Slot> {
         match expr {
             Expr::Var(var) => self.columns.get(&(var.rt, var.attno)).copied(),
-            Expr::Relabel { arg, .. } => self.slot_of(arg),
+            // An integer as an `oid` is a computed value.
+            Expr::Relabel { arg, ty, .. } if conversion(arg.ty().type_oid, ty.type_oid).is_none() => {
+                self.slot_of(arg)
+            }
             _ => None,
         }
     }
