@@ -177,7 +177,8 @@ impl Analyzer<'_> {
     /// It makes the sequence a part of the column, so that who may insert needs no privilege on it.
     fn next_identity(&mut self, relation: &Relation, attno: i16, attribute: &Attribute) -> PgResult<Expr> {
         let key = [Datum::Oid(PG_CLASS), Datum::Oid(relation.oid), Datum::Int4(i32::from(attno))];
-        let dependents: Vec<PgDepend> = self.catalog.probe(index_oids::DEPEND_REFERENCE, &key)?;
+        let dependents: Vec<PgDepend> =
+            self.catalog.probe_part_of(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
         let sequence = dependents.iter().find(|row| row.classid == PG_CLASS && row.deptype == 'i');
         let Some(sequence) = sequence else {
             return Err(PgError::internal("no owned sequence found"));

@@ -77,9 +77,29 @@ pub enum Lookup {
     TablespaceByOid,
     TablespaceByName,
     MembershipOptions,
+    /// Never asked: it changes with every lookup of the database that is not [`Lookup::is_tracked`].
+    OtherObjects,
+    /// The same for the shared catalogs.
+    OtherSharedObjects,
 }
 
 impl Lookup {
+    /// Whether plans depend on it key by key.
+    pub(crate) fn is_tracked(self) -> bool {
+        matches!(
+            self,
+            Lookup::NamespaceByOid
+                | Lookup::NamespaceByName
+                | Lookup::RelationByOid
+                | Lookup::RelationByName
+                | Lookup::IndexByOid
+                | Lookup::ConstraintByOid
+                | Lookup::ChildrenByParent
+                | Lookup::TypeByOid
+                | Lookup::TypeByName
+        )
+    }
+
     /// Whether the answer lies in a catalog that all databases share.
     pub fn is_shared(self) -> bool {
         matches!(
@@ -92,6 +112,7 @@ impl Lookup {
                 | Lookup::DatabaseByName
                 | Lookup::TablespaceByOid
                 | Lookup::TablespaceByName
+                | Lookup::OtherSharedObjects
         )
     }
 }
@@ -256,6 +277,12 @@ impl DatabaseCache {
             shard.entries.clear();
         }
         shard.entries.insert(key.to_key(), Entry { from, answer });
+    }
+
+    /// Whether the key has not changed after `version`, and is not about to.
+    pub(crate) fn is_unchanged(&self, key: &KeyRef<'_>, version: Lsn) -> bool {
+        let shard = self.shard(key).read();
+        !shard.pending.contains_key(key) && shard.last_change(key) <= version
     }
 
     /// Rule 2.

@@ -19,6 +19,9 @@ pub fn keys_of_row(catalog: Oid, row: &[Datum]) -> PgResult<Vec<Key>> {
     {
         keys.of_named_object(catalog, row)?;
     }
+    if let Some(other) = keys.0.iter().map(Key::lookup).find(|lookup| !lookup.is_tracked()) {
+        keys.oid(if other.is_shared() { Lookup::OtherSharedObjects } else { Lookup::OtherObjects }, 0);
+    }
     Ok(keys.0)
 }
 
@@ -92,6 +95,7 @@ impl Keys {
             2618 => self.relation(PgRewrite::from_datums(row)?.ev_class),
             2619 => self.relation(PgStatistic::from_datums(row)?.starelid),
             2620 => self.relation(PgTrigger::from_datums(row)?.tgrelid),
+            3381 => self.relation(PgStatisticExt::from_datums(row)?.stxrelid),
             3256 => self.relation(PgPolicy::from_datums(row)?.polrelid),
             3118 => self.relation(PgForeignTable::from_datums(row)?.ftrelid),
             3350 => self.relation(PgPartitionedTable::from_datums(row)?.partrelid),

@@ -61,5 +61,6 @@ pub use store::{RowId, Store, Visit, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use view::{
-    BTREE, Catalog, CatalogState, CatalogView, GIST, HASH, SPGIST, SessionCatalog, SortOperators, Type,
+    BTREE, Catalog, CatalogState, CatalogView, Dependencies, GIST, HASH, Recording, SPGIST, SessionCatalog,
+    SortOperators, Type,
 };

@@ -3,6 +3,7 @@
 mod access;
 mod cluster;
 mod collations;
+mod dependencies;
 mod foreign;
 mod functions;
 mod key_comparison;
@@ -13,9 +14,10 @@ mod text_search;
 mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
+pub use dependencies::{Dependencies, Recording};
 pub use types::Type;
 
-use crate::cache::{Answer, DatabaseCache, Key, KeyRef, Pending};
+use crate::cache::{Answer, DatabaseCache, Key, KeyRef, Lookup, Pending};
 use crate::oids::OidAllocator;
 use crate::rows::CatalogRow;
 use crate::store::{Store, probe_list, scan_rows};
@@ -54,7 +56,13 @@ impl Catalog {
             cache
         };
         let own = known.unwrap_or_else(|| self.databases.write().entry(database).or_insert_with(new).clone());
-        SessionCatalog { database, own, shared: self.shared.clone(), local: LocalCatalog::default() }
+        SessionCatalog {
+            database,
+            own,
+            shared: self.shared.clone(),
+            local: LocalCatalog::default(),
+            recorder: Default::default(),
+        }
     }
 
     /// On a reader: the writer has changed catalogs at or before `lsn`. Called before a snapshot can be taken there.
@@ -80,9 +88,14 @@ pub struct SessionCatalog {
     own: Arc<DatabaseCache>,
     shared: Arc<DatabaseCache>,
     local: LocalCatalog,
+    recorder: dependencies::Recorder,
 }
 
 impl SessionCatalog {
+    fn cache_of(&self, lookup: Lookup) -> &DatabaseCache {
+        if lookup.is_shared() { &self.shared } else { &self.own }
+    }
+
     /// What the statement under way has done, while somebody has put a journal here.
     pub fn journal(&self) -> &parking_lot::Mutex<Option<crate::ddl::Journal>> {
         &self.local.journal
@@ -219,6 +232,7 @@ impl<'a> CatalogView<'a> {
 
     /// As [`CatalogView::version`], for what the session keeps for itself: its transaction's changes are part of the
     /// state. `None` while others' changes are on their way.
+    #[inline]
     pub fn state(&self) -> Option<CatalogState> {
         let local = &self.session.local;
         let own_changes = if local.is_touched() { local.generation.load(Ordering::Relaxed) } else { 0 };
@@ -228,6 +242,7 @@ impl<'a> CatalogView<'a> {
 
     /// The rows below the caches.
     pub fn store(&self) -> &'a dyn Store {
+        self.depend_on_all();
         self.store
     }
 
@@ -236,7 +251,7 @@ impl<'a> CatalogView<'a> {
     /// # Errors
     /// Those of reading pages.
     pub fn scan<R: CatalogRow>(&self) -> PgResult<Vec<R>> {
-        Ok(scan_rows(self.store)?.into_iter().map(|(_, row)| row).collect())
+        Ok(scan_rows(self.store())?.into_iter().map(|(_, row)| row).collect())
     }
 
     /// The rows whose leading columns in a system index equal `key`, read from pages: for catalogs
@@ -248,10 +263,11 @@ impl<'a> CatalogView<'a> {
     /// # Panics
     /// If the catalog has no index with that OID.
     pub fn probe<R: CatalogRow>(&self, index: Oid, key: &[Datum]) -> PgResult<Vec<R>> {
-        probe_list(self.store, index, key)
+        probe_list(self.store(), index, key)
     }
 
     fn answer(&self, key: KeyRef<'_>, load: impl FnOnce(&dyn Store) -> PgResult<Answer>) -> PgResult<Answer> {
+        self.session.recorder.add(key);
         let local = &self.session.local;
         if local.is_touched() {
             let state = local.state.lock();
@@ -265,7 +281,7 @@ impl<'a> CatalogView<'a> {
                 return Ok(answer);
             }
         }
-        let cache = if key.lookup.is_shared() { &self.session.shared } else { &self.session.own };
+        let cache = self.session.cache_of(key.lookup);
         if let Some(answer) = cache.get(&key, self.snapshot) {
             return Ok(answer);
         }

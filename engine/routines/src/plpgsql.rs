@@ -134,8 +134,9 @@ fn compiled(caller: Caller<'_>, row: &Arc<PgProc>, shape: CallShape) -> PgResult
         return Ok(function.clone());
     }
     let scope = StatementScope::current(caller.tx)?;
-    let state = scope.catalog().state();
-    if let Some(function) = known.filter(|function| state.is_some() && function.made_under == state) {
+    if let Some(function) = known
+        && function.made_under.as_ref().is_some_and(|lookups| scope.catalog().satisfies(lookups))
+    {
         return Ok(function);
     }
     let source = Source {

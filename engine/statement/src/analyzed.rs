@@ -9,7 +9,7 @@ use crate::settings::Parameter;
 use parking_lot::Mutex;
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
-use redoubt_catalog::CatalogState;
+use redoubt_catalog::Dependencies;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::DmlStatement;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub struct KeptAnalysis(Mutex<Option<Arc<Analyzed>>>);
 
 struct Analyzed {
-    catalogs: Option<CatalogState>,
+    catalogs: Option<Dependencies>,
     path: Vec<Oid>,
     /// It decides which rules apply.
     is_replica: bool,
@@ -55,19 +55,18 @@ impl KeptAnalysis {
         statement: &DmlStatement,
         params: &Params,
     ) -> PgResult<Arc<Analyzed>> {
-        let catalogs = scope.catalog().state();
         let is_replica = &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica";
         if let Some(kept) = &*self.0.lock()
-            && catalogs.is_some()
-            && (kept.catalogs, &kept.path, kept.is_replica) == (catalogs, &scope.path, is_replica)
+            && (&kept.path, kept.is_replica) == (&scope.path, is_replica)
+            && kept.catalogs.as_ref().is_some_and(|catalogs| scope.catalog().reuses(catalogs))
         {
             return Ok(kept.clone());
         }
-        let env = scope.env();
+        let (env, recording) = (scope.env(), scope.catalog().record());
         let (query, params) =
             analyze_statement(statement, AnalyzeContext { params: params.clone(), ..analysis(scope, &env) })?;
         let analyzed = Analyzed {
-            catalogs,
+            catalogs: recording.finish(),
             path: scope.path.clone(),
             is_replica,
             query,

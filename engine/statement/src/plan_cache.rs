@@ -1,18 +1,18 @@
-//! Plans that are used again. One is good while the catalogs, the search path and the settings are as they were when it
-//! was made.
+//! Plans that are used again. One is good while what it uses of the catalogs, the search path and the settings are as they
+//! were when it was made.
 
 use crate::run::Planned;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::text_cache::TextCache;
 use crate::transaction::Transaction;
-use redoubt_catalog::CatalogState;
+use parking_lot::Mutex;
+use redoubt_catalog::{CatalogState, Dependencies, Recording};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_plan::FactsCache;
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Plans with parameters are kept for statements up to this cost. About what planning itself costs, in the
 /// planner's unit of one page read in order.
@@ -23,27 +23,40 @@ pub(crate) const MAX_PARTITIONS: usize = 8;
 /// What a plan was made under. Equal circumstances make equal plans.
 #[derive(Clone)]
 pub struct Circumstances {
-    catalogs: CatalogState,
+    catalogs: Dependencies,
     path: Vec<Oid>,
-    /// Every change of a setting makes a new one.
+    /// They stand for all settings (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
 }
 
 impl Circumstances {
-    /// Those of now; `None` while others are changing the catalogs, or have since the snapshot: it may have partitions
-    /// that later ones lack.
+    /// Those of now, with all of the catalogs; `None` while others are changing them, or have since the snapshot: it may
+    /// have partitions that later ones lack.
     pub fn now(scope: &StatementScope<'_>) -> Option<Circumstances> {
-        let catalogs = scope.catalog().state().filter(|state| state.version <= scope.snapshot.lsn())?;
-        Some(Circumstances { catalogs, path: scope.path.clone(), formats: scope.tx.settings.formats() })
+        Circumstances::with(scope, Dependencies::on_all(scope.catalog().state()?))
+    }
+
+    /// The same with only those lookups that were recorded.
+    pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<Circumstances> {
+        Circumstances::with(scope, recording.finish()?)
+    }
+
+    fn with(scope: &StatementScope<'_>, catalogs: Dependencies) -> Option<Circumstances> {
+        let is_seen = catalogs.version() <= scope.snapshot.lsn();
+        is_seen.then(|| Circumstances {
+            catalogs,
+            path: scope.path.clone(),
+            formats: scope.tx.settings.formats(),
+        })
     }
 
     /// Whether they are still what they were.
     pub fn hold(&self, scope: &StatementScope<'_>) -> bool {
-        scope.catalog().state() == Some(self.catalogs)
+        scope.catalog().satisfies(&self.catalogs)
             // An older snapshot may not read through every index that there is by now.
-            && self.catalogs.version <= scope.snapshot.lsn()
+            && self.catalogs.version() <= scope.snapshot.lsn()
             && self.path == scope.path
-            && Arc::ptr_eq(&self.formats, &scope.tx.settings.formats())
+            && Arc::ptr_eq(&self.formats, scope.tx.settings.borrow().formats())
     }
 }
 
@@ -52,15 +65,15 @@ pub struct CachedPlan {
     made_under: Circumstances,
     /// The plan.
     pub planned: Planned,
-    /// The role that was found to have the privileges it needs.
-    allowed_to: AtomicU32,
+    /// The role that was found to have the privileges it needs, and in which state of the catalogs.
+    allowed: Mutex<Option<(Oid, CatalogState)>>,
     /// The start of the one transaction that it is good in.
     only_at_us: Option<i64>,
 }
 
 impl CachedPlan {
     pub(crate) fn new(made_under: Circumstances, planned: Planned) -> CachedPlan {
-        CachedPlan { made_under, only_at_us: planned.dated_us, planned, allowed_to: AtomicU32::new(0) }
+        CachedPlan { made_under, only_at_us: planned.dated_us, planned, allowed: Mutex::default() }
     }
 
     /// For a statement that is prepared once: constants such as `date 'today'` keep their values in later transactions.
@@ -127,9 +140,10 @@ impl<'s> Transaction<'s> {
             return Ok(None);
         }
         // The answer is the same for the same role under the same state of the catalogs.
-        if cached.allowed_to.load(Ordering::Relaxed) != self.facts.user_oid() {
+        let asking = scope.catalog().state().map(|state| (self.facts.user_oid(), state));
+        if asking.is_none() || *cached.allowed.lock() != asking {
             self.check_privileges(&scope, &cached.planned)?;
-            cached.allowed_to.store(self.facts.user_oid(), Ordering::Relaxed);
+            *cached.allowed.lock() = asking;
         }
         self.check_read_only(&cached.planned.plan)?;
         if !self.lock_tables(&scope, &cached.planned.plan)? {
@@ -157,18 +171,21 @@ impl<'s> Transaction<'s> {
         self,
         plan: impl FnOnce() -> PgResult<Planned>,
     ) -> PgResult<(Planned, Option<CachedPlan>)> {
-        // What is changed CONCURRENTLY meanwhile is not kept out by the plan's locks.
-        let before = StatementScope::current(self)?.catalog().state();
-        let planned = plan()?;
-        let cached = self.to_keep(&StatementScope::current(self)?, &planned);
-        Ok((
-            planned,
-            cached.filter(|cached| Some(cached.made_under.catalogs) == before).map(CachedPlan::prepared),
-        ))
+        let (planned, cached) = self.plan_to_keep_under(|| StatementScope::current(self), plan)?;
+        Ok((planned, cached.map(CachedPlan::prepared)))
     }
 
-    /// A plan that was just made, to be kept; `None` when the catalogs are being changed.
-    pub fn to_keep(self, scope: &StatementScope<'_>, planned: &Planned) -> Option<CachedPlan> {
-        Some(CachedPlan::new(Circumstances::now(scope)?, planned.clone()))
+    /// The same under another search path or snapshot than the session's own, and not yet [`CachedPlan::prepared`].
+    pub fn plan_to_keep_under(
+        self,
+        look: impl Fn() -> PgResult<StatementScope<'s>>,
+        plan: impl FnOnce() -> PgResult<Planned>,
+    ) -> PgResult<(Planned, Option<CachedPlan>)> {
+        // The state from before: what is changed CONCURRENTLY meanwhile is not kept out by the plan's locks.
+        let recording = self.catalog.record(look()?.catalog().state());
+        let planned = plan()?;
+        let made_under = Circumstances::recorded(&look()?, recording);
+        let cached = made_under.map(|made_under| CachedPlan::new(made_under, planned.clone()));
+        Ok((planned, cached))
     }
 }

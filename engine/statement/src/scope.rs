@@ -199,6 +199,7 @@ impl<'a> StatementScope<'a> {
         }
         // The transaction's own changes show in every state of the catalogs; the index may be one of them.
         if self.tx.catalog.has_changes() {
+            self.catalog().depend_on_all();
             return Ok(false);
         }
         let store = PageStore::new(

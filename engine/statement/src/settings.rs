@@ -8,6 +8,7 @@ mod calls;
 mod checks;
 pub mod datestyle;
 mod definition;
+mod derived;
 mod identifiers;
 mod live;
 mod reload;
@@ -16,7 +17,6 @@ pub mod table;
 pub mod value;
 
 pub use calls::BeforeCall;
-use calls::CallSettings;
 use checks::{check_context, unrecognized};
 pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};
@@ -99,7 +99,8 @@ pub struct Settings {
     formats: Arc<FormatSettings>,
     search_path: Arc<[String]>,
     reported: Vec<Parameter>,
-    calls: Vec<CallSettings>,
+    /// The most recent first.
+    combinations: Vec<Arc<derived::Combination>>,
 }
 
 impl Default for Settings {
@@ -120,7 +121,7 @@ impl Default for Settings {
             formats: Arc::default(),
             search_path: Arc::from([]),
             reported: Vec::new(),
-            calls: Vec::new(),
+            combinations: Vec::new(),
         };
         settings.refresh();
         settings
@@ -144,7 +145,7 @@ impl Settings {
         let value = self.check(parameter, text)?;
         self.reset[parameter as usize] = (value.clone(), source);
         self.values[parameter as usize] = (value, source);
-        self.refresh();
+        self.refresh_base();
         Ok(())
     }
 
@@ -190,7 +191,7 @@ impl Settings {
         Arc::make_mut(&mut self.formats).collation = collation;
         self.set_fact(Parameter::LcCollate, collate);
         self.set_fact(Parameter::LcCtype, ctype);
-        self.refresh();
+        self.refresh_base();
     }
 
     /// SET or SET LOCAL at a transaction nesting level (0: outside a block, 1: in one, ...).
@@ -396,7 +397,7 @@ impl Settings {
     }
 
     /// Rebuilds what is derived from the values.
-    fn refresh(&mut self) {
+    fn derive(&mut self) {
         let (date_format, date_order) = datestyle::parse(
             self.text(Parameter::DateStyle),
             self.formats.date_format,

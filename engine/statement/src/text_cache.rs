@@ -105,7 +105,7 @@ impl<'s> Transaction<'s> {
                 };
                 // What warns when it is analyzed must do so each time.
                 self.state.dropped_notice.set(Some(false));
-                let plan = plan_lifted(&scope, made_under.clone(), &statement, lifted, &literals);
+                let plan = plan_lifted(&scope, &statement, lifted, &literals);
                 let is_quiet = self.state.dropped_notice.take() == Some(false);
                 let plan = unless_failed(plan)?.flatten().filter(|_| is_quiet);
                 *state = plan.map_or(State::Refused(made_under), State::Planned);
@@ -154,12 +154,11 @@ fn bits_of(lifted: &[Lifted]) -> u128 {
 
 fn plan_lifted(
     scope: &StatementScope<'_>,
-    made_under: Circumstances,
     statement: &DmlStatement,
     lifted: Vec<Lifted>,
     literals: &[LiteralToken],
 ) -> PgResult<Option<Box<LiftedPlan>>> {
-    let (tx, env) = (scope.tx, scope.env());
+    let (tx, env, recording) = (scope.tx, scope.env(), scope.catalog().record());
     let params =
         Params::variable(lifted.iter().map(|lifted| declared_type(literals[lifted.literal].kind)).collect());
     let analyzed = |params| analyze_statement(statement, AnalyzeContext { params, ..analysis(scope, &env) });
@@ -195,6 +194,7 @@ fn plan_lifted(
             }
         }
     }
+    let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
     Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(made_under, planned), lifted, folded })))
 }
 

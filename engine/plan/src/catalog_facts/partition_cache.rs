@@ -3,7 +3,7 @@
 use super::CatalogFacts;
 use crate::facts::PartitionFacts;
 use crate::partition::{PartitionBound, PartitionKey};
-use redoubt_catalog::{CatalogState, Relation};
+use redoubt_catalog::{Dependencies, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type};
 use std::cell::RefCell;
@@ -16,8 +16,8 @@ const SWEEP_BOUNDS: usize = 1024;
 /// One session's cache.
 #[derive(Default)]
 pub struct PartitionCache {
-    /// By partitioned table; good for one state of the catalogs.
-    tables: RefCell<HashMap<Oid, (CatalogState, Arc<PartitionFacts>)>>,
+    /// By partitioned table.
+    tables: RefCell<HashMap<Oid, (Dependencies, Arc<PartitionFacts>)>>,
     /// By partition; good while the catalogs give the same description of it.
     bounds: RefCell<HashMap<Oid, (Weak<Relation>, PartitionBound)>>,
 }
@@ -31,12 +31,13 @@ impl PartitionCache {
 
 impl CatalogFacts<'_> {
     pub(super) fn cached_partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
-        let (tables, state) = (&self.host.cache().partitions.tables, self.view.state());
-        if let Some((read_in, facts)) = tables.borrow().get(&relid)
-            && Some(*read_in) == state
+        let tables = &self.host.cache().partitions.tables;
+        if let Some((read_from, facts)) = tables.borrow().get(&relid)
+            && self.view.reuses(read_from)
         {
             return Ok(facts.clone());
         }
+        let recording = self.view.record();
         let relation = self.relation(relid)?;
         let all = self.view.all_children_of(relid)?;
         let pending = all.iter().find(|row| row.inhdetachpending);
@@ -53,10 +54,10 @@ impl CatalogFacts<'_> {
             partitions: found.tables.iter().map(|table| super::tree::tree_table(table)).collect(),
             table: found.table,
         });
-        if let Some(state) = state.filter(|_| pending.is_none()) {
+        if let Some(read_from) = recording.finish().filter(|_| pending.is_none()) {
             let mut tables = tables.borrow_mut();
-            tables.retain(|_, (read_in, _)| *read_in == state);
-            tables.insert(relid, (state, facts.clone()));
+            tables.retain(|_, (read_from, _)| self.view.satisfies(read_from));
+            tables.insert(relid, (read_from, facts.clone()));
         }
         Ok(facts)
     }

@@ -31,7 +31,11 @@ impl CatalogFacts<'_> {
         let mut found = Vec::new();
         let mut next = index;
         loop {
-            let rows = self.view.probe::<PgInherits>(index_oids::INHERITS_RELID, &[Datum::Oid(next)])?;
+            let rows = self.view.probe_part_of::<PgInherits>(
+                next,
+                index_oids::INHERITS_RELID,
+                &[Datum::Oid(next)],
+            )?;
             let Some(row) = rows.first() else { return Ok(found) };
             next = row.inhparent;
             found.push(next);

@@ -38,7 +38,7 @@ impl CatalogFacts<'_> {
     ) -> PgResult<Option<Arc<ColumnStats>>> {
         let key = [Datum::Oid(relid), Datum::Int2(attno), Datum::Bool(inherited)];
         self.host.cache().statistics.get_or_read(self, (relid, attno, inherited), || {
-            let rows = self.view.probe::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
+            let rows = self.view.probe_part_of::<PgStatistic>(relid, index_oids::STATISTIC_RELID, &key)?;
             Ok(rows.into_iter().next().map(Self::stats_in))
         })
     }
@@ -77,12 +77,16 @@ impl CatalogFacts<'_> {
 
     pub(super) fn stored_joint_stats(&self, relid: Oid, inherited: bool) -> PgResult<Vec<JointStats>> {
         let (table, mut found) = (self.relation(relid)?, Vec::new());
-        for object in
-            self.view.probe::<PgStatisticExt>(index_oids::STATISTIC_EXT_RELID, &[Datum::Oid(relid)])?
-        {
+        for object in self.view.probe_part_of::<PgStatisticExt>(
+            relid,
+            index_oids::STATISTIC_EXT_RELID,
+            &[Datum::Oid(relid)],
+        )? {
             let key = [Datum::Oid(object.oid), Datum::Bool(inherited)];
-            let Some(data) =
-                self.view.probe::<PgStatisticExtData>(index_oids::STATISTIC_EXT_DATA, &key)?.pop()
+            let Some(data) = self
+                .view
+                .probe_part_of::<PgStatisticExtData>(relid, index_oids::STATISTIC_EXT_DATA, &key)?
+                .pop()
             else {
                 continue;
             };

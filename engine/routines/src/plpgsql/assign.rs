@@ -80,7 +80,20 @@ impl Machine<'_> {
     }
 
     /// Gives a variable a value.
+    #[inline]
     pub fn set(&mut self, slot: Slot, value: Value) -> PgResult<()> {
+        if let VariableType::Value(ty) = &self.function.variables[slot].ty
+            && (ty.type_oid, ty.typmod) == (value.ty.type_oid, -1)
+            && !value.datum.is_null()
+        {
+            value.datum.check_nesting()?;
+            self.values[slot] = value.datum;
+            return Ok(());
+        }
+        self.set_converted(slot, value)
+    }
+
+    fn set_converted(&mut self, slot: Slot, value: Value) -> PgResult<()> {
         let function = self.function.clone();
         let variable = &function.variables[slot];
         let new = match &variable.ty {

@@ -87,6 +87,7 @@ impl Machine<'_> {
     }
 
     fn compile_cast(&self, scope: &StatementScope<'_>, from: ColumnType, to: (Oid, i32)) -> PgResult<Cast> {
+        let recording = scope.catalog().record();
         let attribute = Attribute::new("value", from.type_oid);
         let attribute = Attribute { typmod: from.typmod, collation: from.collation, ..attribute };
         let desc = TupleDesc::new(vec![attribute]);
@@ -102,7 +103,7 @@ impl Machine<'_> {
                 plan_row(&[expr], &desc, planner).map(RowEvaluator::new)
             })?),
         };
-        Ok(Cast { made_under: Circumstances::now(scope), evaluator })
+        Ok(Cast { made_under: Circumstances::recorded(scope, recording), evaluator })
     }
 
     /// A row as one of other columns, by their places (`exec_move_row`): what is missing is NULL, what is too much

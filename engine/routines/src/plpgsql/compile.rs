@@ -119,6 +119,7 @@ fn compile_body(
             BodyOption::Dump => return Err(PgError::unsupported("#option dump")),
         }
     }
+    let recording = scope.catalog().record();
     let mut compiler = Compiler {
         scope,
         source,
@@ -157,7 +158,7 @@ fn compile_body(
         rows,
         reads_system_columns: rows.is_some() && super::expression::names_system_column(&words(source.text)),
         looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
-        made_under: scope.catalog().state(),
+        made_under: recording.finish(),
     })
 }
 

@@ -1,30 +1,62 @@
-//! The counters, comparisons and array elements that loops consist of, computed on the variables where they lie. Filling
+//! The arithmetic, comparisons and array elements that loops consist of, computed on the variables where they lie. Filling
 //! an evaluator's frame would take several times as long.
 
 use super::expression::Input;
 use super::program::Slot;
-use redoubt_analyze::query::Expr;
+use redoubt_analyze::query::{Call, CallForm, Expr};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::PgError;
 use redoubt_exec::apply_fast;
-use redoubt_functions::{Datum, Oid};
+use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use redoubt_plan::program::FastOp;
 use std::borrow::Cow;
 
 /// `pg_proc.oid` of `cardinality`.
 const CARDINALITY: Oid = 3179;
 const MAX_DEPTH: usize = 16;
+/// Functions are called directly if they take and return only these.
+const PLAIN_TYPES: [Oid; 11] = {
+    use types::*;
+    [BOOL, INT2, INT4, INT8, FLOAT4, FLOAT8, NUMERIC, TEXT, DATE, TIMESTAMP, INTERVAL]
+};
 
 pub(super) enum Direct {
     Constant(Datum),
     Variable(Slot),
     Operator(FastOp, Box<[Direct; 2]>),
+    /// A strict and immutable function of one to three arguments.
+    Function(ScalarFn, Box<Call>, Vec<Direct>),
+    /// OR or AND, by the value that decides it.
+    Connective(bool, Vec<Direct>),
     Element(Slot, Box<Direct>),
+    Field(Slot, usize),
     Cardinality(Slot),
+}
+
+/// Why there is no value.
+pub(super) enum NoValue {
+    /// A data exception, which the planner's simplifications may avoid, or anything unusual.
+    LeftToEvaluator,
+    /// An error that may not come again, such as a cancellation.
+    Failed(PgError),
+}
+
+impl From<PgError> for NoValue {
+    #[cold]
+    fn from(error: PgError) -> NoValue {
+        if error.code().as_str().starts_with("22") {
+            NoValue::LeftToEvaluator
+        } else {
+            NoValue::Failed(error)
+        }
+    }
 }
 
 impl Direct {
     /// Of an expression at this depth whose columns are `inputs`, if it has only such parts.
-    pub fn of(expr: &Expr, inputs: &[Input], depth: usize) -> Option<Direct> {
-        let part = |expr| Direct::of(expr, inputs, depth + 1);
+    pub fn of(expr: &Expr, inputs: &[Input], env: &dyn Env, depth: usize) -> Option<Direct> {
+        let part = |expr: &Expr| Direct::of(expr, inputs, env, depth + 1);
+        let parts = |exprs: &[Expr]| exprs.iter().map(part).collect::<Option<Vec<_>>>();
         let variable = |expr: &Expr| match expr {
             Expr::Var(var) => inputs.get(var.attno as usize - 1).map(|input| input.slot),
             _ => None,
@@ -35,33 +67,93 @@ impl Direct {
             Expr::Subscript { arg, indexes, slice: false, .. } if indexes.len() == 1 => {
                 Direct::Element(variable(arg)?, Box::new(part(indexes[0].1.as_ref()?)?))
             }
-            Expr::Call(call) => match (FastOp::of_function(call.proc_oid), &call.args[..]) {
-                // Those of text depend on a collation.
-                (Some(FastOp::Text(_)), _) => return None,
-                (Some(op), [left, right]) => Direct::Operator(op, Box::new([part(left)?, part(right)?])),
-                (_, [array]) if call.proc_oid == CARDINALITY => Direct::Cardinality(variable(array)?),
-                _ => return None,
-            },
+            Expr::FieldSelect { arg, field, .. } => {
+                Direct::Field(variable(arg)?, usize::try_from(field - 1).ok()?)
+            }
+            Expr::And(args) => Direct::Connective(false, parts(args)?),
+            Expr::Or(args) => Direct::Connective(true, parts(args)?),
+            Expr::Call(call) if call.proc_oid == CARDINALITY => {
+                Direct::Cardinality(variable(call.args.first()?)?)
+            }
+            Expr::Call(call) => Direct::of_call(call, parts(&call.args)?, env)?,
             _ => Direct::Variable(variable(expr)?),
         })
     }
 
-    /// Nothing for an error or anything unusual, which is left to the evaluator.
-    pub fn value<'v>(&'v self, variables: &'v [Datum]) -> Option<Cow<'v, Datum>> {
-        let array =
-            |slot: &Slot| if let Datum::Array(array) = &variables[*slot] { Some(array) } else { None };
-        Some(match self {
-            Direct::Constant(value) => Cow::Borrowed(value),
-            Direct::Variable(slot) => Cow::Borrowed(&variables[*slot]),
-            Direct::Operator(op, sides) => {
-                let (left, right) = (sides[0].value(variables)?, sides[1].value(variables)?);
-                Cow::Owned(apply_fast(*op, &left, &right).ok()?)
+    fn of_call(call: &Call, args: Vec<Direct>, env: &dyn Env) -> Option<Direct> {
+        let is_constant = args.iter().all(|arg| matches!(arg, Direct::Constant(_)));
+        let is_cast = matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast);
+        let direct = match FastOp::of_function(call.proc_oid) {
+            // Those of text depend on a collation.
+            Some(FastOp::Text(_)) | None => {
+                let is_plain = call.proc_oid < FIRST_NORMAL_OID
+                    && (call.strict, call.volatility, call.variadic) == (true, 'i', false)
+                    && (1..=3).contains(&args.len())
+                    && call.arg_types.iter().chain([&call.ty.type_oid]).all(|oid| PLAIN_TYPES.contains(oid));
+                // Other constants may take long: the planner computes them.
+                let function = call.function.filter(|_| is_plain && (is_cast || !is_constant))?;
+                Direct::Function(function, Box::new(call.clone()), args)
             }
-            Direct::Element(slot, index) => match *index.value(variables)? {
-                Datum::Int4(index) => Cow::Borrowed(array(slot)?.get(&[index])?),
-                _ => return None,
+            Some(op) => Direct::Operator(op, args.try_into().ok()?),
+        };
+        Some(if is_constant { Direct::Constant(direct.value(&[], env).ok()?.into_owned()) } else { direct })
+    }
+
+    #[inline]
+    pub fn value<'v>(&'v self, variables: &'v [Datum], env: &dyn Env) -> Result<Cow<'v, Datum>, NoValue> {
+        match self {
+            Direct::Constant(value) => Ok(Cow::Borrowed(value)),
+            Direct::Variable(slot) => Ok(Cow::Borrowed(&variables[*slot])),
+            _ => self.compute(variables, env),
+        }
+    }
+
+    fn compute<'v>(&'v self, variables: &'v [Datum], env: &dyn Env) -> Result<Cow<'v, Datum>, NoValue> {
+        let found = |value: Option<&'v Datum>| value.map(Cow::Borrowed).ok_or(NoValue::LeftToEvaluator);
+        match self {
+            Direct::Constant(_) | Direct::Variable(_) => self.value(variables, env),
+            Direct::Operator(op, sides) => {
+                let (left, right) = (sides[0].value(variables, env)?, sides[1].value(variables, env)?);
+                apply_fast(*op, &left, &right).map(Cow::Owned).map_err(|_| NoValue::LeftToEvaluator)
+            }
+            Direct::Function(function, call, args) => {
+                let mut values = [const { Datum::Null }; 3];
+                for (value, arg) in values.iter_mut().zip(args) {
+                    *value = arg.value(variables, env)?.into_owned();
+                }
+                let values = &values[..args.len()];
+                if values.iter().any(Datum::is_null) {
+                    return Ok(Cow::Owned(Datum::Null));
+                }
+                let mut context = CallContext::new(env).with_types(&call.arg_types, call.ty.type_oid);
+                (context.function, context.collation) = (call.proc_oid, call.input_collation);
+                Ok(Cow::Owned(function(&context, values)?))
+            }
+            Direct::Connective(deciding, args) => {
+                let mut result = Datum::Bool(!deciding);
+                for arg in args {
+                    match *arg.value(variables, env)? {
+                        Datum::Bool(value) if value == *deciding => {
+                            return Ok(Cow::Owned(Datum::Bool(value)));
+                        }
+                        Datum::Bool(_) => {}
+                        _ => result = Datum::Null,
+                    }
+                }
+                Ok(Cow::Owned(result))
+            }
+            Direct::Element(slot, index) => match (&variables[*slot], &*index.value(variables, env)?) {
+                (Datum::Array(array), Datum::Int4(index)) => found(array.get(&[*index])),
+                _ => found(None),
             },
-            Direct::Cardinality(slot) => Cow::Owned(Datum::Int4(array(slot)?.elems.len() as i32)),
-        })
+            Direct::Field(slot, at) => match &variables[*slot] {
+                Datum::Record(record) => found(record.fields.get(*at)),
+                _ => found(None),
+            },
+            Direct::Cardinality(slot) => match &variables[*slot] {
+                Datum::Array(array) => Ok(Cow::Owned(Datum::Int4(array.elems.len() as i32))),
+                _ => found(None),
+            },
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! plan is good (PostgreSQL's `exec_prepare_plan`). An expression that is nothing but that is computed without an
 //! executor (`exec_eval_simple_expr`).
 
-use super::direct::Direct;
+use super::direct::{Direct, NoValue};
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 pub(super) use crate::caller::Columns;
@@ -12,6 +12,7 @@ use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
 use redoubt_analyze::{
     AnalyzeContext, NameConflict, Params, RecordFields, VariableName, VariableNames, analyze_statement, visit,
 };
+use redoubt_catalog::Dependencies;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
@@ -101,7 +102,7 @@ struct Simple {
     guarded: Vec<Oid>,
     direct: Option<Direct>,
     /// More than one is needed where a function calls itself.
-    evaluators: Mutex<Vec<RowEvaluator>>,
+    evaluators: Mutex<Vec<(Box<RowEvaluator>, Dependencies)>>,
     /// Of `array_append(variable, element)`: the variable, and the element by itself.
     appends: Option<(Slot, Box<Simple>)>,
 }
@@ -222,6 +223,9 @@ impl Expression {
 
     /// Whether the variables are what they were when a plan was made.
     fn fits(&self, machine: &Machine<'_>, shapes: &[Shape]) -> bool {
+        if machine.tables.is_empty() && shapes.iter().all(|shape| matches!(shape, Shape::Fixed)) {
+            return true;
+        }
         let mut tables = self.tables(machine);
         let same_tables = shapes[self.inputs.len()..].iter().all(|shape| match (shape, tables.next()) {
             (Shape::Table(name, type_oid), Some((now, ty, _))) => name == now && *type_oid == ty.type_oid,
@@ -315,6 +319,16 @@ impl Expression {
 
     /// The value, if it can be computed without an executor; nothing otherwise.
     pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        // A direct expression calls no routine, so it cannot come back for the lock.
+        if let (Some(Ready { plan: Kept::Simple(simple), shapes }), Some(scope)) =
+            (&*self.ready.lock(), &machine.scope)
+            && simple.direct.is_some()
+            && self.fits(machine, shapes)
+            && simple.made_under.hold(scope)
+            && let Some(value) = simple.direct_value(machine, scope)?
+        {
+            return Ok(Some(value));
+        }
         self.simple(machine)?.map(|simple| self.compute(&simple, machine)).transpose()
     }
 
@@ -341,17 +355,22 @@ impl Expression {
     }
 
     fn compute(&self, simple: &Simple, machine: &mut Machine<'_>) -> PgResult<Value> {
-        if let Some(datum) = simple.direct.as_ref().and_then(|direct| direct.value(&machine.values)) {
-            return Ok(Value { datum: datum.into_owned(), ty: simple.ty });
-        }
         let scope = if simple.is_immutable { machine.kept_access()? } else { machine.new_access()? };
+        if let Some(value) = simple.direct_value(machine, &scope)? {
+            return Ok(value);
+        }
         for function in &simple.guarded {
             check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
         }
         let pooled = simple.evaluators.lock().pop();
-        let mut evaluator = match pooled {
-            Some(evaluator) => evaluator,
-            None => simple.evaluator(machine, &scope)?,
+        let (mut evaluator, made_from) = match pooled {
+            Some((evaluator, made_from)) if scope.catalog().satisfies(&made_from) => {
+                (evaluator, Some(made_from))
+            }
+            _ => {
+                let recording = scope.catalog().record();
+                (Box::new(simple.evaluator(machine, &scope)?), recording.finish())
+            }
         };
         let env = scope.env();
         let storage = machine.storage(&scope);
@@ -360,7 +379,7 @@ impl Expression {
         let datum = evaluator.output(0).clone();
         // Whoever assigns to a large variable next should not have to copy it.
         evaluator.forget_row();
-        simple.evaluators.lock().push(evaluator);
+        simple.evaluators.lock().extend(made_from.map(|made_from| (evaluator, made_from)));
         if !simple.is_immutable {
             machine.forget_scope();
         }
@@ -377,14 +396,14 @@ impl Expression {
         machine: &Machine<'_>,
         scope: &StatementScope<'_>,
     ) -> PgResult<Option<Arc<Simple>>> {
-        let env = scope.env();
+        let (env, recording) = (scope.env(), scope.catalog().record());
         let params = self.params(machine);
         let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
         let (mut query, _) = analyze_statement(&self.dml()?, context)?;
         if !is_simple(&query) {
             return Ok(None);
         }
-        let Some(made_under) = Circumstances::now(scope) else { return Ok(None) };
+        let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
         let guarded = guarded_functions(&scope.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
         let is_immutable = redoubt_analyze::is_immutable(&expr);
@@ -406,7 +425,7 @@ impl Expression {
             ty: expr.ty(),
             is_immutable,
             guarded: guarded.clone(),
-            direct: Direct::of(expr, &self.inputs, 0).filter(|_| guarded.is_empty()),
+            direct: Direct::of(expr, &self.inputs, &env, 0).filter(|_| guarded.is_empty()),
             evaluators: Mutex::default(),
             appends,
         };
@@ -442,7 +461,7 @@ impl Expression {
         }
         let dml = self.dml()?;
         let mut columns: Columns = Arc::new([]);
-        let planned = caller.tx.plan_locked(look, |scope| {
+        let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let params = self.params(machine);
             let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
@@ -452,10 +471,12 @@ impl Expression {
                 visit::params_to_constants(&mut query, values);
             }
             caller.tx.plan_by_rows(scope, query, &params)
-        })?;
-        if values.is_none()
-            && let Some(cached) = caller.tx.to_keep(&look()?, &planned)
-        {
+        };
+        let (planned, cached) = match values {
+            Some(_) => (caller.tx.plan_locked(look, plan)?, None),
+            None => caller.tx.plan_to_keep_under(look, || caller.tx.plan_locked(look, plan))?,
+        };
+        if let Some(cached) = cached {
             let plan = Kept::Query(Arc::new(cached.prepared()), columns.clone());
             *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
         }
@@ -464,6 +485,15 @@ impl Expression {
 }
 
 impl Simple {
+    #[inline]
+    fn direct_value(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> PgResult<Option<Value>> {
+        match self.direct.as_ref().map(|direct| direct.value(&machine.values, &scope.env())) {
+            Some(Ok(datum)) => Ok(Some(Value { datum: datum.into_owned(), ty: self.ty })),
+            Some(Err(NoValue::Failed(error))) => Err(error),
+            Some(Err(NoValue::LeftToEvaluator)) | None => Ok(None),
+        }
+    }
+
     fn evaluator(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> PgResult<RowEvaluator> {
         let settings = machine.caller.tx.planner_settings();
         machine.caller.tx.with_planner(scope, &settings, |planner| {

@@ -41,7 +41,7 @@ pub(super) struct Machine<'s> {
     /// What the caller sees, which a function sees too that changes nothing.
     pub callers: Option<Snapshot>,
     /// Kept while nothing happens that the next expression must see.
-    scope: Option<Rc<StatementScope<'s>>>,
+    pub scope: Option<Rc<StatementScope<'s>>>,
     /// It may not end transactions: a query waits for it.
     pub atomic: bool,
     /// The rows of a function that returns a set.

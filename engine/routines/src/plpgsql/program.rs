@@ -3,7 +3,7 @@
 use super::expression::Expression;
 use crate::routine::Shape;
 use redoubt_analyze::query::ColumnType;
-use redoubt_catalog::CatalogState;
+use redoubt_catalog::Dependencies;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::SqlState;
 use redoubt_functions::{Oid, TupleDesc};
@@ -36,8 +36,8 @@ pub(crate) struct Function {
     pub(super) reads_system_columns: bool,
     /// Whether it has types of tables' rows or columns.
     pub(super) looks_up: bool,
-    /// The state of the catalogs that its types were looked up in; nothing while others were changing them.
-    pub(super) made_under: Option<CatalogState>,
+    /// The lookups of its types; nothing while others were changing the catalogs.
+    pub(super) made_under: Option<Dependencies>,
 }
 
 /// A variable, before it has a value.

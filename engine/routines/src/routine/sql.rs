@@ -257,7 +257,7 @@ impl SqlFunction {
             return Ok((planned, columns));
         }
         let mut columns: Columns = Arc::new([]);
-        let planned = tx.plan_locked(look, |scope| {
+        let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let context =
                 |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
@@ -266,8 +266,8 @@ impl SqlFunction {
                 columns = self.convert_result(&mut query, context(self.params.clone()))?;
             }
             tx.plan_by_rows(scope, query, &params)
-        })?;
-        let cached = tx.to_keep(&look()?, &planned);
+        };
+        let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
         *statement.ready.lock() = cached.map(|cached| (Arc::new(cached), columns.clone()));
         Ok((planned, columns))
     }

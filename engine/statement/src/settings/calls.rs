@@ -1,13 +1,10 @@
 //! Settings for the time of a call: SET in the definition of a function.
 
+use super::derived::Derived;
 use super::value::Value;
 use super::{Parameter, Settings, Source, Target, Undo, check_context};
 use redoubt_error::PgResult;
-use redoubt_functions::Settings as FormatSettings;
 use std::sync::Arc;
-
-/// Formats and search path.
-type Derived = (Arc<FormatSettings>, Arc<[String]>);
 
 /// What a parameter was before a call that sets it.
 #[derive(Debug)]
@@ -19,18 +16,6 @@ pub struct BeforeCall {
     before: Derived,
     after: Derived,
 }
-
-/// What a parameter's value for the time of a call leads to.
-#[derive(Clone, Debug)]
-pub(super) struct CallSettings {
-    before: Arc<FormatSettings>,
-    parameter: Parameter,
-    text: String,
-    after: Derived,
-}
-
-/// Settings of calls that are remembered.
-const MAX_CALL_SETTINGS: usize = 64;
 
 impl Settings {
     /// Sets a parameter for the time of a call (`SET` of a function). What is given back ends it.
@@ -57,21 +42,7 @@ impl Settings {
         }
         let previous = Some(std::mem::replace(&mut self.values[parameter as usize], value));
         self.note_report(parameter);
-        // Plans are good under what is derived from the settings: the same call gets the same again.
-        let is_known = |known: &CallSettings| {
-            Arc::ptr_eq(&known.before, &before.0) && known.parameter == parameter && known.text == text
-        };
-        match self.calls.iter().find(|known| is_known(known)) {
-            Some(known) => (self.formats, self.search_path) = known.after.clone(),
-            None => {
-                self.refresh();
-                if self.calls.len() >= MAX_CALL_SETTINGS {
-                    self.calls.clear();
-                }
-                let (before, after) = (before.0.clone(), self.derived());
-                self.calls.push(CallSettings { before, parameter, text: text.to_string(), after });
-            }
-        }
+        self.refresh();
         let target = Target::Known(parameter);
         Ok(BeforeCall { target, previous, undo, after: self.derived(), before })
     }
@@ -114,10 +85,5 @@ impl Settings {
         self.undo.split_off(changes).into_iter().rev().for_each(|entry| self.restore(entry));
         self.refresh();
         true
-    }
-
-    /// What is derived from the values.
-    fn derived(&self) -> Derived {
-        (self.formats.clone(), self.search_path.clone())
     }
 }

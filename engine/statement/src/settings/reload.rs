@@ -43,7 +43,7 @@ impl Settings {
             }
         }
         self.adopt_custom(new);
-        self.refresh();
+        self.refresh_base();
         refused
     }
 
@@ -51,7 +51,7 @@ impl Settings {
     pub fn take_from(&mut self, new: &Settings, parameter: Parameter) {
         let index = parameter as usize;
         (self.reset[index], self.values[index]) = (new.reset[index].clone(), new.reset[index].clone());
-        self.refresh();
+        self.refresh_base();
     }
 
     fn adopt_custom(&mut self, new: &Settings) {

@@ -1,0 +1,104 @@
+//! Cached plans end with what they use, and with nothing else.
+
+use super::{ask, start};
+use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{metrics, unused_port};
+
+#[test]
+fn plans_outlive_what_they_do_not_use() {
+    let port = unused_port();
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let server = start("plans-kept", &["-c", &address, "-c", "autovacuum=off"]);
+    let plans = || metrics(port, ["redoubt_plans_total"]).expect("metrics")[0];
+    let client = &mut RawClient::session(server.port);
+    let setup = "CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int);
+        CREATE TABLE other AS SELECT 1 n; CREATE TEMP TABLE first (); PREPARE p AS INSERT INTO t (n) VALUES (7)";
+    assert_eq!(ask(client, setup), "");
+    let planned = |client: &mut RawClient| {
+        let before = plans();
+        assert_eq!(ask(client, "EXECUTE p"), "");
+        assert_eq!(ask(client, "SELECT n FROM t WHERE id = 1"), "7");
+        plans() > before
+    };
+    assert_eq!([planned(client), planned(client), planned(client)], [true, true, false]);
+    for (is_own, sql, expect) in [
+        (false, "CREATE TEMP TABLE t (id serial PRIMARY KEY); DROP TABLE t", false),
+        (false, "ANALYZE other; ALTER TABLE other ADD m int; TRUNCATE other", false),
+        (true, "BEGIN; CREATE TEMP TABLE scratch (n int) ON COMMIT DROP", false),
+        (true, "SET LOCAL statement_timeout = '1h'; SET LOCAL app.tenant = 1", false),
+        (true, "COMMIT", false),
+        (true, "BEGIN; SET LOCAL work_mem = '9MB'", true),
+        (true, "COMMIT; BEGIN; SET LOCAL work_mem = '9MB'", false),
+        (true, "COMMIT", true),
+        (false, "ANALYZE t", true),
+        (false, "CREATE INDEX ON t (n)", true),
+    ] {
+        if is_own {
+            assert_eq!(ask(client, sql), "");
+        } else {
+            server.psql(sql);
+        }
+        assert_eq!(planned(client), expect, "{sql}");
+    }
+}
+
+const SCHEMA: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREATE SCHEMA b;
+    CREATE TABLE b.t AS SELECT 1 n; CREATE VIEW b.v AS TABLE t; CREATE TYPE b.pair AS (x int);
+    CREATE DOMAIN b.d AS int; CREATE FUNCTION b.f() RETURNS int LANGUAGE sql AS 'SELECT 1';
+    CREATE TABLE b.p (n int) PARTITION BY LIST (n);
+    CREATE TABLE b.p1 PARTITION OF p FOR VALUES IN (1, 2) PARTITION BY LIST (n);
+    CREATE TABLE b.p11 PARTITION OF p1 FOR VALUES IN (1); INSERT INTO p VALUES (1)";
+
+/// An expression, a change, and its value before and after.
+const CHANGES: [[&str; 4]; 10] = [
+    ["(SELECT n FROM t)", "CREATE TABLE a.t AS SELECT 2 n", "1", "2"],
+    [
+        "(SELECT n FROM b.t)",
+        "ALTER SCHEMA a RENAME TO c; ALTER SCHEMA b RENAME TO a; ALTER SCHEMA c RENAME TO b; CREATE TABLE b.t AS SELECT 2 n",
+        "1",
+        "2",
+    ],
+    ["(SELECT n FROM v)", "CREATE OR REPLACE VIEW b.v AS SELECT 2 n", "1", "2"],
+    ["(SELECT t FROM t)", "ALTER TABLE t ADD m int DEFAULT 2", "(1)", "(1,2)"],
+    ["(SELECT sum(n) FROM t)", "CREATE TABLE c () INHERITS (t); INSERT INTO c VALUES (2)", "1", "3"],
+    ["(SELECT sum(n) FROM p)", "CREATE TABLE c PARTITION OF p1 DEFAULT; INSERT INTO c VALUES (2)", "1", "3"],
+    ["f()", "CREATE FUNCTION a.f() RETURNS int LANGUAGE sql AS 'SELECT 2'", "1", "2"],
+    ["1.5::d", "CREATE DOMAIN a.d AS numeric", "2", "1.5"],
+    ["json_populate_record(NULL::pair, '{}')", "ALTER TYPE pair ADD ATTRIBUTE y int", "()", "(,)"],
+    ["'t'::regclass", "CREATE TABLE a.t ()", "t", "t"],
+];
+
+#[test]
+fn plans_end_with_what_they_use() {
+    let server = start("plans-ended", &["-c", "search_path=a,b,public"]);
+    let client = &mut RawClient::session(server.port);
+    for [value, change, before, after] in CHANGES {
+        server.psql(SCHEMA);
+        let (query, create) = (format!("SELECT ({value})::text"), "CREATE OR REPLACE FUNCTION public");
+        let setup = format!(
+            "{create}.pl() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN ({value})::text; END$$;
+             {create}.sql() RETURNS text LANGUAGE sql AS $$SELECT 0; {query}$$; DEALLOCATE ALL; PREPARE q AS {query}"
+        );
+        assert_eq!(ask(client, &setup), "");
+        // After the SET, plans are made of cached query trees and partition bounds.
+        let steps = [
+            ("RESET work_mem", before),
+            ("SET work_mem = '9MB'", before),
+            ("BEGIN", before),
+            (change, after),
+            ("ROLLBACK", before),
+            ("RESET work_mem", before),
+        ];
+        let check = |client: &mut RawClient, step: &str, expect: &str| {
+            for run in ["EXECUTE q", &query, "SELECT pl()", "SELECT sql()"].repeat(3) {
+                assert_eq!(ask(client, run), expect, "{value}: {run} after {step}");
+            }
+        };
+        for (step, expect) in steps {
+            assert_eq!(ask(client, step), "");
+            check(client, step, expect);
+        }
+        server.psql(change);
+        check(client, "another session's change", after);
+    }
+}

@@ -1,0 +1,175 @@
+//! What a plan was made from, so that it outlives changes of anything else.
+//!
+//! Lookups of relations, types and schemas are recorded one by one. All other objects change seldom, and count as one.
+//! Who reads catalog rows past the lookups, or what the own transaction has changed, depends on all of the catalogs.
+//! A cache between a plan and the lookups keeps [`Dependencies`] too, and passes them on by [`CatalogView::reuses`].
+
+use super::{CatalogState, CatalogView, SessionCatalog};
+use crate::cache::{Key, KeyRef, Lookup};
+use crate::rows::CatalogRow;
+use crate::store::probe_list;
+use hashbrown::HashSet;
+use parking_lot::Mutex;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use redoubt_page::Lsn;
+use rustc_hash::FxBuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// The lookups that something was made from. It is good while they have the same answers. For one session only.
+#[derive(Debug)]
+pub struct Dependencies {
+    made_in: CatalogState,
+    /// `None` for all.
+    keys: Option<Arc<[Key]>>,
+    /// The two parts of the last state in which the answers were the same.
+    checked: [AtomicU64; 2],
+}
+
+impl Dependencies {
+    fn new(made_in: CatalogState, keys: Option<Arc<[Key]>>) -> Dependencies {
+        Dependencies { made_in, keys, checked: parts(made_in).map(AtomicU64::new) }
+    }
+
+    /// On all of the catalogs.
+    pub fn on_all(state: CatalogState) -> Dependencies {
+        Dependencies::new(state, None)
+    }
+
+    /// The last change of the catalogs before they were recorded.
+    pub fn version(&self) -> Lsn {
+        self.made_in.version
+    }
+}
+
+impl Clone for Dependencies {
+    fn clone(&self) -> Self {
+        Dependencies::new(self.made_in, self.keys.clone())
+    }
+}
+
+fn parts(state: CatalogState) -> [u64; 2] {
+    [state.version.get(), state.own_changes]
+}
+
+/// A session's recordings. They nest: planning calls functions, which plan.
+#[derive(Debug, Default)]
+pub(super) struct Recorder {
+    is_on: AtomicBool,
+    /// Innermost last; `None` for one that depends on all.
+    recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
+}
+
+impl Recorder {
+    #[inline]
+    pub(super) fn add(&self, key: KeyRef<'_>) {
+        if self.is_on.load(Relaxed) && key.lookup.is_tracked() {
+            for keys in self.recordings.lock().iter_mut().flatten() {
+                keys.get_or_insert_with(&key, |key| key.to_key());
+            }
+        }
+    }
+
+    pub(super) fn add_all(&self) {
+        if self.is_on.load(Relaxed) {
+            self.recordings.lock().fill(None);
+        }
+    }
+}
+
+/// Records a session's lookups until it is finished or dropped.
+#[must_use]
+pub struct Recording<'a> {
+    session: &'a SessionCatalog,
+    began_in: Option<CatalogState>,
+}
+
+impl Recording<'_> {
+    /// `None` if others were changing the catalogs when it began.
+    pub fn finish(self) -> Option<Dependencies> {
+        let keys = self.session.recorder.recordings.lock().last_mut()?.take();
+        let others =
+            [Lookup::OtherObjects, Lookup::OtherSharedObjects].map(|all| KeyRef::oid(all, 0).to_key());
+        let keys = keys.map(|keys| keys.into_iter().chain(others).collect::<Arc<[Key]>>());
+        Some(Dependencies::new(self.began_in?, keys.filter(|keys| !self.session.has_changed_any(keys))))
+    }
+}
+
+impl Drop for Recording<'_> {
+    fn drop(&mut self) {
+        let mut recordings = self.session.recorder.recordings.lock();
+        recordings.pop();
+        self.session.recorder.is_on.store(!recordings.is_empty(), Relaxed);
+    }
+}
+
+impl SessionCatalog {
+    /// Begins to record. `state` is [`CatalogView::state`] of the oldest view that will be asked.
+    pub fn record(&self, state: Option<CatalogState>) -> Recording<'_> {
+        self.recorder.recordings.lock().push(Some(HashSet::default()));
+        self.recorder.is_on.store(true, Relaxed);
+        Recording { session: self, began_in: state }
+    }
+
+    fn has_changed_any(&self, keys: &[Key]) -> bool {
+        self.local.is_touched() && {
+            let changed = &self.local.state.lock().keys;
+            keys.iter().any(|key| changed.contains(key))
+        }
+    }
+}
+
+impl<'a> CatalogView<'a> {
+    /// Begins to record the lookups of this view and later ones.
+    pub fn record(&self) -> Recording<'a> {
+        self.session.record(self.state())
+    }
+
+    /// Whether the lookups still have the same answers.
+    #[inline]
+    pub fn satisfies(&self, dependencies: &Dependencies) -> bool {
+        let state = self.state().map(parts);
+        state == Some(dependencies.checked.each_ref().map(|part| part.load(Relaxed)))
+            || self.check_keys(dependencies, state)
+    }
+
+    fn check_keys(&self, dependencies: &Dependencies, state: Option<[u64; 2]>) -> bool {
+        let (Some(keys), version) = (&dependencies.keys, dependencies.version()) else { return false };
+        let is_unchanged =
+            |key: &Key| self.session.cache_of(key.lookup()).is_unchanged(&key.as_ref(), version);
+        if self.snapshot < version || self.session.has_changed_any(keys) || !keys.iter().all(is_unchanged) {
+            return false;
+        }
+        for (checked, part) in dependencies.checked.iter().zip(state.into_iter().flatten()) {
+            checked.store(part, Relaxed);
+        }
+        true
+    }
+
+    /// As [`CatalogView::satisfies`], and if so, what is being recorded depends on them too.
+    pub fn reuses(&self, dependencies: &Dependencies) -> bool {
+        let (recorder, is_good) = (&self.session.recorder, self.satisfies(dependencies));
+        if is_good && recorder.is_on.load(Relaxed) {
+            match &dependencies.keys {
+                Some(keys) => keys.iter().for_each(|key| recorder.add(key.as_ref())),
+                None => recorder.add_all(),
+            }
+        }
+        is_good
+    }
+
+    /// What is being recorded is good in this state of the catalogs only.
+    pub fn depend_on_all(&self) {
+        self.session.recorder.add_all();
+    }
+
+    /// As [`CatalogView::probe`], for rows that matter to plans only when the relation's description changes with them.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn probe_part_of<R: CatalogRow>(&self, relation: Oid, index: Oid, key: &[Datum]) -> PgResult<Vec<R>> {
+        self.session.recorder.add(KeyRef::oid(Lookup::RelationByOid, relation));
+        probe_list(self.store, index, key)
+    }
+}
