@@ -102,9 +102,12 @@ differential: build
 	    $(if $(EXECUTOR),--executor $(EXECUTOR)) $(if $(ONLY),--only $(ONLY)) \
 	    $(if $(filter-out file,$(origin MINUTES)),--minutes $(MINUTES))
 
+# A process for each seed: the servers that a test kills within its process keep their memory.
 durability:
 	@tools/install-client
-	DURABILITY_SEED=$(or $(SEED),8) DURABILITY_MINUTES=$(MINUTES) cargo test --release --workspace --test forgetting no_client
+	cargo test --release --workspace --test forgetting --no-run
+	for ((seed = $(or $(SEED),8); SECONDS <= 60 * $(MINUTES); seed++)); do \
+	    DURABILITY_SEED=$$seed cargo test --quiet --release --workspace --test forgetting no_client; done
 
 fuzz: build
 	@tools/install-client

@@ -16,3 +16,6 @@ select count(*) from (select two from cents union select one from cents) s;
 select count(*) from (select two from cents except all select one from cents) s;
 -- A long list may be another one from batch to batch.
 select count(*) from cents where two = any (case when i <= 8192 then '{0,11,12,13,14,15,16,17,18}'::numeric[] else '{21,22,23,24,25,1,2,3,4}' end);
+-- The keys of an empty input's groups have their types.
+select sum(k) over (partition by k), lag(k) over (partition by k), k + 1 from (select i k from cents where false group by cube (i)) s;
+select sum(k), max(k), count(*) from (select i k from cents where false group by rollup (i)) s;

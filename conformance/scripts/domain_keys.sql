@@ -17,3 +17,7 @@ SELECT count(*) FROM t a CROSS JOIN plain b JOIN plain c ON a.v = c.v AND b.v = 
 SET enable_hashjoin = off;
 RESET enable_mergejoin;
 SELECT count(*) FROM t a CROSS JOIN plain b JOIN plain c ON a.v = c.v AND b.v = c.v;
+-- A list of a domain over arrays.
+CREATE DOMAIN number_list AS numeric[];
+SELECT k, k IN ('{1,2}'::number_list, '{2.0}'::number_list), k NOT IN ('{1,2}'::number_list, '{3}'::number_list)
+FROM (VALUES ('{2}'::number_list), ('{3}'), (NULL)) s (k);

@@ -42,3 +42,6 @@ CREATE TYPE pair AS (a int, b text);
 SELECT pg_typeof(NULLIF(ROW(1, 'x')::pair, NULL::pair)), coalesce(NULLIF(ROW(1, 'x')::pair, ROW(1, 'x')::pair), ROW(2, 'y')::pair);
 SELECT r::pair FROM (SELECT ROW(1, 'x') AS r OFFSET 0) s;
 DROP TYPE pair;
+-- Sorted by an aggregate that equals the key.
+SET enable_hashagg = off;
+SELECT b, count(b) FROM (SELECT max(n), count(DISTINCT n)::int FROM generate_series(1, 3) n) s (a, b) WHERE a = b GROUP BY 1;

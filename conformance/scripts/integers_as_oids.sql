@@ -17,3 +17,7 @@ prepare called(void) as select abs(-5, $1);
 execute called('');
 -- The one-byte type of the catalogs becomes a padded one.
 SELECT relkind::bpchar, relkind::char(3) || '|', octet_length(relkind::char(3)) FROM pg_class WHERE oid = 1259;
+-- Sorted by the other side of a join, as an oid.
+CREATE TABLE both_kinds AS SELECT n, n::oid AS o FROM generate_series(-1, 1) n;
+SET enable_hashjoin = off;
+SELECT a.n, rank() OVER (ORDER BY b.o) FROM both_kinds a JOIN both_kinds b ON a.n = b.o;

@@ -2,8 +2,7 @@
 //!
 //! Each case stops the device's flushes, commits, and lets the sessions run until they have answered or wait for the
 //! quorum. No client may know of the commit then. Either the flushes go on and all must learn of it, or the machine is
-//! killed; all that was ever told must hold afterwards. `DURABILITY_SEED` is the first seed, and `DURABILITY_MINUTES`
-//! goes on with the following ones.
+//! killed; all that was ever told must hold afterwards. `DURABILITY_SEED` chooses the cases.
 
 use crate::cases::{Case, DEPEND, SCHEMA, random_case};
 use crate::in_process::InProcess;
@@ -23,17 +22,10 @@ const SETTINGS: &[(&str, &str)] =
 
 #[test]
 fn no_client_learns_of_a_commit_before_it_is_durable() {
-    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().expect(name));
-    let end = Instant::now() + Duration::from_secs(60 * number("DURABILITY_MINUTES", 0));
+    let seed = std::env::var("DURABILITY_SEED").map_or(7, |text| text.parse().expect("a seed is a number"));
     let home = scratch_dir("durability");
-    for seed in number("DURABILITY_SEED", 7).. {
-        println!("DURABILITY_SEED={seed}");
-        let faults = run(&home, seed);
-        assert!(faults.is_empty(), "DURABILITY_SEED={seed}\n{}", faults.join("\n"));
-        if Instant::now() >= end {
-            break;
-        }
-    }
+    let faults = run(&home, seed);
+    assert!(faults.is_empty(), "DURABILITY_SEED={seed}\n{}", faults.join("\n"));
     std::fs::remove_dir_all(&home).expect("the directory can be removed");
 }
 

@@ -117,7 +117,9 @@ const DEFINITIONS: &[[&str; 3]] = &[
 const CHANGES: &[&str] = &[
     "CREATE OR REPLACE FUNCTION lib.<any>(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT $1 + 1'",
     "CREATE OR REPLACE FUNCTION lib.<add>(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 7'",
-    "CREATE OR REPLACE FUNCTION lib.<add>(n int8, m int DEFAULT #) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n + m'",
+    // A session of PostgreSQL keeps the old default in domains' checks until any constraint changes.
+    "CREATE OR REPLACE FUNCTION lib.<add>(n int8, m int DEFAULT #) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n + m';
+        CREATE DOMAIN passing AS int CHECK (true); DROP DOMAIN passing",
     "CREATE OPERATOR lib.+~ (FUNCTION = int4mul, LEFTARG = int, RIGHTARG = int)",
     "ALTER TABLE <one> ADD c# int DEFAULT #",
     "ALTER TABLE two ADD IF NOT EXISTS feels int",

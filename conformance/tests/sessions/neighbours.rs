@@ -146,3 +146,15 @@ fn a_refresh_reads_the_definition_that_it_has_waited_for() {
     let replace = "CREATE OR REPLACE VIEW v AS SELECT 2";
     assert_eq!(answer_behind(server.port, replace, "REFRESH MATERIALIZED VIEW m; TABLE m", ""), "2");
 }
+
+#[test]
+fn a_key_share_that_has_waited_returns_the_last_version() {
+    let server = start("key-share", &[]);
+    server.psql("CREATE TABLE t AS SELECT 0 n");
+    let (holder, waiter) = (&mut RawClient::session(server.port), &mut RawClient::session(server.port));
+    assert_eq!(ask(holder, "BEGIN; TABLE t FOR UPDATE; UPDATE t SET n = 1; UPDATE t SET n = 2"), "0");
+    begin(waiter, "TABLE t FOR KEY SHARE");
+    wait_until("it waits", || ask(holder, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    assert_eq!(ask(holder, "COMMIT"), "");
+    assert_eq!(gist(&waiter.until_ready()), "2");
+}

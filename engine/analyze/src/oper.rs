@@ -271,7 +271,8 @@ impl Analyzer<'_> {
             return Err(wrong("op ANY/ALL (array) requires operator not to return a set"));
         }
         // An array that is polymorphic on the right goes as it is.
-        let array_type = if declared[1] == element && element != types::UNKNOWN {
+        let is_of_arrays = operator.oprright == types::ANYARRAY;
+        let array_type = if (declared[1] == element || is_of_arrays) && element != types::UNKNOWN {
             self.catalog.base_type(array, -1)?.0
         } else {
             self.catalog.array_type(declared[1])?.ok_or_else(|| {

@@ -91,6 +91,16 @@ impl Heap {
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
                 result = self.newest_own(txn, at, buf)?;
             }
+            // FOR KEY SHARE can lock a version that was replaced, but one between two others may never have been visible.
+            if at != tid && result == TmResult::Ok && mode == RowLockMode::KeyShare {
+                let (ctid, xmax) = (buf.tuple().ctid(), buf.tuple().xmax());
+                if xmax.is_valid()
+                    && !txn.is_own(xmax)
+                    && matches!(txn.state_of(xmax)?, XidState::Committed(_))
+                {
+                    result = TmResult::Updated { ctid, xmax };
+                }
+            }
             let TmResult::Updated { ctid, xmax } = result else {
                 return Ok(LockedRow { result, tid: at, moved: at != tid });
             };

@@ -199,15 +199,13 @@ impl Translator<'_> {
         };
         let mut grouping = Grouping { are_many: aggregation.groups > MANY_GROUPS, ..Grouping::default() };
         for ((key, out), is_in_set) in aggregation.keys.iter().zip(&aggregation.key_outs).zip(set) {
-            let repr = self.layout_or_any(key.slot);
-            self.set_layout(*out, repr)?;
+            let repr = self.copy_layout(key.slot, *out)?;
             if *is_in_set {
                 grouping.key(self.plan, key, repr, *out)?;
             }
         }
         for (from, to) in &aggregation.carried {
-            let repr = self.layout_or_any(*from);
-            self.set_layout(*to, repr)?;
+            let repr = self.copy_layout(*from, *to)?;
             grouping.first(*from, repr, *to);
         }
         for slot in other_sort_keys {

@@ -36,6 +36,14 @@ impl Translator<'_> {
         self.layout(slot).unwrap_or(Repr::Encoded)
     }
 
+    /// Gives a slot another's layout. What is always NULL stays without one: its users choose by its type.
+    pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> Translated<Repr> {
+        if let Some(repr) = self.layout(from) {
+            self.set_layout(to, repr)?;
+        }
+        Ok(self.layout_or_any(to))
+    }
+
     /// As [`repr_of`], for values that are only compared and passed on: they may be of a domain or an enum.
     pub(super) fn base_repr(&self, type_oid: Oid) -> Translated<Repr> {
         repr_of(base_type(&self.plan.base_types, type_oid))

@@ -166,6 +166,10 @@ impl Classes {
         for node in &plan.nodes {
             classes.add_node(&node.kind);
             node.filter.iter().for_each(|filter| classes.add_conditions(&filter.exprs));
+            // HAVING may equate the results of aggregates, which it does not name by their slots.
+            if matches!(node.kind, NodeKind::Aggregate(_)) && node.filter.is_some() {
+                classes.constant.extend(node.live.iter().copied());
+            }
             for step in &node.project.steps {
                 if let Step::Copy { from, to } = step {
                     classes.add_copy(*from, *to);

@@ -1,0 +1,13 @@
+-- Expressions that PL/pgSQL computes directly on its variables give what a query gives, each time.
+\set VERBOSITY terse
+CREATE FUNCTION thrice(expression text) RETURNS text LANGUAGE plpgsql AS $f$
+BEGIN
+    EXECUTE format($$CREATE OR REPLACE FUNCTION once(i int) RETURNS text LANGUAGE plpgsql AS $b$
+        DECLARE n numeric(5, 1) := 2.55; t text := 'b'; u int; r record; v text;
+        BEGIN SELECT i AS x, t AS y INTO r; FOR k IN 1..2 LOOP v := %s; END LOOP; RETURN coalesce(v, '-');
+        EXCEPTION WHEN OTHERS THEN RETURN sqlstate; END $b$ $$, expression);
+    RETURN concat_ws(' ', once(-7), once(0), once(2147483647));
+END $f$;
+SELECT e, thrice(e) FROM unnest(ARRAY['i % 3 + 10 / i', 'n * i + 1', 'sqrt(i)', '(n + i)::numeric(3, 0)', 'abs(i) + 1', 'u % i',
+    'i <> 0 AND 1 / i = 0', '1 / i = 0 AND false', 'i = 0 OR u = 1', 'i = 0 AND u = 1', 'i = 9 AND 1 / 0 = 1', '1 / i % NULL',
+    'substr(t || r.y, 1, i)', 't < ''C''', 'r.x / 2', 'date ''2020-01-01'' + i', 'i::int2']) e;
