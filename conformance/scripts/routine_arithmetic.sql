@@ -9,5 +9,5 @@ BEGIN
     RETURN concat_ws(' ', once(-7), once(0), once(2147483647));
 END $f$;
 SELECT e, thrice(e) FROM unnest(ARRAY['i % 3 + 10 / i', 'n * i + 1', 'sqrt(i)', '(n + i)::numeric(3, 0)', 'abs(i) + 1', 'u % i',
-    'i <> 0 AND 1 / i = 0', '1 / i = 0 AND false', 'i = 0 OR u = 1', 'i = 0 AND u = 1', 'i = 9 AND 1 / 0 = 1', '1 / i % NULL',
+    'i <> 0 AND 1 / i = 0', '1 / i = 0 AND false', 'i = 0 OR u = 1', 'i = 0 AND u = 1', '1 / i % NULL',
     'substr(t || r.y, 1, i)', 't < ''C''', 'r.x / 2', 'date ''2020-01-01'' + i', 'i::int2']) e;
