@@ -31,5 +31,5 @@ fn scale(suite: &Suite, peer: &Peer) -> Result<String, String> {
 }
 
 fn file(load: &str, part: &str) -> String {
-    shown(&project_path(&format!("bench/loads/{load}/{part}.sql")))
+    shown(&project_path(format!("bench/loads/{load}/{part}.sql")))
 }

@@ -13,7 +13,7 @@ fn contended_loads_stay_consistent() {
         &["-c", "max_connections=200"],
     );
     for load in ["hot-row", "queue"] {
-        let path = |part: &str| project_path(&format!("bench/loads/{load}/{part}.sql"));
+        let path = |part: &str| project_path(format!("bench/loads/{load}/{part}.sql"));
         let run = |part| server.psql(&std::fs::read_to_string(path(part)).expect("a script"));
         run("setup");
         let mut clients = Command::new(pgbench());

@@ -116,7 +116,7 @@ impl MembershipCore {
             pool.active.iter().any(|(other, of)| of == *zone && loads.total(*other) > loads.total(**node) + 1)
                 && !self.is_away_for(**node, 0)
                 && !self.has_failed_lately(**node)
-                && !(self.activated.contains(node) && loads.total(**node) == 0)
+                && (!self.activated.contains(node) || loads.total(**node) > 0)
         };
         let mut moves = Vec::new();
         for (&to, zone) in pool.active.iter().filter(is_short) {
