@@ -52,19 +52,6 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
-        self.lock_version(txn, tid, mode, wait, false, buf)
-    }
-
-    /// `is_successor`: the version was not found by a snapshot, but by following an update.
-    fn lock_version(
-        &self,
-        txn: &Txn,
-        tid: Tid,
-        mode: RowLockMode,
-        wait: LockWait,
-        is_successor: bool,
-        buf: &mut FetchBuf,
-    ) -> PgResult<TmResult> {
         redoubt_functions::memory::keep(ROW_LOCK_BYTES)?;
         let (xid, tid) = (txn.xid()?, queue.tid);
         let outcome = self.drive(queue, wait, || {
@@ -103,6 +90,16 @@ impl Heap {
             let mut result = self.lock_in_queue(txn, &mut queue, mode, wait, buf)?;
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
                 result = self.newest_own(txn, at, buf)?;
+            }
+            // FOR KEY SHARE can lock a version that was replaced, but one between two others may never have been visible.
+            if at != tid && result == TmResult::Ok && mode == RowLockMode::KeyShare {
+                let (ctid, xmax) = (buf.tuple().ctid(), buf.tuple().xmax());
+                let has_committed =
+                    || Ok(xmax.is_valid() && matches!(txn.state_of(xmax)?, XidState::Committed(_)));
+                if self.drive(&mut queue, wait, has_committed)? == Ok(true) {
+                    txn.depend_on(xmax);
+                    result = TmResult::Updated { ctid, xmax };
+                }
             }
             let TmResult::Updated { ctid, xmax } = result else {
                 return Ok(LockedRow { result, tid: at, moved: at != tid });
