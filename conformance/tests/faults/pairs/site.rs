@@ -137,7 +137,7 @@ impl Site {
             assert_ne!(own, host, "only a file system that the test has made may be shut down");
             self.shell(&format!("perl -e '{SHUT_DOWN}' {disk}"));
             self.unmount(&disk);
-            self.shell(&format!("mount -o loop {disk}.image {disk}"));
+            self.shell(&format!("mount -o loop,discard {disk}.image {disk}"));
         }
     }
 
@@ -215,7 +215,7 @@ impl Site {
     fn make_disk(&self, machine: usize) {
         self.shell(&format!(
             "d=m{machine}; rm -f $d.image; truncate -s 8G $d.image; mkfs.ext4 -qF -m0 $d.image
-             mkdir -p $d; mount -o loop $d.image $d"
+             mkdir -p $d; mount -o loop,discard $d.image $d"
         ));
     }
 
