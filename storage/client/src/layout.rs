@@ -192,12 +192,16 @@ fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zo
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()
     }
     let (before, now) = (holders(stored.groups.iter().flatten()), holders(layout.groups.iter()));
-    let kept = stored.active.iter().filter(|node| now.contains(node) || !before.contains(node));
+    let first_unknown = stored.counters.next_segment;
+    // Then nothing tells an idle node from one that was drained.
+    let is_rewritten = stored.groups.iter().flatten().any(|group| group.last_segment() >= first_unknown);
+    let kept =
+        stored.active.iter().filter(|node| now.contains(node) || !before.contains(node) && !is_rewritten);
     let mut active: Vec<_> = kept.copied().collect();
     let mut members: Vec<_> =
         layout.groups.iter().flat_map(|group| group.members().iter().map(move |m| (group, m))).collect();
     members.sort_by_key(|(_, member)| std::cmp::Reverse(member.segment));
-    let (kept_count, first_unknown) = (active.len(), stored.counters.next_segment);
+    let kept_count = active.len();
     for (group, &Member { segment, node, zone, .. }) in members {
         let needed = group
             .members()
@@ -233,10 +237,10 @@ mod tests {
         };
         let nodes = |ids: [u16; 2]| ids.map(|id| (NodeId::new(id), zone)).to_vec();
         // Node 7 has replaced node 2, and the key of group 0 says so already.
-        for next_segment in [5, 20] {
+        for (next_segment, in_second) in [(5, (2, 4)), (20, (2, 4)), (5, (7, 11))] {
             let counters = VolumeCounters { next_segment, ..VolumeCounters::NONE };
             let groups = vec![group([(1, 1), (7, 10)]), group([(1, 3), (7, 11)])];
-            let keys = vec![Some(groups[0].clone()), Some(group([(1, 3), (2, 4)]))];
+            let keys = vec![Some(groups[0].clone()), Some(group([(1, 3), in_second]))];
             let stored = StoredLayout { counters, active: nodes([1, 2]), groups: keys };
             let layout = VolumeLayout { volume: VolumeId::new([1; 16]), segment_pages: 1, counters, groups };
             assert_eq!(active_nodes(&stored, &layout), nodes([1, 7]));

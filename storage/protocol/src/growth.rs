@@ -170,6 +170,11 @@ impl GrowthCore {
     /// To be called before each step in an open volume: group 0 may change, and both machines take segment numbers.
     pub fn keep_up(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
         self.first_group = writer.membership(PgId::new(0)).cloned();
+        // The store may have gone back, and given the same numbers to both, while its answer was on the way.
+        let is_just_planned = self.round == Round::Create && self.step == GrowthStep::Wait(0);
+        if is_just_planned && members.reserve_segments_below(0) > self.stored.next_segment {
+            (self.membership, self.step) = (None, GrowthStep::ReadVolume);
+        }
         self.known.next_segment = members.reserve_segments_below(self.known.next_segment);
     }
 

@@ -48,7 +48,10 @@ struct World {
     rng: Rng,
     wrong: Wrong,
     is_traced: bool,
+    wipes_disks: bool,
     hides_on_spares: bool,
+    /// Until then an opener is frozen, and writers hurry to grow behind its back.
+    hurries_until: u64,
     /// Every segment that a writer has had in a membership.
     used_segments: BTreeSet<SegmentId>,
     store: SimulatedStore<(u32, GrowthStep), Value>,
@@ -96,6 +99,8 @@ impl World {
             now: 0,
             rng: Rng::new(seed, 0),
             wrong,
+            hurries_until: 0,
+            wipes_disks: seed.is_multiple_of(3),
             hides_on_spares: seed % 8 == 1,
             used_segments: BTreeSet::new(),
             is_traced: std::env::var_os("REDOUBT_TRACE").is_some(),
@@ -168,6 +173,9 @@ impl World {
                 if let Some((_, backup)) = process.frozen.take_if(|(until, _)| self.now >= *until) {
                     self.backups.push(self.store.backup());
                     self.store.restore(backup);
+                    if process.opening.is_some() && self.rng.permille(500) {
+                        self.start_process();
+                    }
                     self.say(format_args!("process {} goes on with {:?}", process.id, self.counters()));
                 }
                 if self.now >= process.paused_until && process.frozen.is_none() {
@@ -216,7 +224,7 @@ impl World {
                     self.start_process();
                 }
             }
-            (60..160, _) => self.wipe_disks(),
+            (60..160, _) if self.wipes_disks => self.wipe_disks(),
             (18..20, _) | (20..45, Some(_)) => self.backups.push(self.store.backup()),
             (45..50, Some(at)) => self.processes[at].paused_until = until,
             (50..52, _) => {

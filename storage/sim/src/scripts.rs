@@ -217,7 +217,8 @@ impl World {
         assert!(has_begun(self), "the lost segment is not replaced");
         self.places[paused].is_paused = false;
         self.run_host(paused);
-        self.go_on_for(300_000);
+        // VDL stands still. Small logs must keep room for the recovery's copies: see "What is not modelled" in the README.
+        self.go_on_for(if self.plan.is_tight { 120_000 } else { 300_000 });
         let next = Party::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block();
         self.cut(hidden, &AHEAD, &[next]);

@@ -50,7 +50,7 @@ fn tail_segments_lose_nothing() {
 
 #[test]
 fn growth_and_surveys_survive_a_failing_store() {
-    for seed in 0..200 {
+    for seed in 0..400 {
         assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
     }
 }

@@ -124,7 +124,7 @@ fn wrong_growth_and_surveys_are_caught() {
         Planted::RepairReusesNumbers,
     ] {
         let wrong = Wrong { planted, flush: FlushBug::None };
-        let found = (0..200).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
+        let found = (0..400).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
         println!("{planted:?}: {found:?}");
         missed.extend(found.is_none().then_some(planted));
     }

@@ -81,7 +81,8 @@ impl MembershipCore {
         self.is_asking = false;
         match (self.jobs.pop_front(), answer) {
             (Some(Job::Name(pg, next, stage)), answer) => self.go_on_naming(pg, next, stage, answer),
-            (_, LayoutAnswer::Identities(identities)) => {
+            // Growth may have been given the same ones meanwhile, by a store that went back.
+            (_, LayoutAnswer::Identities(identities)) if identities.start >= self.next_segment => {
                 self.reserve_segments_below(identities.end);
                 self.identities = identities;
             }

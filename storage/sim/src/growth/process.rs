@@ -148,8 +148,9 @@ impl World {
             planted!(MembershipCore::new(stored.counters.volume_epoch, new, PATIENCE_TICKS), self.wrong);
         members.reserve_segments_below(stored.counters.next_segment);
         process.has_ended = stored.groups.contains(&None);
-        process.frozen = self.perhaps_freeze(250);
-        if process.frozen.is_some() {
+        process.frozen = self.perhaps_freeze(if stored.groups.len() > process.earlier.1 { 900 } else { 250 });
+        if let Some((until, _)) = process.frozen {
+            self.hurries_until = until;
             self.backups.push(self.store.backup());
             self.store.restore(before);
         }
@@ -288,13 +289,12 @@ impl World {
         let Some((writer, members)) = process.writer.as_mut().zip(process.members.as_mut()) else {
             return Ok(());
         };
-        if process.growth.is_none()
-            && self.rng.permille(if self.is_faulty() {
-                8
-            } else {
-                50 * u64::from(self.grown_at < self.opened_at)
-            })
-        {
+        let permille = match self.is_faulty() {
+            true if self.now < self.hurries_until => 100,
+            true => 8,
+            false => 50 * u64::from(self.grown_at < self.opened_at),
+        };
+        if process.growth.is_none() && self.rng.permille(permille) {
             // The newest nodes of each zone.
             let active = self.active();
             let is_chosen = |n: &(NodeId, Zone)| {
@@ -353,6 +353,9 @@ impl World {
                 )?;
                 process.growth = None;
                 process.has_ended |= error != GrowthError::TooFewNodes;
+                if self.is_faulty() {
+                    self.start_process();
+                }
             }
         }
         Ok(())
