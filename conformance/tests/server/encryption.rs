@@ -77,7 +77,7 @@ fn where_it_shows(home: &Home) -> BTreeSet<&'static str> {
         vec![("log", home.dir.join("volume/log")), ("pages", pages), ("anywhere", home.dir.clone())];
     for open in fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").flatten() {
         let name = fs::read_link(open.path()).unwrap_or_default().display().to_string();
-        if name.ends_with("(deleted)") {
+        if name.ends_with("(deleted)") || name.contains("file_cache/pages") {
             places.push((
                 if name.contains("pgsql_tmp") { "temporary file" } else { "file cache" },
                 open.path(),
