@@ -7,6 +7,9 @@ const CHANGED: &str = "
     CREATE TABLE t (n int) WITH (autovacuum_enabled = off);
     INSERT INTO t SELECT generate_series(1, 300);
     DELETE FROM t WHERE n > 100";
+const SLOW: &str = "
+    CREATE TABLE slow WITH (fillfactor = 10, autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1)
+    AS SELECT repeat('x', 500) FROM generate_series(1, 1500)";
 const COUNTERS: &str =
     "SELECT n_tup_ins, n_live_tup, n_dead_tup FROM pg_stat_user_tables WHERE relname = 't'";
 const BY_INDEX: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
@@ -64,10 +67,7 @@ fn counters_survive_a_stop_and_leave_out_pruned_versions() {
 #[test]
 fn a_slow_table_holds_up_no_other_and_counters_survive_a_failover() {
     let cluster = Cluster::start(1, &["autovacuum_naptime=1"]);
-    let mut writer = cluster.writer().after(CHANGED).after(
-        "CREATE TABLE slow WITH (fillfactor = 10, autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1)
-         AS SELECT repeat('x', 500) FROM generate_series(1, 1500)",
-    );
+    let mut writer = cluster.writer().after(CHANGED).after(SLOW);
     let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";
     wait("a worker is busy", || writer.run(slow) == "1");
     writer.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
@@ -76,6 +76,17 @@ fn a_slow_table_holds_up_no_other_and_counters_survive_a_failover() {
     writer.check(slow, "1");
     cluster.kill("writer");
     cluster.writer().check(COUNTERS, "300|100|200");
+}
+
+#[test]
+fn workers_and_clients_do_not_take_each_others_connections() {
+    let (server, client) = start(&["-cautovacuum_naptime=1", "-cmax_connections=5"]);
+    let mut client = client.after(SLOW);
+    let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";
+    wait("a worker is busy", || client.run(slow) == "1");
+    let _others = [(); 4].map(|()| Client::connect(server.port).after("SELECT 1"));
+    client.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
+    wait("another works", || client.run("SELECT pg_stat_get_autovacuum_count('other'::regclass)") == "1");
 }
 
 #[test]

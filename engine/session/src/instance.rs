@@ -93,6 +93,7 @@ type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 
 /// A session as others see it.
 struct Registered {
+    is_worker: bool,
     secret: i32,
     lifeline: Lifeline,
     waker: SharedWaker,
@@ -395,10 +396,11 @@ impl Instance {
         self.sessions.lock().len()
     }
 
-    /// Enters a session into the register, within the limits on connections.
+    /// Enters a session into the register, within the limits on connections. Workers have limits of their own.
     pub(crate) fn register(
         self: &Arc<Self>,
         superuser: bool,
+        is_worker: bool,
         cancel_key: Option<(i32, i32)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
     ) -> PgResult<Registration> {
@@ -409,10 +411,12 @@ impl Instance {
         let mut sessions = self.sessions.lock();
         let limit = self.settings.read().int(Parameter::MaxConnections) as usize;
         let reserved = self.settings.read().int(Parameter::SuperuserReservedConnections) as usize;
-        if sessions.len() >= limit {
+        let clients = || sessions.values().filter(|session| !session.is_worker).count();
+        let is_full = |limit: usize| !is_worker && sessions.len() >= limit && clients() >= limit;
+        if is_full(limit) {
             return fatal(code::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
         }
-        if !superuser && sessions.len() + reserved >= limit {
+        if !superuser && is_full(limit.saturating_sub(reserved)) {
             return fatal(
                 code::TOO_MANY_CONNECTIONS,
                 "remaining connection slots are reserved for non-replication superuser connections",
@@ -433,6 +437,7 @@ impl Instance {
         let activity = SharedActivity::default();
         let lifeline = Lifeline::new(backend(process_id));
         let registered = Registered {
+            is_worker,
             secret,
             lifeline: lifeline.clone(),
             waker: Arc::clone(&waker),

@@ -182,7 +182,7 @@ impl Session {
     pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
         let MovedSession { parameters, client_address, server_address, .. } = moved;
         let start = SessionStart { parameters, client_address, server_address, encryption: None };
-        let mut session = Session::start_as(instance, start, Some(moved.cancel_key))?;
+        let mut session = Session::start_as(instance, start, false, Some(moved.cancel_key))?;
         for (name, value, was_set) in &moved.settings {
             if *was_set || session.settings.show(name)? != *value {
                 session.settings.set(name, Some(value), false, 0, true)?;

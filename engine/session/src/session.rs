@@ -102,17 +102,18 @@ impl Session {
     /// `28000`, `3D000` for an unknown user or database, `53300` when there are too many sessions, those of
     /// settings in the startup packet. All are fatal.
     pub fn start(instance: &Arc<Instance>, start: SessionStart) -> PgResult<Session> {
-        Session::start_as(instance, start, None)
+        Session::start_as(instance, start, false, None)
     }
 
     /// With the process id and the secret that its client knows already, if they are given.
     pub(crate) fn start_as(
         instance: &Arc<Instance>,
         start: SessionStart,
+        is_worker: bool,
         cancel_key: Option<(i32, i32)>,
     ) -> PgResult<Session> {
         let mut backend = None;
-        let registration = instance.register(true, cancel_key, |process_id| {
+        let registration = instance.register(true, is_worker, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
             backend = Some(connected);
