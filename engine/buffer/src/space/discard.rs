@@ -20,7 +20,7 @@ use crate::pool::Access;
 /// Pages that one mini-transaction discards, beside the one that records it.
 const MTR_PAGES: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
 const MTR_BYTES: usize = 256;
-/// Mini-transactions of one call. Their pages stay in the pool until they are durable.
+/// Mini-transactions between waits. Their pages stay in the pool until they are durable.
 const BATCH: usize = 32;
 
 impl Space {
@@ -47,11 +47,16 @@ impl Space {
     /// What the volume says. Some of the blocks may have gone by then.
     pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<()> {
         let _tail = relation.tail.lock();
+        let mut mtrs = 0_usize;
         while relation.nblocks() > nblocks {
             let first = relation.nblocks().saturating_sub(MTR_PAGES).max(nblocks);
             let length = relation.encode_length(first);
-            self.cut(relation, first..relation.nblocks(), AT_NBLOCKS, &length)?.commit();
+            let end = self.cut(relation, first..relation.nblocks(), AT_NBLOCKS, &length)?.commit();
             relation.set_length(first);
+            mtrs += 1;
+            if mtrs.is_multiple_of(BATCH) {
+                self.pool.wait_durable(end)?;
+            }
         }
         Ok(())
     }
@@ -66,6 +71,10 @@ impl Space {
             let _tail = relation.tail.lock();
             let start = relation.first_block();
             let first = end.clamp(start, start.saturating_add(MTR_PAGES));
+            // They are read until the cut commits, so none may be installed as absent before.
+            let _pins = (start..first)
+                .map(|block| self.pool.pin_for(relation.page_of_unchecked(&self.pool, block)?, Access::Once))
+                .collect::<PgResult<Vec<_>>>()?;
             self.cut(relation, start..first, AT_FIRST_BLOCK, &first.to_le_bytes())?
                 .commit_stamped(|_| relation.first_block.store(first, Ordering::Release));
         }
