@@ -188,6 +188,10 @@ impl TxnManager {
         command: CommandId,
     ) -> PgResult<Snapshot> {
         let dependency = backend.dependency();
+        // A commit can be met while it is still entering its subtransactions into the table.
+        if backend.observed() > self.last_commit() {
+            return self.take_snapshot(backend, command);
+        }
         // Catalogs are read through shared caches, which would not note what they reveal.
         let catalogs = Lsn::new(self.inner.last_catalog_commit.load(Ordering::Acquire));
         self.inner.space.pool().wait_durable(backend.barrier().max(catalogs.min(dependency)))?;

@@ -117,6 +117,22 @@ fn a_connection_waits_for_what_it_has_built_on() {
 }
 
 #[test]
+fn a_dependent_snapshot_waits_for_a_commit_that_is_still_being_appended() {
+    let volume = MemVolume::new();
+    let txns = open(&volume);
+    let (writer, reader) = (begin(&txns), begin(&txns));
+    let xid = writer.xid().unwrap();
+    volume.hold();
+    let lsn = writer.commit().unwrap();
+    // From here on, a snapshot that waits fails.
+    volume.fence();
+    reader.depend_on(xid);
+    assert_eq!(reader.statement_snapshot().unwrap().lsn(), lsn);
+    reader.backend().meet(lsn.next());
+    assert!(reader.statement_snapshot().is_err(), "its subtransactions may not be in the table yet");
+}
+
+#[test]
 fn own_rows_by_command() {
     let txns = open(&MemVolume::new());
     let txn = begin(&txns);
