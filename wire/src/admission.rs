@@ -9,6 +9,8 @@ use tokio::sync::Mutex;
 const WAITS_PER_SEAT: usize = 16;
 /// How often the head of the queue looks at their number.
 const TICK: Duration = Duration::from_millis(1);
+/// After so many it passes anyway: sessions that never queue can keep the number up for ever.
+const MAX_TICKS: usize = 8;
 
 /// The queue of one server.
 #[derive(Default)]
@@ -31,12 +33,14 @@ impl Admission {
     /// Queues until a transaction may begin.
     pub(crate) async fn wait(&self, waits: impl Fn() -> usize) {
         let mut credit = self.credit.lock().await;
-        while *credit == 0 {
+        let mut ticks = 0;
+        while *credit == 0 && ticks < MAX_TICKS {
+            ticks += 1;
             tokio::time::sleep(TICK).await;
             // Not all at once: those admitted reach their locks only some round trips later.
             *credit = self.room(waits()).div_ceil(2);
         }
-        *credit -= 1;
+        *credit = credit.saturating_sub(1);
     }
 
     fn room(&self, waits: usize) -> usize {
@@ -61,5 +65,16 @@ mod tests {
         first.await;
         assert_eq!(waits.get(), 30);
         assert!(admission.is_open(30));
+    }
+
+    #[tokio::test]
+    async fn the_queue_moves_although_the_waits_never_fall() {
+        let (admission, looks) = (Admission::default(), Cell::new(0));
+        admission.set_seats(2);
+        let waits = || {
+            assert!(looks.replace(looks.get() + 1) < MAX_TICKS);
+            100
+        };
+        admission.wait(waits).await;
     }
 }
