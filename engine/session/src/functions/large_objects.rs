@@ -238,6 +238,7 @@ fn import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
 
 fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
     let mut object = Open::new(env, oid, INV_READ)?;
+    env.tx.txn().wait_for_observed()?;
     let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);
     let mut file = redoubt_commands::copy::create_export(name).map_err(|error| failed("create", error))?;
     redoubt_buffer::blocking(|| {
