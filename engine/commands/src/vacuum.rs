@@ -414,7 +414,7 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
             }
             ("full", true) => options.full = option_boolean(element)?,
             ("index_cleanup", true) => {
-                let is_auto = element.string().as_deref() == Some("auto");
+                let is_auto = element.string().is_some_and(|word| word.eq_ignore_ascii_case("auto"));
                 options.index_cleanup = Some(if is_auto { None } else { Some(option_boolean(element)?) });
             }
             ("process_toast", true) => options.process_toast = option_boolean(element)?,
