@@ -2,6 +2,7 @@
 
 use crate::regions::{OFTEN, catch_up, standby_of};
 use crate::{Home, ask_restored, clone, list, redoubt, start, verify, wait_until};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Twelve megabytes that cannot be packed.
@@ -58,4 +59,24 @@ fn an_update_logs_what_it_changes() {
     assert!(plan[0]["Plan"]["WAL Bytes"].as_u64().is_some_and(|bytes| (1..120).contains(&bytes)), "{plan}");
     let server = start(&server.kill(), &[]);
     assert_eq!(server.psql("SELECT a, b = repeat('x', 900), c FROM t"), "1000000|t|z");
+}
+
+#[test]
+fn the_directory_shrinks_after_a_drop() {
+    let home = Home::new("shrinking");
+    let server = start(&home.0, &["archive_mode=off", "redoubt.shards=1", "wal_consistency_checking="]);
+    server.psql(&format!("{BIG}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 7)"));
+    let before = allocated_bytes(&home.0);
+    server.psql("DROP TABLE big");
+    wait_until("a third is left", || {
+        server.psql("SELECT pg_sleep(0.2)");
+        allocated_bytes(&home.0) < before / 3
+    });
+    println!("{before} bytes, then {}", allocated_bytes(&home.0));
+}
+
+/// Files may go while it counts.
+fn allocated_bytes(path: &Path) -> u64 {
+    let within = path.read_dir().into_iter().flatten().flatten().map(|entry| allocated_bytes(&entry.path()));
+    within.sum::<u64>() + path.metadata().map_or(0, |file| file.blocks() * 512)
 }

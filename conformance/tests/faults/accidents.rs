@@ -136,12 +136,16 @@ impl Cluster {
         let folders = ["pages", "log"].map(|folder| self.disk.0.join("node-1/data").join(folder));
         for entry in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
             let file = File::options().read(true).write(true).open(entry.path()).expect("a file");
-            let slots = file.metadata().expect("a length").len() / 8192;
-            for _ in 0..slots.min(20) {
-                let (slot_at, at, mut slot) = (self.below(slots) * 8192, self.below(8192), [0; 8192]);
-                file.read_exact_at(&mut slot, slot_at).expect("read");
-                if slot[4..6] != *b"Rd" {
-                    file.write_all_at(&[!slot[at as usize]], slot_at + at).expect("flipped");
+            // The index has extents of its own.
+            let mut extent = vec![0; 256 << 10];
+            let extents = file.metadata().expect("a length").len() / extent.len() as u64;
+            for _ in 0..extents.min(20) {
+                let (extent_at, at) =
+                    (self.below(extents) * extent.len() as u64, self.below(extent.len() as u64));
+                file.read_exact_at(&mut extent, extent_at).expect("read");
+                let is_index = |magic: &[u8]| matches!(magic, b"RdLs" | b"RdSb" | b"RdIx" | b"RdAp");
+                if !extent.windows(4).any(is_index) {
+                    file.write_all_at(&[!extent[at as usize]], extent_at + at).expect("flipped");
                 }
             }
         }

@@ -109,3 +109,21 @@ fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
     drop(filling);
     wait_until("writes resume", || server.try_psql(insert).is_ok());
 }
+
+fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
+    let server = start(disk, 1, mode);
+    server.psql(NOISE);
+    let insert = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 10)";
+    let _filling = disk.fill(500 << 20);
+    while server.try_psql(insert).is_ok() {}
+    assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
+    assert_eq!(OpenSession::start(&server).run(freeing), "00000");
+    let refill = "SELECT pg_sleep(0.2); CREATE TABLE IF NOT EXISTS again AS SELECT bytes FROM noise, generate_series(1, 20)";
+    wait_until("writes resume", || server.try_psql(refill).is_ok());
+    assert_eq!(server.psql("SELECT count(*) FROM again JOIN noise USING (bytes)"), "20020");
+}
+
+#[test]
+fn drop_works_in_one_process() {
+    Disk::of_size("2G").inspect(|disk| freeing_ends_it(disk, &[], "DROP TABLE ballast;"));
+}

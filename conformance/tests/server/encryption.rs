@@ -69,7 +69,7 @@ fn where_it_shows(home: &Home) -> BTreeSet<&'static str> {
         "00000"
     );
     let (digest, pages) = (server.psql(DIGEST), home.dir.join("volume/pages"));
-    let has_images = |file: fs::DirEntry| file.metadata().is_ok_and(|file| file.len() > 4 << 20);
+    let has_images = |file: fs::DirEntry| file.metadata().is_ok_and(|file| file.len() > 5 << 20);
     while !fs::read_dir(&pages).expect("a folder").flatten().all(has_images) {
         assert_eq!(server.psql(DIGEST), digest);
     }

@@ -118,6 +118,19 @@ pub trait PageDevice {
     /// `StorageFull`, the file then being as before; whatever the device reports.
     async fn grow(&self, len_bytes: u64) -> io::Result<()>;
 
+    /// Gives the space of a range within the file back; its contents are lost. Returns false, and changes nothing, where
+    /// files cannot have holes.
+    ///
+    /// # Errors
+    /// Whatever the device reports.
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool>;
+
+    /// Reserves the space of the holes in a range again. What else is there stays.
+    ///
+    /// # Errors
+    /// As [`PageDevice::grow`].
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()>;
+
     /// The file's length.
     fn len_bytes(&self) -> u64;
 }

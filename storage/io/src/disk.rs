@@ -275,6 +275,14 @@ impl PageDevice for DiskPages {
     async fn grow(&self, len_bytes: u64) -> io::Result<()> {
         any!(self.0, file => file.grow(len_bytes).await)
     }
+
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        any!(self.0, file => file.punch_hole(offset, len).await)
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        any!(self.0, file => file.fill_hole(offset, len).await)
+    }
 }
 
 async fn ship(shipping: &Shipping, file: &FileCore, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {

@@ -74,7 +74,7 @@ impl ForgettingStorage {
         self.disk().spoilt.push((name.to_owned(), offset));
     }
 
-    /// Limits the sum of the lengths of logs and page files; control files have reserved space. Nothing is
+    /// Limits the space of logs and page files; control files have reserved space. Nothing is
     /// taken away: a limit below what is used only prevents growth.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.disk().capacity_bytes = capacity_bytes;
@@ -126,6 +126,16 @@ impl ForgettingStorage {
     /// How many flushes of logs and page files have succeeded so far.
     pub fn flush_count(&self) -> u64 {
         self.disk().flush_count
+    }
+
+    /// The lengths of logs and page files, without their holes.
+    pub fn used_bytes(&self) -> u64 {
+        self.disk().used_bytes()
+    }
+
+    /// The bytes written to logs and page files so far.
+    pub fn written_bytes(&self) -> u64 {
+        self.disk().written_bytes
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
@@ -241,6 +251,14 @@ impl PageDevice for ForgettingPages {
         self.0.grow(len_bytes)
     }
 
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.0.punch_hole(offset, len)
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.0.fill_hole(offset, len)
+    }
+
     fn len_bytes(&self) -> u64 {
         self.0.len_bytes()
     }
@@ -257,6 +275,8 @@ struct Handle {
 impl Handle {
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.with(Fault::Write, |disk, id, fault| {
+            disk.fill_hole(id, offset, bytes.len() as u64)?;
+            disk.written_bytes += bytes.len() as u64;
             let at = disk.next_time();
             let image = disk.image(id);
             if !image.contains(offset, bytes.len()) {
@@ -311,6 +331,17 @@ impl Handle {
         })
     }
 
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.with(Fault::Write, |disk, id, fault| {
+            let at = disk.next_time();
+            fault.map(|()| disk.image(id).punch_hole(at, offset, len)).map(|()| true)
+        })
+    }
+
+    fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.with(Fault::Write, |disk, id, fault| fault.and_then(|()| disk.fill_hole(id, offset, len)))
+    }
+
     fn len_bytes(&self) -> u64 {
         self.storage.disk().images.get(&self.image).map_or(0, Image::len_bytes)
     }
@@ -358,6 +389,7 @@ struct Disk {
     is_holding: bool,
     held: Vec<(Change, oneshot::Sender<io::Result<()>>)>,
     flush_count: u64,
+    written_bytes: u64,
 }
 
 impl Disk {
@@ -381,13 +413,24 @@ impl Disk {
         Err(io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()))
     }
 
-    fn check_capacity(&self, added_bytes: u64) -> io::Result<()> {
+    fn fill_hole(&mut self, id: u64, offset: u64, len: u64) -> io::Result<()> {
+        self.check_capacity(self.images[&id].hole_bytes(offset, len))?;
+        self.image(id).fill_hole(offset, len);
+        Ok(())
+    }
+
+    fn used_bytes(&self) -> u64 {
         let named = self.names.values().filter_map(|entry| match entry {
-            Entry::File(id) => self.images.get(id).map(Image::len_bytes),
+            Entry::File(id) => self.images.get(id).map(Image::used_bytes),
             Entry::Control(_) => None,
         });
-        let needed_bytes = named.sum::<u64>().saturating_add(added_bytes);
-        if added_bytes > 0 && self.capacity_bytes.is_some_and(|capacity_bytes| needed_bytes > capacity_bytes)
+        named.sum()
+    }
+
+    fn check_capacity(&self, added_bytes: u64) -> io::Result<()> {
+        let needed_bytes = || self.used_bytes().saturating_add(added_bytes);
+        if added_bytes > 0
+            && self.capacity_bytes.is_some_and(|capacity_bytes| needed_bytes() > capacity_bytes)
         {
             return Err(io::ErrorKind::StorageFull.into());
         }

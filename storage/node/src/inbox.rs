@@ -86,6 +86,10 @@ pub struct Counters {
     pub records_applied: u64,
     /// Page images written, each store's counted.
     pub images_written: u64,
+    /// Deltas written in the place of images, each store's counted.
+    pub deltas_written: u64,
+    /// Pages of retired segments that were removed.
+    pub pages_removed: u64,
     /// Chunks of the log in use, the one being written included.
     pub chunks_in_use: u64,
     /// Chunks given back.
@@ -120,6 +124,8 @@ impl std::iter::Sum for Counters {
             writer_saved_bytes: a.writer_saved_bytes + b.writer_saved_bytes,
             records_applied: a.records_applied + b.records_applied,
             images_written: a.images_written + b.images_written,
+            deltas_written: a.deltas_written + b.deltas_written,
+            pages_removed: a.pages_removed + b.pages_removed,
             chunks_in_use: a.chunks_in_use + b.chunks_in_use,
             chunks_recycled: a.chunks_recycled + b.chunks_recycled,
             damage_found: a.damage_found + b.damage_found,

@@ -18,7 +18,7 @@ use crate::log::open::Scanned;
 use crate::log::positions::decode_positions;
 use crate::log::ring::{Chunk, Log};
 use crate::log::scan::FoundBlock;
-use crate::pages::store::PageStore;
+use crate::pages::store::{PageStore, StoreOptions};
 use crate::shard::{Remembered, ShardIdentity, ShardOptions, remember};
 use crate::state::SegmentState;
 
@@ -29,6 +29,21 @@ pub struct Inspector<S: Storage> {
     cipher: Option<Cipher>,
     log: Log<S>,
     scanned: Vec<Scanned>,
+}
+
+/// The pages of an unencrypted page file, each with the offset of its image: which pages a bad sector has hit.
+///
+/// # Errors
+/// When the file is no page store, or its index is damaged.
+pub async fn image_offsets(storage: &impl Storage, file: &str) -> Result<Vec<(PageId, u64)>, ShardError> {
+    let store_id = file.rsplit('-').next().and_then(|id| u64::from_str_radix(id, 16).ok());
+    let store_id = store_id.ok_or_else(|| ShardError::Unusable(format!("{file} is no page store")))?;
+    let store = PageStore::open(storage.open_pages(file).await?, store_id, StoreOptions::default()).await?;
+    let mut offsets = Vec::new();
+    for page in store.page_ids().await? {
+        offsets.extend(store.entry(page).await?.and_then(|entry| Some((page, entry.image?.offset))));
+    }
+    Ok(offsets)
 }
 
 impl<S: Storage> Inspector<S> {
@@ -78,7 +93,12 @@ impl<S: Storage> Inspector<S> {
             return Err(ShardError::Unusable(format!("its page store {name} is missing")));
         }
         let device = self.storage.open_pages(&name).await?;
-        let store = PageStore::open(device, store_id, 0, self.cipher).await?;
+        let store = PageStore::open(
+            device,
+            store_id,
+            StoreOptions { cipher: self.cipher, ..StoreOptions::default() },
+        )
+        .await?;
         let applied = store.applied(segment.control.address.segment);
         if store.is_bare(segment.control.address.segment) {
             let _ = writeln!(
@@ -89,6 +109,9 @@ impl<S: Storage> Inspector<S> {
         }
         let image = store.read(page).await?;
         let _ = writeln!(text, "images of the group contain every record up to {applied}");
+        if let Some(delta) = store.entry(page).await?.and_then(|entry| entry.delta) {
+            let _ = writeln!(text, "the image is shown with its delta of {} bytes applied", delta.len);
+        }
         let image = image.unwrap_or_else(|| {
             text.push_str("there is no image of this page yet\n");
             Page::absent(page)

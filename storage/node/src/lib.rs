@@ -18,6 +18,6 @@ mod unreadable;
 
 pub use error::ShardError;
 pub use inbox::{Cargo, Counters, Outbound, ShardHandle};
-pub use inspect::Inspector;
+pub use inspect::{Inspector, image_offsets};
 pub use placement::{MAX_SHARDS, Placement};
 pub use shard::{Remains, Salvage, SalvageError, Shard, ShardIdentity, ShardOptions};

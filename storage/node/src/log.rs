@@ -16,3 +16,4 @@ pub mod recent;
 pub mod ring;
 pub mod scan;
 pub mod sealed;
+mod shrinking;

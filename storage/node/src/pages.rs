@@ -1,10 +1,15 @@
-//! The page images of a node. Format and rules are in this crate's README.
+//! The pages of a node, as images and deltas. Format and rules are in this crate's README.
 
+pub mod blob;
+mod cleaner;
+pub mod entry;
 pub mod error;
-pub mod index;
-mod many;
-mod slot_file;
-pub mod slots;
+mod extents;
+mod file;
+mod index;
+mod migration;
+pub mod planted;
+pub mod staging;
 pub mod store;
-pub mod superblock;
-pub mod switch;
+mod superblock;
+mod switch;

@@ -20,6 +20,7 @@ mod outgoing;
 mod pending;
 mod ranges;
 mod read_loop;
+mod reclaim;
 mod repair;
 mod salvage;
 mod scrub;
@@ -43,7 +44,7 @@ use crate::error::ShardError;
 use crate::inbox::{Counters, Outbound, ShardHandle};
 use crate::log::ring::Log;
 use crate::lru::Lru;
-use crate::pages::store::PageStore;
+use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
 
 pub use create::ShardIdentity;
@@ -67,7 +68,7 @@ pub struct ShardOptions {
     pub cached_blocks: usize,
     /// How many bytes of the records that were appended last are kept in memory.
     pub fresh_bytes: usize,
-    /// How many nodes of its page index each storage node keeps in memory.
+    /// How many nodes of its page index, of 3 KiB for 64 pages, each storage node keeps in memory.
     pub cached_index_nodes: usize,
     /// Within how many nudges every page image is read and checked; zero is never.
     pub scrub_nudges: u64,
@@ -84,9 +85,19 @@ impl Default for ShardOptions {
             cached_pages: 1024,
             cached_blocks: 128,
             fresh_bytes: 24 << 20,
-            cached_index_nodes: 256,
+            cached_index_nodes: 8192,
             scrub_nudges: 0,
             cipher: None,
+        }
+    }
+}
+
+impl ShardOptions {
+    fn store(&self) -> StoreOptions {
+        StoreOptions {
+            cached_nodes: self.cached_index_nodes,
+            extent_bytes: self.chunk_bytes / 16,
+            cipher: self.cipher,
         }
     }
 }
@@ -111,8 +122,8 @@ struct Node<S: Storage> {
     known_histories: RefCell<BTreeSet<redoubt_page::VolumeEpoch>>,
     /// Whether the page store was lost and everything must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
-    /// Whether the page store knows which of its slots are free, and so can be changed.
-    knows_slots: Rc<Cell<bool>>,
+    /// Whether the page store knows which of its space is free, and so can be changed.
+    knows_space: Rc<Cell<bool>>,
 }
 
 /// A page in memory: what it was as of a record number.
@@ -150,6 +161,7 @@ pub struct Shard<S: Storage> {
     sound_peers: RefCell<starting_over::SoundPeers>,
     /// The page store is lost, and every group can do without this shard.
     start_over_wanted: Signal,
+    reclaim: reclaim::Reclaim,
     scrub: Cell<scrub::Scrub>,
     /// Pages with many records above their images.
     chains: RefCell<chains::Chains>,
@@ -181,8 +193,8 @@ pub struct Shard<S: Storage> {
     guessed_at: RefCell<BTreeMap<SegmentId, Lsn>>,
     /// Questions to peers that no records have answered yet.
     asked: RefCell<BTreeMap<SegmentId, gossip::Asked>>,
-    /// The nudge after which images were last made only because there was time.
-    idle_work_at: Cell<u64>,
+    /// The nudge after which images were last made only because there was time, and how many more may be.
+    idle_work_left: Cell<(u64, usize)>,
     closed: Cell<bool>,
     #[cfg(feature = "planted-bugs")]
     planted: Cell<redoubt_protocol::Planted>,

@@ -155,6 +155,14 @@ impl PageDevice for SimFile<ForgettingPages> {
         self.disk.note(self.below.grow(len_bytes).await, |f| f.writes += 1)
     }
 
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.disk.note(self.below.punch_hole(offset, len).await, |f| f.writes += 1)
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.disk.note(self.below.fill_hole(offset, len).await, |f| f.writes += 1)
+    }
+
     fn len_bytes(&self) -> u64 {
         self.below.len_bytes()
     }

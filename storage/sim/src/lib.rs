@@ -18,6 +18,7 @@ mod rng;
 mod run;
 mod scripts;
 mod setup;
+mod stores;
 mod strikes;
 mod trace;
 mod truth;
@@ -32,4 +33,5 @@ pub use metadata_store::{STORE_TIMEOUT_MS, SimulatedStore, StoreAnswer, StoreBac
 pub use readers::run_readers;
 pub use run::{Options, Outcome, Wrong, run, shrink};
 pub use scripts::Script;
+pub use stores::run_store;
 pub use trace::Trace;

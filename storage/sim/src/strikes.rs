@@ -212,8 +212,8 @@ impl World {
     }
 
     fn fill_disk(&mut self, host: usize, for_us: u64) {
-        let bytes: usize = self.places[host].host.disk().files().iter().map(|(_, bytes)| bytes.len()).sum();
-        self.places[host].host.storage.set_capacity_bytes(Some(bytes as u64));
+        let storage = &self.places[host].host.storage;
+        storage.set_capacity_bytes(Some(storage.used_bytes()));
         self.places[host].is_full = true;
         self.say(&Party::Host(host), format_args!("has no more space"));
         self.at(for_us, Event::MakeSpace { host });

@@ -259,6 +259,8 @@ impl World {
             self.coverage.add("disk full", failures.full);
             self.coverage.add("image read for a peer", place.host.disk().shipped_pages());
             let counters = place.host.counters();
+            self.coverage.add("delta written", counters.deltas_written);
+            self.coverage.add("retired page removed", counters.pages_removed);
             self.coverage.add("log recycled", counters.chunks_recycled);
             self.coverage.add("damage repaired", counters.damage_repaired);
         }

@@ -54,3 +54,23 @@ fn growth_and_surveys_survive_a_failing_store() {
         assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
     }
 }
+
+/// `STORE_SEEDS` asks for more seeds.
+#[test]
+fn page_stores_lose_nothing() {
+    let (mut total, mut failed) = (Coverage::default(), Vec::new());
+    for seed in 0..std::env::var("STORE_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number")) {
+        match redoubt_sim::run_store(seed, None) {
+            Ok(coverage) => total.merge(&coverage),
+            Err(error) => failed.push((seed, error)),
+        }
+    }
+    assert_eq!(failed, []);
+    let kills = ["killed while merging", "killed while cleaning", "killed while migrating"];
+    for event in ["delta merged", "disk full", "full while migrating", "sector rotted", "index rotted"]
+        .iter()
+        .chain(&kills)
+    {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}

@@ -17,6 +17,21 @@ fn caught_by(wrong: Wrong, script: Option<Script>, mut seeds: Range<u64>) -> Opt
 }
 
 #[test]
+fn wrong_page_stores_are_caught() {
+    use redoubt_node::pages::planted::StoreBug::*;
+    for bug in [
+        MergeForgetsOlderRecords,
+        SuperblockBeforeFlush,
+        CleanerDropsRot,
+        FullSwitchFrees,
+        ReadersIgnored,
+        MigrationFreesEarly,
+    ] {
+        assert!(SEEDS.into_iter().any(|seed| redoubt_sim::run_store(seed, Some(bug)).is_err()), "{bug:?}");
+    }
+}
+
+#[test]
 fn wrong_machines_are_caught() {
     let by_chance = [
         Planted::SclOverGaps,

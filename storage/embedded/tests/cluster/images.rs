@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 use redoubt_client::Volume;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;
 
+use crate::kills::Seeded;
 use crate::model::{Model, small_options};
 
 const PAGES: u64 = 45;
@@ -60,4 +62,108 @@ fn pages_that_are_read_again_and_again_get_images() {
         assert!(Instant::now() < deadline, "reads go on applying records: {:?}", cluster.counters());
     }
     assert_eq!(cluster.counters().chunks_recycled, 0, "the log has not gone round");
+}
+
+fn noise(random: &mut Seeded, len: usize) -> Vec<u8> {
+    (0..len).map(|_| random.below(256) as u8).collect()
+}
+
+#[test]
+fn small_changes_of_many_pages_stay_redo() {
+    const MANY: u64 = 1500;
+    let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(1), Model::default());
+    let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let mut round = |len: usize| {
+        for page in 0..MANY {
+            let last = model.put(&volume, &[PageId::new(page * 7 % MANY)], &noise(&mut random, len));
+            volume.wait_durable_blocking(last).expect("durable");
+            volume.set_read_floor(last);
+        }
+        model.forget_below(volume.vdl());
+        cluster.counters()
+    };
+    let [_, before, _, after] = [5000, 60, 60, 60].map(&mut round);
+    assert!(after.deltas_written - before.deltas_written > MANY, "{after:?}");
+    assert!(after.images_written <= MANY * STORES, "{after:?}");
+    storage.kill(1);
+    drop((volume, cluster));
+    // Two stores are made anew from the images and deltas of the third.
+    let names = block_on(storage.names()).expect("names");
+    names
+        .iter()
+        .filter(|name| name.starts_with("pages/"))
+        .take(2)
+        .for_each(|name| storage.damage(name, 0, &[7; 16384]));
+    let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
+    for page in (0..MANY).map(PageId::new) {
+        let last = model.put(&volume, &[page], b"the stores differ in form");
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+    model.check_all(&volume, volume.vdl());
+}
+
+#[test]
+fn an_idle_log_gives_its_files_back_and_grows_again() {
+    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+    let mut options = small_options();
+    (options.shard.log_bytes, options.shard.lazy_chunks) = (32 << 20, 12);
+    let (mut volume, mut cluster) =
+        EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let files =
+        || block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("log/")).count();
+    for seed in 0..2 {
+        while files() < 14 {
+            change_all(&mut model, &volume);
+        }
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while files() > 5 {
+            assert!(Instant::now() < deadline, "{} files: {:?}", files(), cluster.counters());
+            cluster.shards()[0].nudge(Duration::ZERO);
+            std::thread::yield_now();
+        }
+        let last = volume.vdl();
+        storage.kill(seed);
+        drop((volume, cluster));
+        (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options).expect("opened again");
+        assert_eq!(volume.vdl(), last);
+        model.check_all(&volume, last);
+    }
+}
+
+#[test]
+fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
+    const MANY: u64 = 1500;
+    let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(2), Model::default());
+    let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    for page in (0..MANY).map(PageId::new) {
+        let last = model.put(&volume, &[page], &noise(&mut random, 7500));
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+    let before = volume.vdl();
+    // Every extent keeps a page, so that the cleaner has to run. One page is used again.
+    for page in (0..MANY).filter(|page| page % 8 != 0) {
+        model.discard(&volume, PageId::new(page));
+    }
+    let last = model.put(&volume, &[PageId::new(1)], b"again");
+    volume.wait_durable_blocking(last).expect("durable");
+    let (full, begun) = (storage.used_bytes(), Instant::now());
+    storage.set_capacity_bytes(Some(full));
+    cluster.shards()[0].nudge(Duration::ZERO);
+    model.check_all(&volume, before);
+    volume.set_read_floor(last);
+    let mut busy = Duration::ZERO;
+    while storage.used_bytes() > full / 2 {
+        assert!(begun.elapsed().as_secs() < 60, "{} of {full} bytes", storage.used_bytes());
+        busy += Duration::from_secs(1);
+        cluster.shards()[0].nudge(busy);
+        std::thread::yield_now();
+    }
+    storage.kill(2);
+    drop((volume, cluster));
+    let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
+    model.check_all(&volume, last);
 }

@@ -56,6 +56,20 @@ impl Model {
         appended.cpl
     }
 
+    /// Appends a mini-transaction that discards a page.
+    pub fn discard(&mut self, volume: &Volume, page: PageId) -> Lsn {
+        let mut ops = OpsBuf::new();
+        ops.push(&Op::Discard);
+        let reservation = volume.reserve(1, ops.len_bytes() as u32).expect("there is room");
+        let lsn = volume
+            .append(reservation, &mut [PendingRecord { page, prev_page_lsn: Lsn::ZERO, ops }], |_, _| {})
+            .cpl;
+        self.newest.insert(page, Page::blank(page, lsn));
+        self.versions.entry(page).or_default().insert(lsn, Page::blank(page, lsn));
+        self.mtrs.insert(lsn, vec![page]);
+        lsn
+    }
+
     /// Changes a page in memory and gives the record of it.
     fn change(&mut self, page: PageId, text: &[u8]) -> PendingRecord {
         let image = self.newest.entry(page).or_insert_with(|| Page::absent(page));

@@ -107,6 +107,14 @@ impl PageDevice for Counted<ForgettingPages> {
         self.device.grow(len_bytes).await
     }
 
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.device.punch_hole(offset, len).await
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.device.fill_hole(offset, len).await
+    }
+
     fn len_bytes(&self) -> u64 {
         self.device.len_bytes()
     }
@@ -214,8 +222,8 @@ fn opening_does_not_read_the_index_of_the_images() {
     let options = EmbeddedOptions { segment_pages: 1 << 20, ..small_options() };
     let (counting, mut model) = (Counting::default(), Model::default());
     let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
-    // Each page has a node of the index to itself, as if there were 800 MB.
-    for step in (0..).take_while(|_| cluster.counters().chunks_recycled < 2) {
+    // Each page has a node of the index to itself, and the journal gets long enough for a checkpoint.
+    for step in (0..).take_while(|_| cluster.counters().chunks_recycled < 12) {
         let last = model.put(&volume, &[PageId::new(step % 100 * 1024)], b"row");
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
@@ -229,9 +237,16 @@ fn opening_does_not_read_the_index_of_the_images() {
         Box::new(Nobody),
     );
     block_on(shard).expect("opened again");
-    assert_eq!(
-        counting.page_bytes.load(Ordering::Relaxed),
-        3 * 3 * 8192,
-        "two superblocks and a table for each store"
-    );
+    let names = block_on(counting.storage.names()).expect("lists");
+    let stores = names.iter().filter(|name| name.starts_with("pages/"));
+    let expected = stores.map(|name| superblocks_and_lists(&counting.storage.durable(name).expect("there")));
+    assert_eq!(counting.page_bytes.load(Ordering::Relaxed), expected.sum::<u64>());
+}
+
+/// The bytes of a page file's superblocks, and of the table and journal that the newer one refers to.
+fn superblocks_and_lists(file: &[u8]) -> u64 {
+    let number = |bytes: &[u8]| bytes.iter().rev().fold(0, |high, byte| high << 8 | u64::from(*byte));
+    let newer = file.chunks(8192).take(2).max_by_key(|block| number(&block[24..32])).expect("two");
+    assert!(number(&newer[12..16]) > 0, "there is a tree");
+    2 * 8192 + newer[64..].chunks(16).map(|reference| number(&reference[12..14])).sum::<u64>()
 }

@@ -7,8 +7,9 @@ use redoubt_embedded::{ClusterHandle, EmbeddedCluster};
 use redoubt_io::Storage;
 use redoubt_io::block_on;
 use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_node::image_offsets;
 use redoubt_node::log::block::{BlockHeader, SECTOR_BYTES, block_bytes};
-use redoubt_page::{Lsn, Page, PageId};
+use redoubt_page::{Lsn, PageId};
 
 use crate::kills::Seeded;
 use crate::model::{Model, small_options};
@@ -40,15 +41,13 @@ fn damage_log(storage: &ForgettingStorage, nodes: &[u16]) -> usize {
     damaged
 }
 
-/// Flips a byte in every 8 KiB of a node's page file from `first` on.
+/// Overwrites a node's page file, but for the `first` superblocks.
 fn damage_pages(storage: &ForgettingStorage, node: u16, first: usize) {
     let stores = files(storage, &format!("pages/node-{node}-"));
     assert!(!stores.is_empty(), "node {node} keeps no store");
     for file in stores {
         let bytes = storage.durable(&file).expect("there");
-        for at in (first * 8192..bytes.len()).step_by(8192) {
-            storage.damage(&file, at as u64 + 4000, &[!bytes[at + 4000]]);
-        }
+        storage.damage(&file, first as u64 * 8192, &vec![0x77; bytes.len() - first * 8192]);
     }
 }
 
@@ -216,9 +215,7 @@ fn a_page_store_that_fell_back_in_time_is_not_believed() {
 
 /// Where a file has page images.
 fn images_in(storage: &ForgettingStorage, file: &str) -> Vec<u64> {
-    let bytes = storage.durable(file).expect("there");
-    let is_image = |slot: &[u8]| Page::from_slice(slot).is_ok_and(|page| page.verify(page.page_id()).is_ok());
-    (0..).step_by(8192).zip(bytes.chunks(8192)).filter(|(_, slot)| is_image(slot)).map(|(at, _)| at).collect()
+    block_on(image_offsets(storage, file)).expect("a whole index").into_iter().map(|(_, at)| at).collect()
 }
 
 #[test]
@@ -232,7 +229,7 @@ fn unreadable_sectors_are_rot() {
     model.check_all(&volume, last);
     cluster.shutdown().expect("a clean end");
     let stores = files(&storage, "pages/node-");
-    images_in(&storage, &stores[0]).into_iter().for_each(|at| storage.spoil(&stores[0], at + 5000));
+    images_in(&storage, &stores[0]).into_iter().for_each(|at| storage.spoil(&stores[0], at + 20));
     [0, 8192].into_iter().for_each(|superblock| storage.spoil(&stores[1], superblock));
     files(&storage, "log/").iter().for_each(|chunk| storage.spoil(chunk, (1 << 20) - 1));
     let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
@@ -267,7 +264,7 @@ fn scrubbing_repairs_what_nobody_reads() {
     options.shard.scrub_nudges = 40;
     // Every copy in turn.
     for store in files(&storage, "pages/node-") {
-        images_in(&storage, &store).into_iter().for_each(|at| storage.damage(&store, at + 4000, b"rot"));
+        images_in(&storage, &store).into_iter().for_each(|at| storage.damage(&store, at + 20, b"rot"));
         let (_volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options).expect("opened again");
         let begun = Instant::now();
         while cluster.counters().images_scrubbed < 4 * 3 * 48 {

@@ -1,6 +1,7 @@
 //! One file as its readers see it, as it is on the medium, and all that lies between.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// What a device writes or does not write, if it does not tear.
 const SECTOR_BYTES: usize = 512;
@@ -21,6 +22,8 @@ pub(super) struct Image {
     unflushed: BTreeMap<usize, Vec<(u64, Box<Sector>)>>,
     /// The lengths since the last flush, each with its time.
     growths: Vec<(u64, u64)>,
+    /// Sectors that take no space.
+    holes: BTreeSet<u64>,
 }
 
 impl Image {
@@ -34,6 +37,7 @@ impl Image {
             durable: blank,
             unflushed: BTreeMap::new(),
             growths: Vec::new(),
+            holes: BTreeSet::new(),
         }
     }
 
@@ -65,6 +69,26 @@ impl Image {
             let contents = Box::new(sector_of(&self.current, sector));
             self.unflushed.entry(sector).or_default().push((time, contents));
         }
+    }
+
+    /// Until a flush, a kill may bring the contents back.
+    pub(super) fn punch_hole(&mut self, time: u64, offset: u64, len: u64) {
+        self.write(time, offset, &vec![0; len as usize]);
+        self.holes.extend(sectors(offset, len));
+    }
+
+    pub(super) fn fill_hole(&mut self, offset: u64, len: u64) {
+        while let Some(&sector) = self.holes.range(sectors(offset, len)).next() {
+            self.holes.remove(&sector);
+        }
+    }
+
+    pub(super) fn hole_bytes(&self, offset: u64, len: u64) -> u64 {
+        (self.holes.range(sectors(offset, len)).count() * SECTOR_BYTES) as u64
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.len_bytes.saturating_sub((self.holes.len() * SECTOR_BYTES) as u64)
     }
 
     pub(super) fn grow(&mut self, time: u64, len_bytes: u64) {
@@ -149,6 +173,7 @@ impl Image {
             }
         });
         self.len_bytes = self.durable_len_bytes;
+        self.fill_hole(self.len_bytes, u64::MAX);
         self.current.clone_from(&self.durable);
     }
 
@@ -196,6 +221,10 @@ fn tear(random: &mut Seeded, one: Sector, other: Sector) -> Sector {
     let at = random.below(SECTOR_BYTES);
     torn[at..].copy_from_slice(&other[at..]);
     torn
+}
+
+fn sectors(offset: u64, len: u64) -> Range<u64> {
+    offset / SECTOR_BYTES as u64..offset.saturating_add(len).div_ceil(SECTOR_BYTES as u64)
 }
 
 fn sector_of(bytes: &[u8], sector: usize) -> Sector {

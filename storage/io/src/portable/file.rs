@@ -109,6 +109,16 @@ impl PageDevice for PageFile {
         self.threads.run(move || core.grow(len_bytes)).await
     }
 
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        let core = Arc::clone(&self.core);
+        self.threads.run(move || core.punch_hole(offset, len)).await
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        let core = Arc::clone(&self.core);
+        self.threads.run(move || core.fill_hole(offset, len)).await
+    }
+
     fn len_bytes(&self) -> u64 {
         self.core.len_bytes()
     }
@@ -248,6 +258,20 @@ impl FileCore {
         Ok(())
     }
 
+    pub(crate) fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.check_writable(offset, len as usize)?;
+        match fallocate(&self.cached, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len) {
+            Ok(()) => Ok(true),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+
+    pub(crate) fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.check_writable(offset, len as usize)?;
+        allocate(&self.cached, offset, len).map(drop)
+    }
+
     /// The descriptor for a write: the one past the page cache when place, length and memory are aligned.
     pub(crate) fn handle(&self, offset: u64, bytes: &[u8]) -> &File {
         let is_aligned = (offset as usize | bytes.len() | bytes.as_ptr().addr()).is_multiple_of(IO_ALIGNMENT);
@@ -312,7 +336,7 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
     if path.try_exists()? { Ok(()) } else { create_atomically(path, make) }
 }
 
-/// Allocates a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
+/// Allocates a hole, or a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
 fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
     if !crate::reserve::has_room(file, len) {
         return Err(Errno::NOSPC.into());
@@ -320,7 +344,9 @@ fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
     match fallocate(file, FallocateFlags::empty(), offset, len) {
         Ok(()) => Ok(true),
         // A file system that cannot reserve; there a write may meet the full disk.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(offset + len).map(|()| false),
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
+            file.set_len(file.metadata()?.len().max(offset + len)).map(|()| false)
+        }
         Err(errno) => Err(errno.into()),
     }
 }

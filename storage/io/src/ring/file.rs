@@ -131,6 +131,16 @@ impl RingFile {
         self.0.threads.run(move || core.grow(len_bytes)).await
     }
 
+    pub(crate) async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        let core = Arc::clone(&self.0.core);
+        self.0.threads.run(move || core.punch_hole(offset, len)).await
+    }
+
+    pub(crate) async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        let core = Arc::clone(&self.0.core);
+        self.0.threads.run(move || core.fill_hole(offset, len)).await
+    }
+
     /// The way past the page cache, for a transfer that may take it.
     fn direct(&self, offset: u64, len: usize) -> Option<&DmaFile> {
         let is_aligned = offset.is_multiple_of(IO_ALIGNMENT as u64) && len.is_multiple_of(IO_ALIGNMENT);

@@ -104,6 +104,16 @@ impl UringFile {
         let core = Arc::clone(&self.0.core);
         self.0.threads.run(move || core.grow(len_bytes)).await
     }
+
+    pub(crate) async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        let core = Arc::clone(&self.0.core);
+        self.0.threads.run(move || core.punch_hole(offset, len)).await
+    }
+
+    pub(crate) async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        let core = Arc::clone(&self.0.core);
+        self.0.threads.run(move || core.fill_hole(offset, len)).await
+    }
 }
 
 impl fmt::Debug for UringFile {

@@ -77,6 +77,11 @@ async fn pages<S: Storage>(storage: &S) {
     expected[8192..16_384].fill(7);
     assert!(*other.read_at(0, 1_000_000).await.expect("reads") == *expected, "growth reads as zeroes");
     assert_eq!(other.read_at(999_999, 2).await.expect_err("beyond the end").kind(), ErrorKind::UnexpectedEof);
+    if other.punch_hole(8192, 4096).await.expect("punches") {
+        other.fill_hole(8192, 4096).await.expect("fills");
+        expected[8192..12_288].fill(0);
+    }
+    assert!(*other.read_at(0, 1_000_000).await.expect("reads") == *expected, "a hole changes nothing else");
     read_for_a_peer(&other, &mut expected).await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_page::{Lsn, PageId, PgId, RecordRef};
 
 use super::entry::IndexEntry;
 use super::page_hash::PageHash;
@@ -22,6 +22,8 @@ pub struct ActiveIndex {
     /// The newest entry of each page.
     newest: HashMap<PageId, u32, PageHash>,
     ranges: LsnRanges,
+    /// Discard records that the shard has not taken yet.
+    pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
 
 impl ActiveIndex {
@@ -31,6 +33,13 @@ impl ActiveIndex {
         let before = self.newest.insert(entry.page, place).unwrap_or(NONE);
         self.entries.push((entry, before));
         widen(&mut self.ranges, pg, entry.lsn);
+    }
+
+    /// Remembers a durable record if it is a discard.
+    pub fn note_discard(&mut self, record: &RecordRef<'_>) {
+        if record.is_discard() {
+            self.discards.push((record.header().pg, record.page_id(), record.lsn()));
+        }
     }
 
     /// How many entries there are.

@@ -57,7 +57,7 @@ impl<S: Storage> Log<S> {
     pub async fn open(storage: Rc<S>, shape: LogShape) -> Result<(Self, Vec<Scanned>), LogError> {
         let log = Self::without_chunks(storage, shape);
         log.open_files().await?;
-        let places = 0..log.ring.borrow().devices.len() as u32;
+        let places: Vec<u32> = log.ring.borrow().devices.keys().copied().collect();
         let mut opening = stream::iter(places).map(|place| log.open_chunk(place)).buffered(CHUNKS_AT_ONCE);
         let mut scanned = Vec::new();
         while let Some(opened) = opening.next().await {
@@ -100,7 +100,8 @@ impl<S: Storage> Log<S> {
         let ring = Ring {
             chunks: std::collections::VecDeque::new(),
             free: Vec::new(),
-            devices: Vec::new(),
+            devices: Default::default(),
+            growing: 0,
             next_lap: Lap::new(0),
             cursor: Cursor::default(),
             writable: false,
@@ -118,15 +119,16 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Opens every chunk file there is. They are made in the order of their numbers.
+    /// Opens every chunk file there is.
     async fn open_files(&self) -> Result<(), LogError> {
         let names = self.storage.names().await.map_err(LogError::Unreadable)?;
-        let is_there = |place: &u32| names.binary_search(&chunk_name(*place)).is_ok();
-        let open =
-            async |place: u32| self.storage.open_log(&chunk_name(place), self.shape.chunk_bytes as u64).await;
-        let mut opening = stream::iter((0..).take_while(is_there)).map(open).buffered(CHUNKS_AT_ONCE);
-        while let Some(device) = opening.next().await {
-            self.ring.borrow_mut().devices.push(Rc::new(device.map_err(LogError::Unreadable)?));
+        let place_of =
+            |name: &String| name.rsplit('-').next()?.parse().ok().filter(|place| chunk_name(*place) == *name);
+        let bytes = self.shape.chunk_bytes as u64;
+        let open = async |place: u32| (place, self.storage.open_log(&chunk_name(place), bytes).await);
+        let mut opening = stream::iter(names.iter().filter_map(place_of)).map(open).buffered(CHUNKS_AT_ONCE);
+        while let Some((place, device)) = opening.next().await {
+            self.ring.borrow_mut().devices.insert(place, Rc::new(device.map_err(LogError::Unreadable)?));
         }
         Ok(())
     }
@@ -192,7 +194,7 @@ impl<S: Storage> Log<S> {
         at: usize,
         len: usize,
     ) -> Result<(IoBuf, Vec<usize>), LogError> {
-        let device = Rc::clone(&self.ring.borrow().devices[place as usize]);
+        let device = Rc::clone(&self.ring.borrow().devices[&place]);
         salvage(at as u64, len, async |at, len| device.read_at(at, len).await)
             .await
             .map_err(LogError::Unreadable)
@@ -347,6 +349,7 @@ fn index_block_copies(
             payload_bytes: block.header.length,
             record_at: record_at as u32,
         };
+        index.note_discard(&record);
         index.add(record.header().pg, entry);
     }
 }

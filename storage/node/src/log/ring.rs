@@ -5,7 +5,7 @@
 //! so that the log can grow while it is written to.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::rc::Rc;
 
 use redoubt_crypto::Cipher;
@@ -140,7 +140,9 @@ pub(super) struct Ring<D> {
     /// Files that hold nothing needed.
     pub free: Vec<u32>,
     /// The files, by number.
-    pub devices: Vec<Rc<D>>,
+    pub devices: BTreeMap<u32, Rc<D>>,
+    /// Tasks that are making a file.
+    pub growing: usize,
     pub next_lap: Lap,
     pub cursor: Cursor,
     /// Whether the last chunk was begun by this opening.
@@ -278,7 +280,7 @@ impl<S: Storage> Log<S> {
         let (device, lap) = {
             let ring = self.ring.borrow();
             let chunk = ring.chunks.back().expect("a chunk is being written");
-            (Rc::clone(&ring.devices[chunk.place as usize]), chunk.lap)
+            (Rc::clone(&ring.devices[&chunk.place]), chunk.lap)
         };
         let flushed = device.write_at_and_flush(at as u64, buffer).await;
         let mut ring = self.ring.borrow_mut();
@@ -351,11 +353,15 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// `Full` at the cap or when the device has no room.
     pub async fn grow(&self) -> Result<(), LogError> {
-        let place = self.ring.borrow().devices.len() as u32;
-        if place >= self.shape.max_chunks {
-            return Err(LogError::Full);
-        }
+        let place = {
+            let mut ring = self.ring.borrow_mut();
+            let unused = (0..self.shape.max_chunks).find(|place| !ring.devices.contains_key(place));
+            let place = unused.filter(|_| ring.devices.len() < self.shape.max_chunks as usize);
+            ring.growing += usize::from(place.is_some());
+            place.ok_or(LogError::Full)?
+        };
         let device = self.make_file(place).await.map_err(LogError::from_growing);
+        self.ring.borrow_mut().growing -= 1;
         let is_full = matches!(device, Err(LogError::Full));
         if is_full && !self.ring.borrow().is_device_full {
             tracing::error!(
@@ -367,8 +373,8 @@ impl<S: Storage> Log<S> {
         let device = device?;
         let mut ring = self.ring.borrow_mut();
         // Two tasks may have grown the log at once; the file is the same one then.
-        if ring.devices.len() == place as usize {
-            ring.devices.push(Rc::new(device));
+        if let btree_map::Entry::Vacant(unused) = ring.devices.entry(place) {
+            unused.insert(Rc::new(device));
             ring.free.push(place);
         }
         Ok(())
@@ -487,13 +493,13 @@ impl<S: Storage> Log<S> {
             return false;
         }
         let chunk = ring.chunks.remove(at).expect("it was just found");
-        ring.devices[chunk.place as usize].discard();
+        ring.devices[&chunk.place].discard();
         ring.free.push(chunk.place);
         true
     }
 
     pub(super) fn device(&self, chunk: &Chunk) -> Rc<S::Log> {
-        Rc::clone(&self.ring.borrow().devices[chunk.place as usize])
+        Rc::clone(&self.ring.borrow().devices[&chunk.place])
     }
 
     /// Where a chunk begins in the log taken as one file, in bytes: what its blocks say of their place.
@@ -557,5 +563,6 @@ fn add_to_index(index: &mut ActiveIndex, group: &Group, at: usize, shape: &LogSh
             record_at: record_at as u32,
         };
         index.add(group.pg, entry);
+        index.note_discard(&record);
     }
 }

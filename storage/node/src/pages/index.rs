@@ -1,76 +1,207 @@
-//! Nodes of the index from page number to slot: a radix tree whose every node is one page of the store.
+//! The index from page number to entry: a radix tree whose nodes are blobs, never changed in place.
 //!
-//! A node is never changed in place. Each reference carries the checksum of what it refers to, so that a
-//! write the device lost, which leaves an older and otherwise flawless image behind, is found on reading.
+//! Leaves are level 1. The node with number `n` of its level has keys from `n * FANOUT` on: pages, or nodes of the level below.
 
-use redoubt_page::{PAGE_BYTES, PageId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
 
-use crate::log::bytes::{u32_at, u64_at};
+use futures_util::future::try_join_all;
+use redoubt_io::PageDevice;
+use redoubt_page::PageId;
 
-use super::superblock::{PageRef, is_sealed, put_ref, ref_at, seal};
+use super::blob::{BlobRef, Encoding};
+use super::entry::{Entry, List, encode_list};
+use super::error::StoreError;
+use super::migration::SLOT_FANOUT;
+use super::store::{PageStore, READS_AT_ONCE};
+use super::switch::Change;
+use crate::signal::step_back;
 
-const MAGIC: u32 = u32::from_le_bytes(*b"RdIx");
-const ENTRIES_AT: usize = 64;
-/// References in one node.
-pub const FANOUT: u64 = ((PAGE_BYTES - ENTRIES_AT) / 8) as u64;
+/// Small, because in a very large store each changed page costs a leaf of its own.
+pub(super) const FANOUT: u64 = 64;
 /// Levels needed for 2^48 pages.
-pub const MAX_HEIGHT: u32 = 5;
+pub(super) const MAX_HEIGHT: u32 = 8;
 
-/// One node of the index. At level 1 its references are to page images, above to nodes one level lower.
-#[derive(Clone)]
-pub struct IndexNode {
-    bytes: Vec<u8>,
+/// A key with its new entry, or with none if it goes.
+pub(super) type Edit = (u64, Option<Entry>);
+/// Levels and numbers of nodes that are written again even if nothing in them changes.
+pub(super) type Moved = BTreeSet<(u32, u64)>;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tree {
+    pub root: Option<BlobRef>,
+    pub height: u32,
 }
 
-impl IndexNode {
-    /// A node without references. `number` counts the nodes of its level from the left.
-    pub fn empty(level: u32, number: u64) -> Self {
-        let mut bytes = vec![0; PAGE_BYTES];
-        bytes[4..8].copy_from_slice(&MAGIC.to_le_bytes());
-        bytes[8..12].copy_from_slice(&level.to_le_bytes());
-        bytes[16..24].copy_from_slice(&number.to_le_bytes());
-        Self { bytes }
-    }
-
-    /// Reads a node; nothing when the bytes are damaged or belong to another place of the index.
-    pub fn decode(bytes: &[u8], level: u32, number: u64, checksum: u32) -> Option<Self> {
-        let sound = is_sealed(bytes, MAGIC)
-            && u32_at(bytes, 0) == checksum
-            && u32_at(bytes, 8) == level
-            && u64_at(bytes, 16) == number;
-        sound.then(|| Self { bytes: bytes.to_vec() })
-    }
-
-    /// The reference in place `at`.
-    pub fn get(&self, at: usize) -> PageRef {
-        ref_at(&self.bytes, ENTRIES_AT + at * 8)
-    }
-
-    /// Sets the reference in place `at`.
-    pub fn set(&mut self, at: usize, page: PageRef) {
-        put_ref(&mut self.bytes, ENTRIES_AT + at * 8, page);
-    }
-
-    /// The references that lead somewhere, with their places.
-    pub fn present(&self) -> impl Iterator<Item = (usize, PageRef)> {
-        (0..FANOUT as usize).map(|at| (at, self.get(at))).filter(|(_, page)| page.slot.is_some())
-    }
-
-    /// The node as it is stored, and its checksum.
-    pub fn sealed(mut self) -> (Vec<u8>, u32) {
-        seal(&mut self.bytes);
-        let checksum = u32_at(&self.bytes, 0);
-        (self.bytes, checksum)
+impl Tree {
+    pub fn fanout(self) -> u64 {
+        if self.root.is_some_and(|root| root.encoding == Encoding::Slot) { SLOT_FANOUT } else { FANOUT }
     }
 }
 
-/// How many pages an index of this height has places for.
-pub fn capacity(height: u32) -> u64 {
-    FANOUT.checked_pow(height).unwrap_or(u64::MAX)
+/// A node's place in the tree and in the file.
+#[derive(Clone, Copy)]
+pub(super) struct NodeRef {
+    pub level: u32,
+    pub number: u64,
+    pub blob: BlobRef,
 }
 
-/// The number of the node at `level` on the way to a page, and the place in it to go on from.
-pub fn step(page: PageId, level: u32) -> (u64, usize) {
-    let below = page.get() / capacity(level - 1);
-    (below / FANOUT, (below % FANOUT) as usize)
+/// Visits once each node over a range of pages, the leaves in rising order.
+pub(super) struct Walk {
+    tree: Tree,
+    pages: Range<u64>,
+    pending: Vec<NodeRef>,
+}
+
+impl Walk {
+    pub fn new(tree: Tree, pages: Range<u64>) -> Self {
+        let root = tree.root.map(|blob| NodeRef { level: tree.height, number: 0, blob });
+        Self { tree, pages, pending: root.into_iter().collect() }
+    }
+
+    /// An inner node, or leaves for about `wanted` pages, which are read together.
+    pub async fn next<D: PageDevice>(
+        &mut self,
+        store: &PageStore<D>,
+        wanted: usize,
+    ) -> Result<Option<Vec<(NodeRef, Rc<List>)>>, StoreError> {
+        let (tree, fanout) = (self.tree, self.tree.fanout());
+        let most = wanted.div_ceil(fanout as usize).min(READS_AT_ONCE);
+        let leaves = self.pending.iter().rev().take(most).take_while(|at| at.level == 1).count();
+        let Some(first) = self.pending.len().checked_sub(leaves.max(1)) else { return Ok(None) };
+        if leaves > 0 {
+            step_back().await;
+        }
+        let read = async |at: NodeRef| store.node(tree, at, at.level > 1).await.map(|node| (at, node));
+        let nodes = try_join_all(self.pending.drain(first..).rev().map(read)).await?;
+        for (at, node) in nodes.iter().filter(|(at, _)| at.level > 1) {
+            let level = at.level - 1;
+            let first_page = |number: u64| number.saturating_mul(fanout.saturating_pow(level));
+            for &(number, child) in node.iter().rev() {
+                if first_page(number) < self.pages.end && first_page(number + 1) > self.pages.start {
+                    self.pending.extend(child.image.map(|blob| NodeRef { level, number, blob }));
+                }
+            }
+        }
+        Ok(Some(nodes))
+    }
+}
+
+impl<D: PageDevice> PageStore<D> {
+    /// The entry of a node, or at level 0 of a page.
+    pub(super) async fn descend(
+        &self,
+        tree: Tree,
+        level: u32,
+        key: u64,
+    ) -> Result<Option<Entry>, StoreError> {
+        let number_at = |above: u32| key / tree.fanout().saturating_pow(above - level);
+        if level > tree.height || number_at(tree.height) > 0 {
+            return Ok(None);
+        }
+        let mut entry = tree.root.map(Entry::leading_to);
+        for above in (level + 1..=tree.height).rev() {
+            let Some(blob) = entry.and_then(|entry| entry.image) else { return Ok(None) };
+            let node =
+                self.node(tree, NodeRef { level: above, number: number_at(above), blob }, true).await?;
+            entry =
+                node.binary_search_by_key(&number_at(above - 1), |(key, _)| *key).ok().map(|at| node[at].1);
+        }
+        Ok(entry)
+    }
+
+    /// Writes the nodes of a level that sorted edits change. Returns the edits for the level above.
+    pub(super) async fn rewrite_level(
+        &self,
+        tree: Tree,
+        level: u32,
+        edits: &[Edit],
+        moved: &Moved,
+        change: &mut Change,
+    ) -> Result<Vec<Edit>, StoreError> {
+        let mut nodes: Vec<(u64, &[Edit])> =
+            edits.chunk_by(|a, b| a.0 / FANOUT == b.0 / FANOUT).map(|run| (run[0].0 / FANOUT, run)).collect();
+        nodes.extend(moved.range((level, 0)..(level + 1, 0)).map(|(_, number)| (*number, &edits[..0])));
+        // The sort is stable, so of a node that is both edited and moved the edits stay.
+        nodes.sort_by_key(|(number, _)| *number);
+        nodes.dedup_by_key(|(number, _)| *number);
+        let mut parents = Vec::with_capacity(nodes.len());
+        for batch in nodes.chunks(READS_AT_ONCE) {
+            let edited = batch.iter().map(|(number, edits)| self.edit_node(tree, level, *number, edits));
+            let edited = try_join_all(edited).await?;
+            let lists = edited.iter().filter(|(_, list)| !list.is_empty()).map(|(_, list)| encode_list(list));
+            let mut written = self.append_lists(lists.collect(), change).await?.into_iter();
+            for ((number, _), (old, list)) in batch.iter().zip(edited) {
+                change.superfluous.extend(old);
+                parents.push((*number, list.first().and_then(|_| written.next()).map(Entry::leading_to)));
+            }
+            step_back().await;
+        }
+        Ok(parents)
+    }
+
+    /// Writes the paths from new leaves up to a new root.
+    pub(super) async fn rewrite_parents(
+        &self,
+        tree: Tree,
+        mut edits: Vec<Edit>,
+        moved: &Moved,
+        change: &mut Change,
+    ) -> Result<Tree, StoreError> {
+        let mut height = 1;
+        while height < tree.height || edits.last().is_some_and(|(number, _)| *number > 0) {
+            if height == tree.height && edits[0].0 > 0 {
+                // The tree grows, and its unchanged root becomes a first child.
+                edits.insert(0, (0, tree.root.map(Entry::leading_to)));
+            }
+            height += 1;
+            edits = self.rewrite_level(tree, height, &edits, moved, change).await?;
+        }
+        Ok(match edits.first() {
+            None => tree,
+            Some((_, None)) => Tree::default(),
+            Some((_, Some(root))) => Tree { root: root.image, height },
+        })
+    }
+
+    /// Where a node is, if it exists, and its entries after the edits.
+    async fn edit_node(
+        &self,
+        tree: Tree,
+        level: u32,
+        number: u64,
+        edits: &[Edit],
+    ) -> Result<(Option<BlobRef>, List), StoreError> {
+        let old = self.descend(tree, level, number).await?.and_then(|entry| entry.image);
+        let mut entries: BTreeMap<u64, Entry> = match old {
+            Some(blob) => {
+                self.node(tree, NodeRef { level, number, blob }, false).await?.iter().copied().collect()
+            }
+            None => BTreeMap::new(),
+        };
+        for (key, entry) in edits {
+            match entry {
+                Some(entry) => entries.insert(*key, *entry),
+                None => entries.remove(key),
+            };
+        }
+        Ok((old, entries.into_iter().collect()))
+    }
+
+    async fn node(&self, tree: Tree, at: NodeRef, is_kept: bool) -> Result<Rc<List>, StoreError> {
+        if let Some(node) = self.nodes.borrow_mut().get(at.blob.offset) {
+            return Ok(Rc::clone(node));
+        }
+        let belongs =
+            |(key, _): &(u64, Entry)| key / tree.fanout() == at.number && PageId::try_new(*key).is_some();
+        let node = self.read_list(at.blob).await?.filter(|node| node.iter().all(belongs));
+        let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
+        // A leaf of version 1 would take the memory of sixteen.
+        if is_kept && (at.level > 1 || tree.fanout() == FANOUT) {
+            self.nodes.borrow_mut().insert(at.blob.offset, Rc::clone(&node));
+        }
+        Ok(node)
+    }
 }

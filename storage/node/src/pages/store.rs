@@ -1,42 +1,85 @@
-//! One node's page images: read by many, changed by one, never in place.
+//! One node's pages: read by many, changed by one, never in place.
 //!
-//! New images and the index nodes that lead to them go to free slots; then one superblock makes all of
-//! them current, together with how far each segment's records are contained in them. Whatever was current
+//! A page is a compressed image and perhaps a delta, the records above it. New blobs go to free space; then one superblock
+//! makes all of them current, together with how far each segment's records are contained in them. Whatever was current
 //! before stays whole until that superblock is durable.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
+use futures_util::future::{join, try_join_all};
 use redoubt_crypto::Cipher;
-use redoubt_io::PageDevice;
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use redoubt_io::{PageDevice, SHIPMENT_BYTES};
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
 use redoubt_protocol::SegmentId;
 
+use super::blob::{Blob, BlobRef, Encoding};
+use super::cleaner::Sweep;
+use super::entry::{Entry, List, decode_list};
+use super::error::StoreError;
+use super::extents::Extents;
+use super::file::BlobFile;
+use super::index::{NodeRef, Walk};
+use super::planted::StoreBug;
+use super::superblock::Superblock;
 use crate::lru::Lru;
 use crate::signal::step_back;
 
-use super::error::StoreError;
-use super::index::{IndexNode, MAX_HEIGHT, capacity, step};
-use super::slot_file::SlotFile;
-use super::slots::{RESERVED_SLOTS, Slot, SlotMap};
-use super::superblock::{PageRef, Superblock, decode_table};
+/// Reads that background work keeps in flight.
+pub(crate) const READS_AT_ONCE: usize = 64;
+const MIN_EXTENT_BYTES: usize = 64 << 10;
+const MAX_EXTENT_BYTES: usize = 256 << 10;
 
-/// Nodes of the index that a walk reads before the shard's other work has its turn.
-const NODES_AT_ONCE: u64 = 16;
+/// How a store works. Only the cipher is fixed when it is made.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreOptions {
+    /// How many nodes of the index are kept in memory.
+    pub cached_nodes: usize,
+    /// The unit in which space is taken and freed; rounded to a power of two from 64 to 256 KiB.
+    pub extent_bytes: usize,
+    /// What the file is encrypted with.
+    pub cipher: Option<Cipher>,
+}
 
-/// The page images of one node. One task changes it, any number read.
+/// How many pages a store has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PageCounts {
+    /// All of them.
+    pub pages: u64,
+    /// Those that are not discarded.
+    pub images: u64,
+}
+
+impl PageCounts {
+    pub(super) fn replace(&mut self, old: Option<Entry>, new: Option<Entry>) {
+        let images = |entry: Option<Entry>| u64::from(entry.is_some_and(|entry| entry.image.is_some()));
+        self.pages = self.pages + u64::from(new.is_some()) - u64::from(old.is_some());
+        self.images = self.images + images(new) - images(old);
+    }
+}
+
+/// The pages of one node. One task changes it, any number read.
 pub struct PageStore<D> {
-    pub(super) file: SlotFile<D>,
+    pub(super) file: BlobFile<D>,
     pub(super) current: RefCell<Superblock>,
     pub(super) applied: RefCell<BTreeMap<SegmentId, Lsn>>,
-    pub(super) slots: RefCell<SlotMap>,
-    pub(super) nodes: RefCell<Lru<Slot, Rc<IndexNode>>>,
+    /// The journal's newest entry of each page. The tree's entry of such a page may refer to space that is free.
+    pub(super) journal: RefCell<BTreeMap<u64, Entry>>,
+    /// Nodes of the tree by offset.
+    pub(super) nodes: RefCell<Lru<u64, Rc<List>>>,
+    pub(super) counts: Cell<PageCounts>,
+    pub(super) sweep: Cell<Option<Sweep>>,
+    /// The switch as of which a sweep found nothing to move.
+    pub(super) fruitless_at: Cell<Option<u64>>,
+    /// False once the file system has said that it makes no holes.
+    pub(super) can_punch: Cell<bool>,
+    pub(super) bug: Option<StoreBug>,
     readers: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
 
-/// A reader at work: the slots current when it began are not used again before it is dropped.
+/// A reader at work: the blobs current when it began are not overwritten before it is dropped.
 pub struct Reading {
     sequence: u64,
     readers: Rc<RefCell<BTreeMap<u64, u32>>>,
@@ -58,161 +101,125 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// When the device fails or has no room.
-    pub async fn create(
-        device: D,
-        store_id: u64,
-        cached_nodes: usize,
-        cipher: Option<Cipher>,
-    ) -> Result<Self, StoreError> {
-        let store = Self::with(
-            SlotFile { device, store_id, cipher },
-            Superblock::first(store_id),
-            BTreeMap::new(),
-            cached_nodes,
-        );
-        store.file.grow(RESERVED_SLOTS).await?;
+    pub async fn create(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
+        let store = Self::empty(device, store_id, options);
+        store.file.device.grow(store.file.slot(1, 0).end()).await?;
         // The other superblock may be left from an earlier life of the file; it must not win.
-        store.file.write_run(Slot::new(1), &[&[0; PAGE_BYTES]]).await?;
-        let first = store.current.borrow().encode();
-        store.file.write_run(Slot::new(0), &[&first]).await?;
-        store.file.device.flush().await.map_err(StoreError::FlushFailed)?;
+        store.file.write_superblock(1, &[0; PAGE_BYTES]).await?;
+        store.file.write_superblock(0, &Superblock::default().encode(store_id)).await?;
+        store.file.flush().await?;
+        store.find_free_space().await?;
         Ok(store)
     }
 
-    /// Opens a store as of its last switch. Reading works at once; changing needs `find_free_slots` first.
+    /// Opens a store as of its last switch. Reading works at once; changing needs `find_free_space` first.
     ///
     /// # Errors
     /// `Lost` when neither superblock is whole or it belongs to another store, `Io` when the device fails.
-    pub async fn open(
-        device: D,
-        store_id: u64,
-        cached_nodes: usize,
-        cipher: Option<Cipher>,
-    ) -> Result<Self, StoreError> {
-        let mut newest: Option<Superblock> = None;
-        let file = SlotFile { device, store_id, cipher };
-        for turn in 0..RESERVED_SLOTS {
-            let bytes = file.read(Slot::new(turn)).await?;
-            let Some(found) = Superblock::decode(&bytes) else { continue };
-            if found.store_id == store_id && newest.as_ref().is_none_or(|best| best.sequence < found.sequence)
-            {
-                newest = Some(found);
+    pub async fn open(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
+        let store = Self::empty(device, store_id, options);
+        let both = try_join_all([0, 1].map(|turn| store.file.read_superblock(turn))).await?;
+        let whole = both.iter().flatten().filter_map(|bytes| Superblock::decode(bytes, &store.file));
+        let newest = whole.max_by_key(|superblock| superblock.sequence);
+        let newest = newest.ok_or(StoreError::Lost("neither superblock can be read"))?;
+        for rows in try_join_all(newest.table.iter().map(|blob| store.read_list(*blob))).await? {
+            let rows = rows.ok_or(StoreError::Lost("the table of applied records"))?;
+            store.applied.borrow_mut().extend(rows.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)));
+        }
+        for blobs in newest.journal.chunks(READS_AT_ONCE) {
+            for list in try_join_all(blobs.iter().map(|blob| store.read_list(*blob))).await? {
+                let list = list.filter(|list| list.iter().all(|(page, _)| PageId::try_new(*page).is_some()));
+                store
+                    .journal
+                    .borrow_mut()
+                    .extend(list.ok_or(StoreError::Lost("the journal of the page index"))?);
             }
         }
-        let superblock = newest.ok_or(StoreError::Lost("neither superblock can be read"))?;
-        let store = Self::with(file, superblock, BTreeMap::new(), cached_nodes);
-        store.load_table().await?;
+        *store.current.borrow_mut() = newest;
         Ok(store)
     }
 
-    fn with(
-        file: SlotFile<D>,
-        superblock: Superblock,
-        applied: BTreeMap<SegmentId, Lsn>,
-        cached_nodes: usize,
-    ) -> Self {
-        let slots = SlotMap::new(superblock.slot_count);
+    fn empty(device: D, store_id: u64, options: StoreOptions) -> Self {
+        let extent_bytes = options.extent_bytes.clamp(MIN_EXTENT_BYTES, MAX_EXTENT_BYTES).next_power_of_two();
+        let extents = Extents::new(extent_bytes as u64, device.len_bytes()).into();
+        let (unflushed_bytes, is_full) = Default::default();
         Self {
-            file,
-            current: RefCell::new(superblock),
-            applied: RefCell::new(applied),
-            slots: RefCell::new(slots),
-            nodes: RefCell::new(Lru::new(cached_nodes)),
+            file: BlobFile { device, store_id, cipher: options.cipher, extents, unflushed_bytes, is_full },
+            current: RefCell::default(),
+            applied: RefCell::default(),
+            journal: RefCell::default(),
+            nodes: Lru::new(options.cached_nodes).into(),
+            counts: Cell::default(),
+            sweep: Cell::default(),
+            fruitless_at: Cell::default(),
+            can_punch: Cell::new(true),
+            bug: None,
             readers: Rc::default(),
         }
     }
 
-    async fn load_table(&self) -> Result<(), StoreError> {
-        let table = self.current.borrow().table.clone();
-        for page in table {
-            let bytes = self.file.read(page.slot).await?;
-            let entries = decode_table(&bytes)
-                .filter(|_| crate::log::bytes::u32_at(&bytes, 0) == page.checksum)
-                .ok_or(StoreError::Lost("the table of applied records"))?;
-            self.applied.borrow_mut().extend(entries);
-        }
-        Ok(())
-    }
-
     /// The store's identity.
     pub fn store_id(&self) -> u64 {
-        self.current.borrow().store_id
+        self.file.store_id
     }
 
-    /// Makes durable what was staged so far; it still counts only after a switch.
-    ///
-    /// # Errors
-    /// `FlushFailed`, after which this store must not be used.
-    pub async fn flush(&self) -> Result<(), StoreError> {
-        self.file.device.flush().await.map_err(StoreError::FlushFailed)
-    }
-
-    /// The numbers of all pages that have an image, ascending.
+    /// The numbers of all stored pages, ascending.
     ///
     /// # Errors
     /// `Lost` when a node of the index cannot be read.
     pub async fn page_ids(&self) -> Result<Vec<PageId>, StoreError> {
-        let (root, height) = {
-            let current = self.current.borrow();
-            (current.root, current.height)
-        };
-        let mut pages = Vec::new();
-        let mut pending = vec![(root, height, 0)];
-        while let Some((at, level, number)) = pending.pop() {
-            if !at.slot.is_some() {
-                continue;
-            }
-            let node = self.node(at, level, number).await?;
-            for (place, child) in node.present() {
-                let below = number * super::index::FANOUT + place as u64;
-                match level {
-                    1 => pages.extend(PageId::try_new(below)),
-                    _ => pending.push((child, level - 1, below)),
-                }
+        const AT_ONCE: usize = 4096;
+        let mut pages: Vec<PageId> = Vec::new();
+        loop {
+            let more =
+                self.page_ids_in(pages.last().map_or(0, |last| last.get() + 1)..u64::MAX, AT_ONCE).await?;
+            pages.extend(&more);
+            if more.len() < AT_ONCE {
+                return Ok(pages);
             }
         }
-        pages.sort_unstable();
-        Ok(pages)
     }
 
-    /// The numbers of the pages in a range that have an image, ascending, but no more than so many.
+    /// The numbers of the stored pages in a range, ascending, but no more than so many.
     ///
     /// # Errors
     /// `Lost` when a node of the index cannot be read.
     pub async fn page_ids_in(&self, range: Range<u64>, most: usize) -> Result<Vec<PageId>, StoreError> {
+        Ok(self.scan(range, most).await?.0.into_iter().map(|(page, _)| page).collect())
+    }
+
+    /// The first entries of a range, and the nodes of the tree that were read for them.
+    pub(super) async fn scan(
+        &self,
+        range: Range<u64>,
+        most: usize,
+    ) -> Result<(Vec<(PageId, Entry)>, Vec<NodeRef>), StoreError> {
         let _reading = self.begin_reading();
-        let (root, height) = {
-            let current = self.current.borrow();
-            (current.root, current.height)
-        };
-        let mut pages = Vec::new();
-        let mut pending = vec![(root, height, 0)];
-        while let Some((at, level, number)) = pending.pop() {
-            if !at.slot.is_some() {
-                continue;
-            }
-            let node = self.node(at, level, number).await?;
-            let child_pages = capacity(level - 1);
-            let first_below = pending.len();
-            for (place, child) in node.present() {
-                let below = number * super::index::FANOUT + place as u64;
-                let first = below.saturating_mul(child_pages);
-                if first >= range.end || first.saturating_add(child_pages) <= range.start {
-                    continue;
-                }
-                match level {
-                    1 => pages.extend(PageId::try_new(below)),
-                    _ => pending.push((child, level - 1, below)),
-                }
-            }
-            // The lowest is taken next.
-            pending[first_below..].reverse();
-            if pages.len() >= most {
-                pages.truncate(most);
-                break;
+        let mut entries: List = self
+            .journal
+            .borrow()
+            .range(range.start..)
+            .take(most)
+            .map(|(page, entry)| (*page, *entry))
+            .collect();
+        entries.retain(|(page, _)| *page < range.end);
+        let mut walk = Walk::new(self.current.borrow().tree, range.clone());
+        let (enough, mut visited) = (most.saturating_add(entries.len()), Vec::new());
+        while entries.len() < enough
+            && let Some(nodes) = walk.next(self, enough - entries.len()).await?
+        {
+            for (at, node) in nodes {
+                entries.extend(node.iter().filter(|(page, _)| at.level == 1 && range.contains(page)));
+                visited.push(at);
             }
         }
-        Ok(pages)
+        // The sort is stable, so the journal's entry of a page stays.
+        entries.sort_by_key(|(page, _)| *page);
+        entries.dedup_by_key(|(page, _)| *page);
+        Ok((
+            entries.into_iter().take(most).map(|(page, entry)| (PageId::new(page), entry)).collect(),
+            visited,
+        ))
     }
 
     /// The number of the switch that is current and durable.
@@ -230,123 +237,152 @@ impl<D: PageDevice> PageStore<D> {
         self.applied.borrow().get(&shed_key(segment)).is_some_and(|shed| *shed >= self.applied(segment))
     }
 
-    /// Slots in use and slots there are, superblocks included.
-    pub fn slot_usage(&self) -> (u32, u32) {
-        let slots = self.slots.borrow();
-        (slots.in_use(), slots.count())
+    /// How many pages it has; none before `find_free_space`.
+    pub fn counts(&self) -> PageCounts {
+        self.counts.get()
     }
 
-    /// The image of a page, checked and unsealed, or nothing when there is none.
+    /// Bytes of the blobs that are current, staged or kept for a reader.
+    pub fn live_bytes(&self) -> u64 {
+        self.release_retired();
+        self.file.extents.borrow().live_bytes
+    }
+
+    /// A page with its delta applied, checked and unsealed, or nothing when there is none.
     ///
     /// # Errors
     /// `Rot` when what is there is not what was written; it is never taken for absent.
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
         let _reading = self.begin_reading();
-        let Some(found) = self.locate(page).await? else { return Ok(None) };
-        let bytes = self.file.read(found.slot).await?;
-        check_image(page, found, bytes).map(Some)
+        let Some(entry) = self.entry(page).await? else { return Ok(None) };
+        self.read_entry(page, entry).await.map(Some)
     }
 
-    /// The checksum that the image of a page must have, or nothing when there is no image. Two stores with the same one
-    /// have the same image. The image itself is not read.
+    /// Pages in the order in which they are given. Read by whatever the device has for peers that are catching up, so that
+    /// no commit waits behind them.
+    ///
+    /// # Errors
+    /// As [`PageStore::read`], for the first page that has something wrong.
+    pub async fn read_many(&self, pages: &[PageId]) -> Result<Vec<Option<Page>>, StoreError> {
+        const PAGES_PER_TURN: usize = 16;
+        let _reading = self.begin_reading();
+        let mut made = Vec::with_capacity(pages.len());
+        for pages in pages.chunks(SHIPMENT_BYTES / (2 * PAGE_BYTES)) {
+            let mut entries = Vec::with_capacity(pages.len());
+            for page in pages {
+                entries.push(self.entry(*page).await?);
+            }
+            let blobs: Vec<BlobRef> = entries.iter().flatten().flat_map(Entry::blobs).collect();
+            let mut blobs = self.file.read_many(&blobs).await?.into_iter();
+            for (page, entry) in pages.iter().zip(entries) {
+                let mut part = |at: Option<BlobRef>| {
+                    at.map(|_| blobs.next().flatten().ok_or(StoreError::Rot(*page))).transpose()
+                };
+                let make = |entry: Entry| assemble(*page, entry, part(entry.image)?, part(entry.delta)?);
+                made.push(entry.map(make).transpose()?);
+                if made.len().is_multiple_of(PAGES_PER_TURN) {
+                    step_back().await;
+                }
+            }
+        }
+        Ok(made)
+    }
+
+    /// What the index says of a page.
     ///
     /// # Errors
     /// `Lost` when a node of the index cannot be read.
-    pub async fn checksum(&self, page: PageId) -> Result<Option<u32>, StoreError> {
-        let _reading = self.begin_reading();
-        Ok(self.locate(page).await?.map(|found| found.checksum))
+    pub async fn entry(&self, page: PageId) -> Result<Option<Entry>, StoreError> {
+        if let Some(entry) = self.journal.borrow().get(&page.get()) {
+            return Ok(Some(*entry));
+        }
+        let (_reading, tree) = (self.begin_reading(), self.current.borrow().tree);
+        self.descend(tree, 0, page.get()).await
     }
 
-    /// Keeps every slot that is current now from being used again while the result exists.
+    /// Keeps every blob that is current now from being overwritten while the result exists.
     pub fn begin_reading(&self) -> Reading {
         let sequence = self.sequence();
         *self.readers.borrow_mut().entry(sequence).or_insert(0) += 1;
         Reading { sequence, readers: Rc::clone(&self.readers) }
     }
 
-    /// The last switch that no reader can look behind any more: what it made superfluous is free.
-    pub(super) fn unobserved_sequence(&self) -> u64 {
-        self.readers.borrow().keys().next().copied().unwrap_or(u64::MAX)
+    /// Frees what the switches that no reader can look behind have made superfluous.
+    pub(super) fn release_retired(&self) {
+        let oldest =
+            self.readers.borrow().keys().next().copied().filter(|_| !self.has_bug(StoreBug::ReadersIgnored));
+        self.file.extents.borrow_mut().release_retired(oldest.unwrap_or(u64::MAX));
     }
 
-    pub(super) async fn locate(&self, page: PageId) -> Result<Option<PageRef>, StoreError> {
-        let (mut at, height) = {
-            let current = self.current.borrow();
-            (current.root, current.height)
-        };
-        if page.get() >= capacity(height) {
-            return Ok(None);
-        }
-        for level in (1..=height).rev() {
-            if !at.slot.is_some() {
-                return Ok(None);
-            }
-            let (number, place) = step(page, level);
-            at = self.node(at, level, number).await?.get(place);
-        }
-        Ok(at.slot.is_some().then_some(at))
+    pub(super) async fn read_entry(&self, page: PageId, entry: Entry) -> Result<Page, StoreError> {
+        let (image, delta) = join(self.read_part(page, entry.image), self.read_part(page, entry.delta)).await;
+        assemble(page, entry, image?, delta?)
     }
 
-    /// The node a reference leads to.
-    pub(super) async fn node(
+    /// A page's image or delta, if it has one.
+    pub(super) async fn read_part(
         &self,
-        at: PageRef,
-        level: u32,
-        number: u64,
-    ) -> Result<Rc<IndexNode>, StoreError> {
-        if let Some(node) = self.nodes.borrow_mut().get(at.slot) {
-            return Ok(Rc::clone(node));
-        }
-        let bytes = self.file.read(at.slot).await?;
-        let node = IndexNode::decode(&bytes, level, number, at.checksum);
-        let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
-        self.nodes.borrow_mut().insert(at.slot, Rc::clone(&node));
-        Ok(node)
+        page: PageId,
+        at: Option<BlobRef>,
+    ) -> Result<Option<Blob>, StoreError> {
+        let Some(at) = at else { return Ok(None) };
+        self.file.read(at).await?.ok_or(StoreError::Rot(page)).map(Some)
     }
 
-    /// Walks the index to learn which slots are free. Once, before the first change; its length grows with
-    /// the index, a thousandth of the pages.
+    /// Nothing when it is damaged.
+    pub(super) async fn read_list(&self, at: BlobRef) -> Result<Option<List>, StoreError> {
+        Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
+            Encoding::Slot => self.file.decode_slot_list(&blob.bytes),
+            Encoding::Plain | Encoding::Zstd => decode_list(&blob.into_contents()?),
+        }))
+    }
+
+    /// Walks the index to learn which space is free. Once, before the first change; it reads about 20 bytes for each page.
     ///
     /// # Errors
     /// `Lost` when a node of the index cannot be read.
-    pub async fn find_free_slots(&self) -> Result<(), StoreError> {
-        let (root, height, table) = {
-            let current = self.current.borrow();
-            (current.root, current.height, current.table.clone())
-        };
-        assert!(height <= MAX_HEIGHT, "an index has at most {MAX_HEIGHT} levels");
-        let mut slots = SlotMap::new(self.current.borrow().slot_count);
-        table.iter().for_each(|page| slots.mark(page.slot));
-        let mut pending = Vec::new();
-        if root.slot.is_some() {
-            slots.mark(root.slot);
-            pending.push((root, height, 0));
+    pub async fn find_free_space(&self) -> Result<(), StoreError> {
+        let mut extents = Extents::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
+        let mut mark = |blob: BlobRef| self.file.stretch(blob).map(|_| extents.mark(blob));
+        let mut counts = PageCounts::default();
+        self.current.borrow().lists().try_for_each(&mut mark)?;
+        for entry in self.journal.borrow().values() {
+            counts.replace(None, Some(*entry));
+            entry.blobs().try_for_each(&mut mark)?;
         }
-        while let Some((at, level, number)) = pending.pop() {
-            if number % NODES_AT_ONCE == NODES_AT_ONCE - 1 {
-                step_back().await;
-            }
-            let bytes = self.file.read(at.slot).await?;
-            let node = IndexNode::decode(&bytes, level, number, at.checksum);
-            for (place, child) in node.ok_or(StoreError::Lost("a node of the page index"))?.present() {
-                slots.mark(child.slot);
-                if level > 1 {
-                    pending.push((child, level - 1, number * super::index::FANOUT + place as u64));
+        let mut walk = Walk::new(self.current.borrow().tree, 0..u64::MAX);
+        while let Some(nodes) = walk.next(self, usize::MAX).await? {
+            let journal = self.journal.borrow();
+            for (at, node) in nodes {
+                mark(at.blob)?;
+                for (_, entry) in node.iter().filter(|(page, _)| at.level == 1 && !journal.contains_key(page))
+                {
+                    counts.replace(None, Some(*entry));
+                    entry.blobs().try_for_each(&mut mark)?;
                 }
             }
         }
-        *self.slots.borrow_mut() = slots;
+        extents.free_unmarked();
+        *self.file.extents.borrow_mut() = extents;
+        self.counts.set(counts);
         Ok(())
     }
 }
 
-/// The image that a reference leads to, unsealed.
-pub(super) fn check_image(page: PageId, found: PageRef, bytes: Vec<u8>) -> Result<Page, StoreError> {
-    let mut image = Page::from_box(bytes.try_into().map_err(|_| StoreError::Rot(page))?);
-    if crate::log::bytes::u32_at(image.bytes(), 0) != found.checksum || image.unseal(page).is_err() {
-        return Err(StoreError::Rot(page));
-    }
-    Ok(image)
+/// The page that an entry's blobs make, unsealed.
+fn assemble(id: PageId, entry: Entry, image: Option<Blob>, delta: Option<Blob>) -> Result<Page, StoreError> {
+    let Some(image) = image else { return Ok(Page::blank(id, entry.lsn)) };
+    let make = || {
+        let mut page = Page::from_box(image.into_contents()?.try_into().ok()?);
+        page.unseal(id).ok()?;
+        if let Some(delta) = delta {
+            for record in records(&delta.into_contents()?) {
+                apply(&mut page, &record.ok()?).ok()?;
+            }
+        }
+        entry.lsn().is_none_or(|lsn| lsn == page.lsn()).then_some(page)
+    };
+    make().ok_or(StoreError::Rot(id))
 }
 
 /// Under this key the table of applied LSNs says how far a segment has shed.

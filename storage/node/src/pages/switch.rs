@@ -1,248 +1,230 @@
-//! Changing a page store: images are staged, then one superblock makes them current.
+//! The switch: one superblock makes what was staged current.
+//!
+//! New entries are appended to the journal. When that is long, a checkpoint writes them all into the tree, so a leaf is
+//! written once for many switches.
 
-use std::collections::BTreeMap;
-use std::rc::Rc;
-
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use redoubt_io::PageDevice;
-use redoubt_page::{Lsn, Page, PageId};
+use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::SegmentId;
 
-use crate::log::bytes::u32_at;
-
+use super::blob::{Blob, BlobRef};
+use super::entry::{Entry, List, encode_list};
 use super::error::StoreError;
-use super::index::{FANOUT, IndexNode, capacity};
-use super::slots::Slot;
-use super::store::PageStore;
-use super::superblock::{PageRef, Superblock, encode_table};
+use super::extents::Stream;
+use super::index::{Edit, FANOUT, Moved};
+use super::planted::StoreBug;
+use super::staging::{Action, Staged};
+use super::store::{PageCounts, PageStore, READS_AT_ONCE};
+use super::superblock::{MAX_REFS, Superblock};
+use crate::signal::step_back;
 
-/// The most slots written in one go.
-const RUN_PAGES: usize = 32;
-/// A full page file grows by an eighth, within these bounds.
-const MIN_GROWTH_SLOTS: u32 = 128;
-const MAX_GROWTH_SLOTS: u32 = 8192;
+/// Entries in a blob of the journal.
+const JOURNAL_BLOB_ENTRIES: usize = 512;
+/// A checkpoint is due beyond so many blobs. It bounds the store's memory, and what opening reads.
+const JOURNAL_BLOBS: usize = 256;
+/// Segments in a blob of the table of applied LSNs.
+const TABLE_BLOB_ENTRIES: usize = 2048;
+/// Entries that are copied before the shard's other work has its turn.
+const ENTRIES_PER_TURN: usize = 4096;
 
-/// Images written to free slots that no superblock knows yet. Must be given to `switch` or `abandon`.
-#[derive(Debug, Default)]
-pub struct Staged {
-    pages: BTreeMap<PageId, PageRef>,
-}
-
-impl Staged {
-    /// How many pages were staged.
-    pub fn len(&self) -> usize {
-        self.pages.len()
-    }
-
-    /// Whether nothing was staged.
-    pub fn is_empty(&self) -> bool {
-        self.pages.is_empty()
-    }
-}
-
-/// Pages of a change under way: what is to be written, and what it makes superfluous.
+/// The blobs of a switch under way, besides the staged ones.
 #[derive(Default)]
-struct Change {
-    writes: Vec<(Slot, Vec<u8>)>,
-    superfluous: Vec<Slot>,
+pub(super) struct Change {
+    pub written: Vec<BlobRef>,
+    pub superfluous: Vec<BlobRef>,
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Writes sealed images to free slots. Nobody sees them before the switch.
-    ///
-    /// # Errors
-    /// `Full` when there is no room; what is staged already stays staged.
-    pub async fn stage(&self, staged: &mut Staged, images: &[Page]) -> Result<(), StoreError> {
-        let mut run: Vec<(Slot, &[u8])> = Vec::with_capacity(images.len());
-        for image in images {
-            let slot = self.take_slot().await?;
-            let checksum = u32_at(image.bytes(), 0);
-            let before = staged.pages.insert(image.page_id(), PageRef { slot, checksum });
-            if let Some(before) = before {
-                self.slots.borrow_mut().release(before.slot);
-            }
-            run.push((slot, image.bytes()));
-        }
-        self.write_slots(&run).await
-    }
-
-    /// Gives up what was staged.
-    pub fn abandon(&self, staged: Staged) {
-        let mut slots = self.slots.borrow_mut();
-        staged.pages.into_values().for_each(|page| slots.release(page.slot));
-    }
-
-    /// Makes the staged images current, together with how far segments' records are contained in them.
+    /// Makes the staged updates current, together with how far segments' records are contained in them.
     /// Durable when it returns.
     ///
     /// # Errors
-    /// `Full` when there is no room for the index (nothing is changed then), `FlushFailed` after which this
+    /// `Full` when there is no room for the index (no page is changed then), `FlushFailed` after which this
     /// store must not be used.
     pub async fn switch(&self, staged: Staged, applied: &[(SegmentId, Lsn)]) -> Result<(), StoreError> {
+        self.release_retired();
+        self.file.keep_spares().await?;
         let mut change = Change::default();
-        let next = match self.prepare(&staged, applied, &mut change).await {
-            Ok(next) => next,
+        let prepared = async {
+            self.migrate_index().await?;
+            let (edits, counts) = self.resolve(&staged, &mut change).await?;
+            let mut next = self.current.borrow().clone();
+            self.write_table(&mut next, applied, &mut change).await?;
+            self.write_index(&mut next, &edits, &staged.nodes, &mut change).await?;
+            Ok((next, edits, counts))
+        };
+        let (next, edits, counts) = match prepared.await {
+            Ok(prepared) => prepared,
             Err(error) => {
-                let mut slots = self.slots.borrow_mut();
-                change.writes.iter().for_each(|(slot, _)| slots.release(*slot));
-                drop(slots);
+                self.undo(change);
                 self.abandon(staged);
                 return Err(error);
             }
         };
-        let writes: Vec<(Slot, &[u8])> =
-            change.writes.iter().map(|(slot, bytes)| (*slot, bytes.as_slice())).collect();
-        self.write_slots(&writes).await?;
-        self.file.device.flush().await.map_err(StoreError::FlushFailed)?;
-        let turn = Slot::new((next.sequence % 2) as u32);
-        self.file.write_run(turn, &[&next.encode()]).await?;
-        self.file.device.flush().await.map_err(StoreError::FlushFailed)?;
-        let sequence = next.sequence;
-        *self.current.borrow_mut() = next;
-        for (segment, lsn) in applied {
-            self.applied.borrow_mut().insert(*segment, *lsn);
+        self.commit(next, change).await?;
+        // Nothing is awaited from here on: readers see tree, journal and table change together.
+        if self.current.borrow().journal.is_empty() {
+            self.journal.borrow_mut().clear();
+        } else {
+            self.journal.borrow_mut().extend(present(&edits));
         }
-        let mut slots = self.slots.borrow_mut();
-        slots.retire(sequence, change.superfluous);
-        slots.free_up_to(self.unobserved_sequence());
+        self.applied.borrow_mut().extend(applied.iter().copied());
+        self.counts.set(counts);
         Ok(())
     }
 
-    async fn prepare(
+    /// Writes the next superblock. If that fails nothing is freed, since it may be on the disk all the same.
+    pub(super) async fn commit(&self, mut next: Superblock, change: Change) -> Result<(), StoreError> {
+        next.sequence += 1;
+        self.file.keep_spares().await?;
+        if !self.has_bug(StoreBug::SuperblockBeforeFlush) {
+            self.file.flush().await?;
+        }
+        self.file.write_superblock((next.sequence % 2) as u32, &next.encode(self.store_id())).await?;
+        self.file.flush().await?;
+        self.file.extents.borrow_mut().retire(next.sequence, change.superfluous);
+        *self.current.borrow_mut() = next;
+        self.release_retired();
+        Ok(())
+    }
+
+    pub(super) fn undo(&self, change: Change) {
+        let is_wrong = self.has_bug(StoreBug::FullSwitchFrees);
+        self.file.extents.borrow_mut().release(if is_wrong { change.superfluous } else { change.written });
+    }
+
+    pub(super) async fn append_lists(
+        &self,
+        lists: Vec<Blob>,
+        change: &mut Change,
+    ) -> Result<Vec<BlobRef>, StoreError> {
+        let written = self.file.append(Stream::Index, &lists.iter().collect::<Vec<_>>(), 0).await?;
+        written.iter().for_each(|blob| self.nodes.borrow_mut().remove(blob.offset));
+        change.written.extend(&written);
+        Ok(written)
+    }
+
+    /// The new entries of the staged pages, and what the store will hold with them.
+    async fn resolve(
         &self,
         staged: &Staged,
+        change: &mut Change,
+    ) -> Result<(Vec<Edit>, PageCounts), StoreError> {
+        let (mut edits, mut counts) = (Vec::with_capacity(staged.pages.len()), self.counts.get());
+        let mut rest = staged.pages.iter();
+        while rest.len() > 0 {
+            let entries = rest.clone().take(READS_AT_ONCE).map(|(page, _)| self.entry(PageId::new(*page)));
+            for (old, (page, (action, own))) in try_join_all(entries).await?.into_iter().zip(&mut rest) {
+                let new = match action {
+                    Action::Replace => Some(*own),
+                    Action::Remove => None,
+                    Action::Amend(lsn) => {
+                        let old =
+                            old.filter(|old| old.lsn == *lsn).expect("an amended entry has not changed");
+                        Some(Entry { image: own.image.or(old.image), delta: own.delta.or(old.delta), ..*own })
+                    }
+                };
+                let goes = |blob: &BlobRef| new.iter().flat_map(Entry::blobs).all(|kept| kept != *blob);
+                change.superfluous.extend(old.iter().flat_map(Entry::blobs).filter(goes));
+                counts.replace(old, new);
+                edits.push((*page, new));
+            }
+            step_back().await;
+        }
+        Ok((edits, counts))
+    }
+
+    async fn write_table(
+        &self,
+        next: &mut Superblock,
         applied: &[(SegmentId, Lsn)],
         change: &mut Change,
-    ) -> Result<Superblock, StoreError> {
-        let mut next = self.current.borrow().clone();
-        next.sequence += 1;
-        if !staged.is_empty() {
-            (next.root, next.height) = self.rewrite_index(&next, staged, change).await?;
+    ) -> Result<(), StoreError> {
+        if applied.is_empty() && !next.table.iter().any(|blob| self.is_in_victim(*blob)) {
+            return Ok(());
         }
-        if !applied.is_empty() {
-            let mut all = self.applied.borrow().clone();
-            all.extend(applied.iter().copied());
-            let all: Vec<(SegmentId, Lsn)> = all.into_iter().collect();
-            change.superfluous.extend(next.table.iter().map(|page| page.slot));
-            next.table = Vec::new();
-            for bytes in encode_table(&all) {
-                let slot = self.take_slot().await?;
-                next.table.push(PageRef { slot, checksum: u32_at(&bytes, 0) });
-                change.writes.push((slot, bytes));
-            }
-        }
-        next.slot_count = self.slots.borrow().count();
-        Ok(next)
+        let mut all = self.applied.borrow().clone();
+        all.extend(applied.iter().copied());
+        let rows: List = all.into_iter().map(|(segment, lsn)| (segment.get(), Entry::at(lsn))).collect();
+        change.superfluous.append(&mut next.table);
+        next.table =
+            self.append_lists(rows.chunks(TABLE_BLOB_ENTRIES).map(encode_list).collect(), change).await?;
+        Ok(())
     }
 
-    /// Makes new nodes for every changed path of the index, from the images up to a new root.
-    async fn rewrite_index(
+    async fn write_index(
         &self,
-        current: &Superblock,
-        staged: &Staged,
+        next: &mut Superblock,
+        edits: &[Edit],
+        moved: &Moved,
         change: &mut Change,
-    ) -> Result<(PageRef, u32), StoreError> {
-        let (old_root, old_height) = (current.root, current.height);
-        let highest = staged.pages.keys().next_back().expect("something is staged").get();
-        let mut height = old_height.max(1);
-        while capacity(height) <= highest {
-            height += 1;
-        }
-        // At each level: the numbers of the children that changed, and where they are now.
-        let mut children: BTreeMap<u64, PageRef> =
-            staged.pages.iter().map(|(page, at)| (page.get(), *at)).collect();
-        for level in 1..=height {
-            if level == old_height + 1 && old_root.slot.is_some() {
-                // The index grew: what was the root is now the first child of something.
-                children.entry(0).or_insert(old_root);
+    ) -> Result<(), StoreError> {
+        let blobs = next.journal.len() + edits.len().div_ceil(JOURNAL_BLOB_ENTRIES);
+        let can_journal = next.table.len() + blobs <= MAX_REFS
+            && edits.iter().all(|(_, entry)| entry.is_some())
+            && self.move_journal(next, change).await?;
+        // A blob takes a block of the device, as four leaves do: a journal is not to outgrow a small tree.
+        let most_blobs = ((self.counts.get().pages / (4 * FANOUT)) as usize).clamp(4, JOURNAL_BLOBS);
+        if !can_journal || blobs > most_blobs {
+            let (written, superfluous) = (change.written.len(), change.superfluous.len());
+            match self.checkpoint(next, edits, moved, change).await {
+                // On a full disk the journal grows on, for these edits may be what frees space.
+                Err(StoreError::Full) if can_journal => self.undo(Change {
+                    written: change.written.split_off(written),
+                    superfluous: change.superfluous.split_off(superfluous),
+                }),
+                done => return done,
             }
-            let mut parents = BTreeMap::new();
-            let mut rest = children.into_iter().peekable();
-            while let Some(&(child, _)) = rest.peek() {
-                let number = child / FANOUT;
-                let old = self.old_node(current, level, number).await?;
-                let mut node = match &old {
-                    Some((at, node)) => {
-                        change.superfluous.push(at.slot);
-                        IndexNode::clone(node)
-                    }
-                    None => IndexNode::empty(level, number),
-                };
-                while let Some((child, at)) = rest.next_if(|(child, _)| child / FANOUT == number) {
-                    let place = (child % FANOUT) as usize;
-                    let before = node.get(place).slot;
-                    if level == 1 && before.is_some() {
-                        change.superfluous.push(before);
-                    }
-                    node.set(place, at);
-                }
-                let slot = self.take_slot().await?;
-                let (bytes, checksum) = node.sealed();
-                change.writes.push((slot, bytes));
-                parents.insert(number, PageRef { slot, checksum });
-            }
-            children = parents;
         }
-        let root = children.remove(&0).expect("the root is node zero of its level");
-        Ok((root, height))
+        for some in edits.chunks(ENTRIES_PER_TURN) {
+            let entries: List = present(some).collect();
+            let lists = entries.chunks(JOURNAL_BLOB_ENTRIES).map(encode_list).collect();
+            next.journal.extend(self.append_lists(lists, change).await?);
+        }
+        let leaves = self.rewrite_level(next.tree, 1, &[], moved, change).await?;
+        next.tree = self.rewrite_parents(next.tree, leaves, moved, change).await?;
+        Ok(())
     }
 
-    /// The node that the current superblock has at this place, if it has one.
-    async fn old_node(
+    /// Copies the journal's blobs out of the cleaner's victims. Returns whether they were undamaged.
+    async fn move_journal(&self, next: &mut Superblock, change: &mut Change) -> Result<bool, StoreError> {
+        let moving: Vec<&mut BlobRef> =
+            next.journal.iter_mut().filter(|at| self.is_in_victim(**at)).collect();
+        let read = try_join_all(moving.iter().map(|at| self.file.read(**at))).await?;
+        let Some(blobs) = read.into_iter().collect() else { return Ok(false) };
+        for (at, copy) in moving.into_iter().zip(self.append_lists(blobs, change).await?) {
+            change.superfluous.push(std::mem::replace(at, copy));
+        }
+        Ok(true)
+    }
+
+    /// Writes the journal's entries and the edits into the tree.
+    async fn checkpoint(
         &self,
-        current: &Superblock,
-        level: u32,
-        number: u64,
-    ) -> Result<Option<(PageRef, Rc<IndexNode>)>, StoreError> {
-        let above = current.height.checked_sub(level);
-        let (Some(above), true) = (above, current.root.slot.is_some()) else { return Ok(None) };
-        if number >= FANOUT.saturating_pow(above) {
-            return Ok(None);
-        }
-        let mut at = current.root;
-        for step in (0..above).rev() {
-            let on_the_way = number / FANOUT.pow(step + 1);
-            let node = self.node(at, level + step + 1, on_the_way).await?;
-            at = node.get((number / FANOUT.pow(step) % FANOUT) as usize);
-            if !at.slot.is_some() {
-                return Ok(None);
+        next: &mut Superblock,
+        edits: &[Edit],
+        moved: &Moved,
+        change: &mut Change,
+    ) -> Result<(), StoreError> {
+        let mut all: Vec<Edit> = Vec::with_capacity(self.journal.borrow().len() + edits.len());
+        let (mut edits, mut from) = (edits.iter().copied().peekable(), Some(0));
+        while let Some(first) = from.take() {
+            for (page, entry) in self.journal.borrow().range(first..).take(ENTRIES_PER_TURN) {
+                all.extend(std::iter::from_fn(|| edits.next_if(|(edited, _)| edited < page)));
+                all.push(edits.next_if(|(edited, _)| edited == page).unwrap_or((*page, Some(*entry))));
+                from = Some(page + 1);
             }
+            step_back().await;
         }
-        Ok(Some((at, self.node(at, level, number).await?)))
+        all.extend(edits);
+        let leaves = self.rewrite_level(next.tree, 1, &all, moved, change).await?;
+        next.tree = self.rewrite_parents(next.tree, leaves, moved, change).await?;
+        change.superfluous.append(&mut next.journal);
+        Ok(())
     }
+}
 
-    /// A free slot; the file grows when there is none.
-    async fn take_slot(&self) -> Result<Slot, StoreError> {
-        self.slots.borrow_mut().free_up_to(self.unobserved_sequence());
-        let taken = self.slots.borrow_mut().take();
-        if let Some(slot) = taken {
-            self.nodes.borrow_mut().remove(slot);
-            return Ok(slot);
-        }
-        let count = self.slots.borrow().count();
-        let more = (count / 8).clamp(MIN_GROWTH_SLOTS, MAX_GROWTH_SLOTS);
-        let grown = count.checked_add(more).ok_or(StoreError::Full)?;
-        self.file.grow(grown).await?;
-        let mut slots = self.slots.borrow_mut();
-        slots.grow_to(grown);
-        Ok(slots.take().expect("the file has just grown"))
-    }
-
-    /// Writes images, neighbouring slots together.
-    async fn write_slots(&self, pages: &[(Slot, &[u8])]) -> Result<(), StoreError> {
-        let (mut rest, mut runs) = (pages, Vec::new());
-        while let Some((first, _)) = rest.first() {
-            let neighbours = rest
-                .iter()
-                .take(RUN_PAGES)
-                .enumerate()
-                .take_while(|(at, (slot, _))| slot.get() as usize == first.get() as usize + at)
-                .count();
-            let images: Vec<&[u8]> = rest[..neighbours].iter().map(|(_, bytes)| *bytes).collect();
-            runs.push(async move { self.file.write_run(*first, &images).await });
-            rest = &rest[neighbours..];
-        }
-        // All are waited for, whatever becomes of one: no write is under way when its slot is given back.
-        join_all(runs).await.into_iter().collect()
-    }
+fn present(edits: &[Edit]) -> impl Iterator<Item = (u64, Entry)> {
+    edits.iter().filter_map(|(page, entry)| Some((*page, (*entry)?)))
 }

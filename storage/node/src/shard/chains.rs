@@ -97,10 +97,11 @@ impl<S: Storage> Shard<S> {
         if long.is_empty() && made.is_empty() {
             return Ok(());
         }
-        let limits = self.present_limits();
+        let mut limits = BTreeMap::new();
         let with_limit = |(page, needed): (PageId, Lsn)| {
-            let pg = self.group_of(page, &limits)?;
-            Some((page, Wanted { pg, needed: needed.min(limits[&pg]), limit: limits[&pg] }))
+            let pg = self.pg_of(page)?;
+            let limit = (*limits.entry(pg).or_insert_with(|| self.present_limit(pg)))?;
+            Some((page, Wanted { pg, needed: needed.min(limit), limit }))
         };
         let pages: BTreeMap<PageId, Wanted> = made
             .iter()
@@ -114,21 +115,11 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// How far images may go now, for each group that some node can make images of.
-    pub(super) fn present_limits(&self) -> BTreeMap<PgId, Lsn> {
-        let mut groups: Vec<PgId> = self
-            .nodes
-            .iter()
-            .flat_map(|node| node.by_group.borrow().keys().copied().collect::<Vec<_>>())
-            .collect();
-        groups.sort_unstable();
-        groups.dedup();
-        let limit = |pg: PgId| {
-            let held = self.furthest(pg, Lsn::ZERO).ok()??;
-            let known = self.nodes.iter().filter_map(|node| self.known_to_stay(node, pg)).min()?;
-            Some((pg, held.min(known).min(self.pinned(pg).unwrap_or(Lsn::MAX))))
-        };
-        groups.into_iter().filter(|pg| !self.is_bare(*pg)).filter_map(limit).collect()
+    /// How far a group's images may go now, if some node can make any.
+    pub(super) fn present_limit(&self, pg: PgId) -> Option<Lsn> {
+        let held = self.furthest(pg, Lsn::ZERO).ok()?.filter(|_| !self.is_bare(pg))?;
+        let known = self.nodes.iter().filter_map(|node| self.known_to_stay(node, pg)).min()?;
+        Some(held.min(known).min(self.pinned(pg).unwrap_or(Lsn::MAX)))
     }
 }
 

@@ -1,7 +1,7 @@
-//! The background: indexes of full chunks, chunks made ahead, records into page images, chunks given back.
+//! The background: indexes of full chunks, chunks made ahead, records into the page stores, chunks given back.
 //!
 //! Chunks go oldest first. Every page with a record in the chunk is brought up to the limit with all its
-//! records, those in later chunks included: when their turn comes, the image has them and is left alone. So a page
+//! records, those in later chunks included: when their turn comes, the store has them already. So a page
 //! that changes all the time is written about once per round of the ring, and the lazier the round, the less
 //! is written.
 
@@ -26,6 +26,9 @@ type Limits = BTreeMap<PgId, Lsn>;
 /// machine is busy.
 const LEISURE_IMAGES: usize = 1024;
 
+/// Entries of a chunk that are looked at before the shard's other work has its turn.
+const ENTRIES_PER_TURN: usize = 512;
+
 /// Why images are made.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Urge {
@@ -48,7 +51,7 @@ pub(super) enum Blocked {
 impl<S: Storage> Shard<S> {
     /// Works whenever there is something to do in the background, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
-        self.learn_free_slots().await?;
+        self.learn_free_space().await?;
         self.settle_lost_stores().await?;
         self.are_stores_settled.set(true);
         while !self.closed.get() {
@@ -59,13 +62,18 @@ impl<S: Storage> Shard<S> {
             self.close_gaps();
             self.shed().await?;
             self.recycle_empty();
+            self.reclaim_space().await?;
             while !self.closed.get()
                 && let Some(urge) = self.take_urge()
-                && self.coalesce_oldest(urge).await?
             {
+                if !self.coalesce_oldest(urge).await? {
+                    self.idle_work_left.set((self.handle.nudges(), 0));
+                    break;
+                }
                 self.shed().await?;
                 self.keep_house().await?;
                 self.take_images().await?;
+                self.reclaim_space().await?;
             }
             self.shorten_chains().await?;
             self.scrub_some().await?;
@@ -75,7 +83,9 @@ impl<S: Storage> Shard<S> {
 
     /// Indexes of full chunks, and a chunk in stock.
     pub(super) async fn keep_house(&self) -> Result<(), ShardError> {
-        while let Some(busy) = self.log.seal_one().await? {
+        loop {
+            self.collect_discards();
+            let Some(busy) = self.log.seal_one().await? else { break };
             let imaged = busy.into_iter().filter(|(page, _)| !self.is_page_of_bare(*page));
             imaged.for_each(|(page, records)| self.chains.borrow_mut().add(page, records));
             step_back().await;
@@ -85,15 +95,15 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Lets every page store learn which of its slots are free, before the first change.
-    pub(super) async fn learn_free_slots(&self) -> Result<(), ShardError> {
+    /// Lets every page store learn which of its space is free, before the first change.
+    pub(super) async fn learn_free_space(&self) -> Result<(), ShardError> {
         for (slot, node) in self.nodes.iter().enumerate() {
-            if node.knows_slots.get() || node.needs_rebuild.get() {
+            if node.knows_space.get() || node.needs_rebuild.get() {
                 continue;
             }
             let store = node.store.borrow().clone();
-            match store.find_free_slots().await {
-                Ok(()) => node.knows_slots.set(true),
+            match store.find_free_space().await {
+                Ok(()) => node.knows_space.set(true),
                 Err(StoreError::Lost(_)) => self.lose_store(slot),
                 Err(error) => return Err(error.into()),
             }
@@ -109,12 +119,20 @@ impl<S: Storage> Shard<S> {
             return Some(Urge::Room);
         }
         // With nothing else to do, reads and the next start are spared the records.
-        let nudges = self.handle.nudges();
         match self.nodes.len() {
             _ if full <= 1 || !self.handle.is_quiet() => None,
-            1 => (self.idle_work_at.replace(nudges) != nudges).then_some(Urge::Leisure(LEISURE_IMAGES)),
+            1 => self.leisure_left().map(Urge::Leisure),
             _ => Some(Urge::Leisure(usize::MAX)),
         }
+    }
+
+    /// How many more pages a node with a shard of its own may write before the next nudge.
+    fn leisure_left(&self) -> Option<usize> {
+        let nudges = self.handle.nudges();
+        if self.idle_work_left.get().0 != nudges {
+            self.idle_work_left.set((nudges, LEISURE_IMAGES));
+        }
+        Some(self.idle_work_left.get().1).filter(|left| *left > 0)
     }
 
     /// Gives back full chunks that hold nothing but what newer ones say as well: those of a short life. The
@@ -320,8 +338,14 @@ impl<S: Storage> Shard<S> {
             let wanted = pages.entry(page).or_insert(Wanted { pg, needed, limit: limits[&pg] });
             wanted.needed = wanted.needed.max(needed);
         };
-        let group_of = |page: PageId| self.group_of(page, limits);
-        for entry in self.log.entries(chunk).await? {
+        let group_of = |page: PageId| self.pg_of(page).filter(|pg| limits.contains_key(pg));
+        // A record above its limit must not begin to count while the others are looked at.
+        let may_yield =
+            chunk.ranges().iter().all(|(pg, _, high)| limits.get(pg).is_none_or(|limit| high <= limit));
+        for (count, entry) in (1_usize..).zip(self.log.entries(chunk).await?) {
+            if may_yield && count.is_multiple_of(ENTRIES_PER_TURN) {
+                step_back().await;
+            }
             let Some(pg) = group_of(entry.page) else { continue };
             if entry.lsn > limits[&pg] {
                 // Giving up the chunk would lose it.
@@ -376,13 +400,10 @@ impl<S: Storage> Shard<S> {
         self.switch_noted.wait().await;
     }
 
-    pub(super) fn group_of(&self, page: PageId, limits: &Limits) -> Option<PgId> {
-        let segments = self.nodes.iter().find_map(|node| {
-            let segments = node.segments.borrow();
-            segments.values().next().map(|core| core.control().geometry)
-        });
-        let pg = segments?.pg_of(page);
-        limits.contains_key(&pg).then_some(pg)
+    pub(super) fn pg_of(&self, page: PageId) -> Option<PgId> {
+        let of_node =
+            |node: &Node<S>| Some(node.segments.borrow().values().next()?.control().geometry.pg_of(page));
+        self.nodes.iter().find_map(of_node)
     }
 
     /// Whether a record is voided by the history of the nodes that hold its group.

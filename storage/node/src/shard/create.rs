@@ -134,10 +134,9 @@ impl<S: Storage> Shard<S> {
         let mut nodes = Vec::new();
         for (id, store_id) in &identity.nodes[..identity.stores] {
             let device = storage.open_pages(&pages_name(*id, *store_id)).await?;
-            let store =
-                PageStore::create(device, *store_id, options.cached_index_nodes, options.cipher).await?;
+            let store = PageStore::create(device, *store_id, options.store()).await?;
             let node = Node::new(*id, nodes.len(), store);
-            node.knows_slots.set(true);
+            node.knows_space.set(true);
             nodes.push(node);
         }
         Node::add_sharing(&mut nodes, &identity);
@@ -180,6 +179,7 @@ impl<S: Storage> Shard<S> {
             mending: Default::default(),
             sound_peers: Default::default(),
             start_over_wanted: Default::default(),
+            reclaim: Default::default(),
             scrub: Default::default(),
             chains: Default::default(),
             reads_waiting: Default::default(),
@@ -198,7 +198,7 @@ impl<S: Storage> Shard<S> {
             was_filled: Default::default(),
             gossip_round: Default::default(),
             guessed_at: Default::default(),
-            idle_work_at: Default::default(),
+            idle_work_left: Default::default(),
             closed: Default::default(),
             #[cfg(feature = "planted-bugs")]
             planted: Default::default(),
@@ -216,7 +216,7 @@ impl<S: Storage> Node<S> {
             by_group: Default::default(),
             known_histories: Default::default(),
             needs_rebuild: Default::default(),
-            knows_slots: Default::default(),
+            knows_space: Default::default(),
         }
     }
 
@@ -232,7 +232,7 @@ impl<S: Storage> Node<S> {
                 by_group: Default::default(),
                 known_histories: Default::default(),
                 needs_rebuild: Rc::clone(&keeper.needs_rebuild),
-                knows_slots: Rc::clone(&keeper.knows_slots),
+                knows_space: Rc::clone(&keeper.knows_space),
             });
         }
     }

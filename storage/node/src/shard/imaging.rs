@@ -1,25 +1,29 @@
-//! Making page images current on every node of the shard.
+//! Bringing pages up to date in every store of the shard, each by a new image or by a delta.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, Page, PageId, PgId};
+use redoubt_page::{Lsn, Page, PageId, PgId, RecordRef, apply};
 use redoubt_protocol::{SegmentCore, SegmentId};
 
 use super::materialise::MakeError;
 use super::{Node, Shard};
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
-use crate::pages::switch::Staged;
+use crate::pages::staging::{PageUpdate, Staged};
+use crate::pages::store::READS_AT_ONCE;
 use crate::signal::step_back;
 
-/// Images written to the stores together.
-const STAGE_PAGES: usize = 32;
-/// Images after which the stores are flushed although the chunk is not done, so that a device is never asked
-/// to take very much at once while a commit waits for it.
-pub(super) const FLUSH_PAGES: usize = 512;
+/// Updates are written to the stores when they have so many bytes, or are so many.
+const STAGE_BYTES: usize = 128 << 10;
+const STAGE_PAGES: usize = 1024;
+/// A page with more new records gets an image.
+const MAX_DELTA_RECORDS: usize = 32;
+/// The shard's other work has its turn after each image, and after so many other pages.
+const PAGES_PER_TURN: usize = 8;
 
 /// How making images ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +48,8 @@ pub(super) struct Wanted {
 struct Imaging {
     /// Per node, what is staged; nothing when its store is lost, or kept by another.
     staged: Vec<Option<Staged>>,
-    images: Vec<Page>,
-    since_flush: usize,
+    updates: Vec<PageUpdate>,
+    bytes: usize,
 }
 
 impl<S: Storage> Shard<S> {
@@ -63,30 +67,39 @@ impl<S: Storage> Shard<S> {
         };
         let mut imaging = Imaging {
             staged: self.nodes.iter().enumerate().map(has_store).collect(),
-            images: Vec::with_capacity(STAGE_PAGES),
-            since_flush: 0,
+            updates: Vec::new(),
+            bytes: 0,
         };
         let (mut outcome, mut any_unmakable) = (Outcome::All, false);
-        for (count, (page, wanted)) in pages.into_iter().enumerate() {
-            match self.image_for_all(page, wanted).await? {
-                Image::Newer(image) => {
-                    self.chains.borrow_mut().forget(page);
-                    imaging.images.push(image);
-                    most_images -= 1;
-                }
-                Image::Same => {}
-                Image::Unmakable => any_unmakable = true,
-            }
-            if imaging.images.len() == STAGE_PAGES {
-                outcome = self.stage(&mut imaging).await?;
-            }
-            if outcome == Outcome::NotAll || most_images == 0 {
-                break;
-            }
-            if count % STAGE_PAGES == 0 {
+        let make = async |(page, wanted)| (page, self.update_for_all(page, wanted).await);
+        let mut making = stream::iter(pages).map(make).buffered(READS_AT_ONCE).enumerate();
+        while outcome == Outcome::All
+            && most_images > 0
+            && let Some((count, (page, made))) = making.next().await
+        {
+            let made = made?;
+            if matches!(made, Made::Image(_)) || count.is_multiple_of(PAGES_PER_TURN) {
                 step_back().await;
             }
+            any_unmakable |= matches!(made, Made::Unmakable);
+            let update = match made {
+                Made::Image(mut image) => {
+                    image.seal(page);
+                    PageUpdate::image(&image)
+                }
+                Made::Delta(update) => update,
+                Made::Same | Made::Unmakable => continue,
+            };
+            self.chains.borrow_mut().forget(page);
+            self.idle_work_left.update(|(nudges, left)| (nudges, left.saturating_sub(1)));
+            most_images -= 1;
+            imaging.bytes += update.stored_bytes();
+            imaging.updates.push(update);
+            if imaging.bytes >= STAGE_BYTES || imaging.updates.len() == STAGE_PAGES {
+                outcome = self.stage(&mut imaging).await?;
+            }
         }
+        drop(making);
         if outcome == Outcome::All {
             outcome = self.stage(&mut imaging).await?;
         }
@@ -102,10 +115,10 @@ impl<S: Storage> Shard<S> {
         self.switch(imaging.staged, &applied).await
     }
 
-    /// The page as of the limit, sealed, unless all images have what is needed. Made of the first node's
+    /// The page as of the limit, unless all stores have what is needed. Made of the first node's
     /// copies that are undamaged; nodes at the same LSN hold identical bytes. That one node has nothing newer to make
     /// says nothing of the others: a crash may have come when some stores had switched, or one may have been full.
-    async fn image_for_all(&self, page: PageId, wanted: Wanted) -> Result<Image, ShardError> {
+    async fn update_for_all(&self, page: PageId, wanted: Wanted) -> Result<Made, ShardError> {
         let Wanted { pg, limit, .. } = wanted;
         let mut any_damage = false;
         for slot in 0..self.nodes.len() {
@@ -113,14 +126,15 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             // Where the stores differ, one may be ahead of this node's: only an image as of the limit may replace it.
-            let is_alike = !any_damage && self.is_alike(slot, pg, page).await?;
-            let needed = if is_alike { wanted.needed } else { limit };
-            match self.image_from(slot, page, Wanted { needed, ..wanted }).await {
-                Ok((_, false)) if is_alike => return Ok(Image::Same),
-                Ok((mut image, _)) => {
-                    image.seal(page);
-                    return Ok(Image::Newer(image));
-                }
+            let made = if !any_damage && self.is_alike(page).await? {
+                self.update_from(slot, page, wanted).await
+            } else {
+                self.image_from(slot, page, wanted).await.map(Made::Image)
+            };
+            match made {
+                // The others went on without this store, and were not compared with it.
+                Ok(_) if self.nodes[slot].needs_rebuild.get() => any_damage = true,
+                Ok(made) => return Ok(made),
                 Err(MakeError::Shard(error)) => return Err(error),
                 Err(damage) => {
                     any_damage = true;
@@ -129,7 +143,7 @@ impl<S: Storage> Shard<S> {
             }
         }
         self.count(|counters| counters.damage_unrepairable += 1);
-        Ok(Image::Unmakable)
+        Ok(Made::Unmakable)
     }
 
     /// Whether a node's segment holds every record of a group up to here.
@@ -140,72 +154,79 @@ impl<S: Storage> Shard<S> {
         core.is_some_and(|core| core.scl() >= upto)
     }
 
-    /// Whether every node of the group whose store is whole has the image of a page that this one has.
-    async fn is_alike(&self, slot: usize, pg: PgId, page: PageId) -> Result<bool, ShardError> {
+    /// Whether every whole store has the same image and delta of a page.
+    async fn is_alike(&self, page: PageId) -> Result<bool, ShardError> {
         let mut known = None;
-        let others = (0..self.nodes.len()).filter(|other| *other != slot);
-        for at in std::iter::once(slot).chain(others) {
-            let node = &self.nodes[at];
-            if node.needs_rebuild.get() || !node.by_group.borrow().contains_key(&pg) {
-                continue;
-            }
-            let store = Rc::clone(&node.store.borrow());
-            match store.checksum(page).await {
-                Ok(checksum) if *known.get_or_insert(checksum) == checksum => {}
+        for (slot, store) in self.whole_stores() {
+            match store.entry(page).await.map(|entry| entry.map(|entry| entry.fingerprint())) {
+                Ok(fingerprint) if *known.get_or_insert(fingerprint) == fingerprint => {}
                 Ok(_) => return Ok(false),
-                Err(StoreError::Lost(_)) => self.lose_store(at),
+                Err(StoreError::Lost(_)) => self.lose_store(slot),
                 Err(error) => return Err(error.into()),
             }
         }
         Ok(true)
     }
 
-    /// The page as of the limit from one node, and whether that is newer than its image.
-    async fn image_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<(Page, bool), MakeError> {
-        let image = self.stored_image(slot, page).await?;
-        let before = image.lsn();
-        if before >= wanted.needed {
-            return Ok((image, false));
+    /// What stores that are alike need for a page. The image is read only if a new one is made.
+    async fn update_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<Made, MakeError> {
+        let (store, failed) =
+            (Rc::clone(&self.nodes[slot].store.borrow()), |error| self.store_failed(slot, error));
+        let entry = store.entry(page).await.map_err(failed)?.unwrap_or_default();
+        let stored = match entry.lsn() {
+            Some(lsn) => lsn,
+            None => self.stored_image(slot, page).await?.lsn(),
+        };
+        if stored >= wanted.needed {
+            return Ok(Made::Same);
         }
         if let Some(made) = self.chains.borrow_mut().take_made(page, wanted) {
-            return Ok((made, true));
+            return Ok(Made::Image(made));
         }
-        step_back().await;
-        let (made, _) = self.apply_records(slot, wanted.pg, image, before, wanted.limit).await?;
-        let is_newer = made.lsn() > before;
-        Ok((made, is_newer))
+        let found = self.find_records(wanted.pg, page, stored, wanted.limit).await?;
+        if found.len() <= MAX_DELTA_RECORDS && entry.max_delta_bytes() > 0 {
+            let mut records = Vec::new();
+            let gather = |record: &RecordRef<'_>| {
+                records.extend_from_slice(record.bytes());
+                Ok(())
+            };
+            self.for_each_record(slot, wanted.pg, &found, gather).await?;
+            if let Some(update) = store.merge_delta(page, entry, &records).await.map_err(failed)? {
+                return Ok(Made::Delta(update));
+            }
+        }
+        let mut image = self.stored_image(slot, page).await?;
+        let count = self
+            .for_each_record(slot, wanted.pg, &found, |record| apply(&mut image, record).map(drop))
+            .await?;
+        Ok(if count > 0 { Made::Image(image) } else { Made::Same })
     }
 
-    /// Writes images to all stores, where nobody sees them yet.
+    /// The page as of the limit from one node.
+    async fn image_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<Page, MakeError> {
+        let image = self.stored_image(slot, page).await?;
+        Ok(self.apply_records(slot, wanted.pg, image, Lsn::ZERO, wanted.limit).await?.0)
+    }
+
+    /// Writes updates to all stores, where nobody sees them yet.
     async fn stage(&self, imaging: &mut Imaging) -> Result<Outcome, ShardError> {
-        let images = std::mem::take(&mut imaging.images);
-        if images.is_empty() {
+        let updates = &std::mem::take(&mut imaging.updates);
+        imaging.bytes = 0;
+        if updates.is_empty() {
             return Ok(Outcome::All);
         }
-        imaging.since_flush += images.len();
-        let is_flush_due = imaging.since_flush >= FLUSH_PAGES;
-        if is_flush_due {
-            imaging.since_flush = 0;
-        }
-        let work = self.nodes.iter().zip(&mut imaging.staged).map(|(node, staged)| {
-            let (store, images) = (node.store.borrow().clone(), &images);
-            async move {
-                let Some(staged) = staged else { return Ok(()) };
-                store.stage(staged, images).await?;
-                if is_flush_due { store.flush().await } else { Ok(()) }
-            }
+        let work = self.nodes.iter().zip(&mut imaging.staged).map(async |(node, staged)| {
+            let store = Rc::clone(&node.store.borrow());
+            let Some(staged) = staged else { return Ok(0) };
+            store.stage_updates(staged, updates).await.map(|()| 1)
         });
-        let done = join_all(work).await;
-        let written = done
-            .iter()
-            .zip(&imaging.staged)
-            .filter(|(done, staged)| done.is_ok() && staged.is_some())
-            .count()
-            * images.len();
-        self.count(|counters| counters.images_written += written as u64);
-        let (outcome, _) = self.judge(done)?;
-        imaging.images = images;
-        imaging.images.clear();
+        let (outcome, done) = self.judge(join_all(work).await)?;
+        let stores: u64 = done.into_iter().flatten().sum();
+        let deltas = updates.iter().filter(|update| update.is_delta()).count() as u64;
+        self.count(|counters| {
+            counters.images_written += stores * (updates.len() as u64 - deltas);
+            counters.deltas_written += stores * deltas;
+        });
         self.keep_house().await?;
         Ok(outcome)
     }
@@ -220,6 +241,8 @@ impl<S: Storage> Shard<S> {
             applied.keys().map(|pg| (*pg, self.contained_anywhere(*pg))).collect();
         let work = self.nodes.iter().zip(staged).map(|(node, staged)| {
             let store = node.store.borrow().clone();
+            // A store that was lost meanwhile may lack what the deltas follow.
+            let staged = staged.filter(|_| !node.needs_rebuild.get());
             let applied: Vec<_> = self
                 .sharing(node.keeper)
                 .flat_map(|(_, node)| node.newly_applied(applied, &contained))
@@ -320,9 +343,9 @@ impl<S: Storage> Shard<S> {
 }
 
 /// What became of a page.
-enum Image {
-    /// A newer image, sealed.
-    Newer(Page),
+enum Made {
+    Image(Page),
+    Delta(PageUpdate),
     /// The stores have it all.
     Same,
     /// Every node's copies are damaged.

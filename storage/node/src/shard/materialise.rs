@@ -6,7 +6,7 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, apply, decode_record_prefix};
+use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, RecordRef, apply, decode_record_prefix};
 
 use super::{CachedPage, Shard};
 use crate::error::ShardError;
@@ -17,11 +17,14 @@ use crate::log::lookup::{BlockCopy, Found};
 use crate::log::position::Lap;
 use crate::log::ring::CHUNKS_AT_ONCE;
 use crate::pages::error::StoreError;
+use crate::signal::step_back;
 
 /// Bytes of blocks that are read at a time for the records in them.
 const AHEAD_BYTES: usize = 1 << 20;
 /// Up to so many blocks of a chunk are read one by one.
 const SINGLE_BLOCKS: usize = 8;
+/// Records that are applied before the shard's other work has its turn.
+const RECORDS_PER_TURN: usize = 256;
 
 /// Why a page could not be made from what one node holds.
 #[derive(Debug)]
@@ -124,14 +127,18 @@ impl<S: Storage> Shard<S> {
     /// The durable image on one node; a page that was never stored has none of its records in.
     pub(super) async fn stored_image(&self, slot: usize, page: PageId) -> Result<Page, MakeError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        match store.read(page).await {
-            Ok(image) => Ok(image.unwrap_or_else(|| Page::absent(page))),
-            Err(StoreError::Rot(_)) => Err(MakeError::DamagedImage),
-            Err(StoreError::Lost(_)) => {
+        let image = store.read(page).await.map_err(|error| self.store_failed(slot, error))?;
+        Ok(image.unwrap_or_else(|| Page::absent(page)))
+    }
+
+    pub(super) fn store_failed(&self, slot: usize, error: StoreError) -> MakeError {
+        match error {
+            StoreError::Rot(_) => MakeError::DamagedImage,
+            StoreError::Lost(_) => {
                 self.lose_store(slot);
-                Err(MakeError::LostStore)
+                MakeError::LostStore
             }
-            Err(error) => Err(MakeError::Shard(error.into())),
+            error => MakeError::Shard(error.into()),
         }
     }
 
@@ -154,19 +161,44 @@ impl<S: Storage> Shard<S> {
         above: Lsn,
         upto: Lsn,
     ) -> Result<(Page, usize), MakeError> {
-        let found = self.log.find(pg, page.page_id(), above, upto).await;
-        let found = found.map_err(|error| MakeError::Shard(error.into()))?;
-        let is_wanted = |lsn: Lsn| lsn > page.lsn() && !self.is_voided(slot, pg, lsn);
+        let found = self.find_records(pg, page.page_id(), above.max(page.lsn()), upto).await?;
+        let count =
+            self.for_each_record(slot, pg, &found, |record| apply(&mut page, record).map(drop)).await?;
+        Ok((page, count))
+    }
+
+    pub(super) async fn find_records(
+        &self,
+        pg: PgId,
+        page: PageId,
+        above: Lsn,
+        upto: Lsn,
+    ) -> Result<Vec<Found>, MakeError> {
+        self.log.find(pg, page, above, upto).await.map_err(|error| MakeError::Shard(error.into()))
+    }
+
+    /// Reads the node's copies of the records that are not voided, in order, and counts them.
+    pub(super) async fn for_each_record(
+        &self,
+        slot: usize,
+        pg: PgId,
+        found: &[Found],
+        mut visit: impl FnMut(&RecordRef<'_>) -> Result<(), ApplyError>,
+    ) -> Result<usize, MakeError> {
+        let is_wanted = |lsn: Lsn| !self.is_voided(slot, pg, lsn);
         let wanted: Vec<&[Found]> =
             found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).filter(|c| is_wanted(c[0].entry.lsn)).collect();
         let count = wanted.len();
         let on_disk =
             wanted.iter().take_while(|copies| self.log.fresh_record(&copies[0], slot).is_none()).count();
         let mut ahead = ReadAhead::new(&wanted[..on_disk], slot);
-        for copies in wanted {
+        for (done, copies) in (1_usize..).zip(wanted) {
+            if done.is_multiple_of(RECORDS_PER_TURN) {
+                step_back().await;
+            }
             if let Some(bytes) = self.log.fresh_record(&copies[0], slot) {
                 let (record, _) = decode_record_prefix(&bytes).map_err(|_| MakeError::BrokenChain)?;
-                apply(&mut page, &record)?;
+                visit(&record)?;
                 continue;
             }
             let (block, record_at) = self.read_any(slot, copies, &mut ahead).await?;
@@ -174,9 +206,9 @@ impl<S: Storage> Shard<S> {
             let Some((record, _)) = bytes.and_then(|bytes| decode_record_prefix(bytes).ok()) else {
                 return Err(MakeError::DamagedBlock(Box::new(copies[0].clone())));
             };
-            apply(&mut page, &record)?;
+            visit(&record)?;
         }
-        Ok((page, count))
+        Ok(count)
     }
 
     /// The block of one of the places at which the node has a record, and where in its payload the record begins. A

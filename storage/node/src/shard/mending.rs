@@ -88,11 +88,11 @@ impl<S: Storage> Shard<S> {
         if self.mending.borrow().is_empty() {
             return Ok(());
         }
-        let (limits, mut ready) = (self.present_limits(), Vec::new());
+        let mut ready = Vec::new();
         self.mending.borrow_mut().retain(|_, wanted| {
             // The log may have given up records since the peer was asked.
             wanted.given.take_if(|(_, complete_to)| *complete_to < self.contained(0, wanted.pg));
-            let given = wanted.given.take_if(|(image, _)| limits.get(&wanted.pg) >= Some(&image.lsn()));
+            let given = wanted.given.take_if(|(image, _)| self.present_limit(wanted.pg) >= Some(image.lsn()));
             let is_done = given.is_some() || self.nodes[0].needs_rebuild.get() || self.is_bare(wanted.pg);
             ready.extend(given.map(|(image, _)| image));
             !is_done && !self.is_voided(0, wanted.pg, wanted.needed)

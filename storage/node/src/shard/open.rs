@@ -105,7 +105,7 @@ impl<S: Storage> Shard<S> {
             }
         }
         while self.log.chunks_left() == 0 {
-            self.learn_free_slots().await?;
+            self.learn_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();
             if !oldest.is_some_and(|chunk| may_go(&chunk)) || !self.coalesce_oldest(Urge::Room).await? {
                 return Err(ShardError::Unusable("its log is full and nothing can be freed".into()));
@@ -210,7 +210,7 @@ async fn open_node<S: Storage>(
 ) -> Result<Node<S>, ShardError> {
     let (id, store_id) = identity.nodes[slot];
     let device = storage.open_pages(&pages_name(id, store_id)).await?;
-    let opened = PageStore::open(device, store_id, options.cached_index_nodes, options.cipher).await;
+    let opened = PageStore::open(device, store_id, options.store()).await;
     let known = memories.iter().skip(slot).step_by(identity.stores).map(|memory| memory.state.store);
     let known_sequence =
         known.filter(|(known_id, _)| *known_id == store_id).map(|(_, sequence)| sequence).max();
@@ -219,7 +219,7 @@ async fn open_node<S: Storage>(
         Ok(_) | Err(StoreError::Lost(_)) => {
             // A place-holder: the store that replaces it is made from a peer's, under a new identity.
             let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
-            let store = PageStore::create(device, store_id, 0, options.cipher).await?;
+            let store = PageStore::create(device, store_id, options.store()).await?;
             let node = Node::new(id, slot, store);
             node.needs_rebuild.set(true);
             Ok(node)

@@ -18,8 +18,8 @@ use crate::log::lookup::Found;
 use crate::log::positions::decode_positions;
 use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
+use crate::pages::staging::Staged;
 use crate::pages::store::PageStore;
-use crate::pages::switch::Staged;
 
 /// Images copied together while a store is rebuilt.
 const COPY_PAGES: usize = 64;
@@ -194,9 +194,7 @@ impl<S: Storage> Shard<S> {
         // What an earlier attempt left is of no use.
         self.storage.remove(&name).await?;
         let device = self.storage.open_pages(&name).await?;
-        let store =
-            PageStore::create(device, *store_id, self.options.cached_index_nodes, self.options.cipher)
-                .await?;
+        let store = PageStore::create(device, *store_id, self.options.store()).await?;
         let mut staged = Staged::default();
         let mut images: Vec<Page> = Vec::new();
         let pages = peer.page_ids().await;
@@ -219,7 +217,7 @@ impl<S: Storage> Shard<S> {
         self.note_applied(applied);
         self.deliver();
         self.nodes[slot].needs_rebuild.set(false);
-        self.nodes[slot].knows_slots.set(true);
+        self.nodes[slot].knows_space.set(true);
         self.count(|counters| counters.damage_repaired += 1);
         self.count_lost_stores();
         Ok(self.storage.remove(&old_name).await?)

@@ -75,6 +75,6 @@ impl<S: Storage> Shard<S> {
     }
 
     fn stored_pages(&self) -> u64 {
-        self.nodes.iter().map(|node| u64::from(node.store.borrow().slot_usage().1)).fold(1, u64::max)
+        self.nodes.iter().map(|node| node.store.borrow().counts().pages).fold(1, u64::max)
     }
 }

@@ -11,8 +11,8 @@ use redoubt_protocol::{SegmentCore, SegmentId, Status};
 use super::Shard;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
+use crate::pages::staging::Staged;
 use crate::pages::store::shed_key;
-use crate::pages::switch::Staged;
 
 impl<S: Storage> Shard<S> {
     /// Lets the segment of a group do something, if the node is alone in its shard.

@@ -12,10 +12,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::Shard;
-use super::imaging::FLUSH_PAGES;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
-use crate::pages::switch::Staged;
+use crate::pages::staging::Staged;
 
 /// What a segment's machine wants done with pages, in order.
 pub(super) enum Arrival {
@@ -84,7 +83,7 @@ impl<S: Storage> Shard<S> {
     fn take_taken(&self, slot: usize, segment: SegmentId) -> Option<Staged> {
         let (store_id, staged) = self.taken.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
-        let is_usable = !node.needs_rebuild.get() && node.knows_slots.get();
+        let is_usable = !node.needs_rebuild.get() && node.knows_space.get();
         (is_usable && node.store.borrow().store_id() == store_id).then_some(staged)
     }
 
@@ -109,9 +108,7 @@ impl<S: Storage> Shard<S> {
             return self.abandon_images(slot, segment, Some(staged));
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let is_flush_due = staged.len() % FLUSH_PAGES + sealed.len() >= FLUSH_PAGES;
         match store.stage(&mut staged, &sealed).await {
-            Ok(()) if is_flush_due => store.flush().await?,
             Ok(()) => {}
             Err(StoreError::Full) => return self.abandon_images(slot, segment, Some(staged)),
             Err(error) => return Err(error.into()),

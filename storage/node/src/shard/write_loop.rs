@@ -59,6 +59,9 @@ impl<S: Storage> Shard<S> {
             if self.awaits_progress.take() | self.was_filled.take() | self.starved.get() | is_idle {
                 self.background_wanted.set();
             }
+            if self.is_reclaim_due() {
+                self.background_wanted.set();
+            }
         }
         self.closed.set(true);
         self.background_wanted.set();

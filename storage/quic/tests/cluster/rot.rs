@@ -3,7 +3,8 @@
 use redoubt_client::Volume;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
-use redoubt_page::{PAGE_BYTES, Page, PageId};
+use redoubt_node::image_offsets;
+use redoubt_page::{PAGE_BYTES, PageId};
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
@@ -39,10 +40,17 @@ fn start() -> Nodes {
     Nodes::start_with(ShardOptions { cached_pages: 1, cached_blocks: 1, fresh_bytes: 1024, ..small })
 }
 
-/// Whether a slot holds the image of a page whose number is a multiple of `every`.
-fn is_image(slot: &[u8], every: u64) -> bool {
-    Page::from_slice(slot)
-        .is_ok_and(|page| page.verify(page.page_id()).is_ok() && page.page_id().get().is_multiple_of(every))
+/// Makes the sick node's image of every eighth page unreadable, and counts them.
+fn spoil_images(nodes: &Nodes) -> usize {
+    let storage = &nodes.storages[&SICK];
+    // Its store stands still once the log is within its window.
+    eventually("it has made its images", || nodes.shard(SICK).counters().chunks_in_use <= 3);
+    let names = block_on(storage.names()).expect("names");
+    let file = names.iter().find(|name| name.starts_with("pages/")).expect("a store");
+    let mut images = block_on(image_offsets(storage, file)).expect("a whole index");
+    images.retain(|(page, _)| page.get().is_multiple_of(8));
+    images.iter().for_each(|(_, at)| storage.spoil(file, *at));
+    images.len()
 }
 
 #[test]
@@ -52,17 +60,13 @@ fn each_damaged_page_costs_no_pass_of_its_own() {
     let (volume, mut model) = (nodes.create(), Model::default());
     let change_all = |model: &mut Model| {
         for page in (0..PAGES).map(PageId::new) {
-            model.put(&volume, &[page], b"changed");
+            // Too long for a delta, which would leave the image unread.
+            model.put(&volume, &[page], &[7; 200]);
         }
     };
     change_all(&mut model);
     go_round(&mut model, &volume, &nodes, 4);
-    let storage = nodes.storages[&SICK].clone();
-    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("pages/")) {
-        let bytes = storage.durable(name).expect("it was flushed");
-        let slots = (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES));
-        slots.filter(|(_, slot)| is_image(slot, 8)).for_each(|(at, _)| storage.spoil(name, at));
-    }
+    spoil_images(&nodes);
     let before = nodes.shard(SICK).counters().images_written;
     change_all(&mut model);
     eventually("all are repaired", || {
@@ -79,19 +83,11 @@ fn images_and_blocks_are_replaced_by_pages_of_peers() {
     let (volume, mut model) = (nodes.create(), Model::default());
     go_round(&mut model, &volume, &nodes, 2);
     let storage = nodes.storages[&SICK].clone();
-    let (mut images, mut blocks) = (0, 0);
-    for name in block_on(storage.names()).expect("names") {
-        let Some(bytes) = storage.durable(&name) else { continue };
-        for (at, slot) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
-            if name.starts_with("log/") && at == 64 << 10 {
-                storage.damage(&name, at + 100, &[0x77; 8192]);
-                storage.spoil(&name, 2 * at + 100);
-                blocks += 1;
-            } else if is_image(slot, 8) {
-                storage.spoil(&name, at);
-                images += 1;
-            }
-        }
+    let (images, mut blocks) = (spoil_images(&nodes), 0);
+    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("log/")) {
+        storage.damage(name, (64 << 10) + 100, &[0x77; 8192]);
+        storage.spoil(name, (128 << 10) + 100);
+        blocks += 1;
     }
     assert!(images >= 4 && blocks >= 3, "{images} images, {blocks} blocks");
     go_round(&mut model, &volume, &nodes, 5);

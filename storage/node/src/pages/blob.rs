@@ -1,0 +1,122 @@
+//! Blobs: the byte strings that a page file consists of, and references to them.
+
+use std::cell::RefCell;
+
+use redoubt_page::PAGE_BYTES;
+use zstd::bulk::{Compressor, Decompressor};
+
+use crate::log::bytes::{u32_at, u64_at};
+
+/// Bytes of a reference in a superblock.
+pub(super) const REF_BYTES: usize = 16;
+/// Fewer bytes are not worth compressing.
+const MIN_COMPRESSED_BYTES: usize = 256;
+/// This level of zstd only finds repetitions, and decompresses twice as fast as the next.
+const FAST_LEVEL: i32 = -1;
+/// This one also shortens text and digits that do not repeat.
+const ENTROPY_LEVEL: i32 = 1;
+
+thread_local! {
+    static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
+
+/// How a blob's contents are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Encoding {
+    /// As they are.
+    Plain = 1,
+    /// Compressed, from at most a page's length.
+    Zstd = 2,
+    /// As an 8 KiB slot of version 1, which begins with its own checksum.
+    Slot = 3,
+}
+
+impl Encoding {
+    /// Zero stands for no blob.
+    pub(super) fn from_bits(bits: u8) -> Option<Self> {
+        [Self::Plain, Self::Zstd, Self::Slot].into_iter().find(|encoding| *encoding as u8 == bits)
+    }
+}
+
+/// Where a blob is, and the checksum it must have: what a lost write leaves there has another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct BlobRef {
+    /// Its first byte in the file.
+    pub offset: u64,
+    /// Its length there, with the cipher's trailer.
+    pub len: u16,
+    /// CRC-32C before encryption.
+    pub checksum: u32,
+    /// How it is stored.
+    pub encoding: Encoding,
+}
+
+impl BlobRef {
+    pub(super) fn end(self) -> u64 {
+        self.offset.saturating_add(self.len.into())
+    }
+
+    pub(super) fn encode(self) -> [u8; REF_BYTES] {
+        let mut out = [0; REF_BYTES];
+        out[..8].copy_from_slice(&self.offset.to_le_bytes());
+        out[8..12].copy_from_slice(&self.checksum.to_le_bytes());
+        out[12..14].copy_from_slice(&self.len.to_le_bytes());
+        out[14] = self.encoding as u8;
+        out
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        Some(Self {
+            offset: u64_at(bytes, 0),
+            checksum: u32_at(bytes, 8),
+            len: u16::from_le_bytes([bytes[12], bytes[13]]),
+            encoding: Encoding::from_bits(bytes[14])?,
+        })
+    }
+}
+
+/// A blob in memory: encoded, and not encrypted.
+#[derive(Debug)]
+pub(super) struct Blob {
+    pub bytes: Vec<u8>,
+    pub encoding: Encoding,
+}
+
+impl Blob {
+    pub fn plain(bytes: Vec<u8>) -> Self {
+        Self { bytes, encoding: Encoding::Plain }
+    }
+
+    /// Each level has to save an eighth. The slower one is tried only on what is still longer than half a page.
+    pub fn compressed(contents: &[u8]) -> Self {
+        assert!(contents.len() <= PAGE_BYTES, "no more than a page is decompressed");
+        let mut best: Option<Vec<u8>> = None;
+        for (level, min_bytes) in [(FAST_LEVEL, MIN_COMPRESSED_BYTES), (ENTROPY_LEVEL, PAGE_BYTES / 2)] {
+            let len = best.as_ref().map_or(contents.len(), Vec::len);
+            if len >= min_bytes {
+                best = compress(contents, level, len / 8 * 7).or(best);
+            }
+        }
+        best.map_or_else(|| Self::plain(contents.to_vec()), |bytes| Self { bytes, encoding: Encoding::Zstd })
+    }
+
+    /// Nothing when it does not decompress.
+    pub fn into_contents(self) -> Option<Vec<u8>> {
+        if self.encoding != Encoding::Zstd {
+            return Some(self.bytes);
+        }
+        let mut contents = Vec::with_capacity(PAGE_BYTES);
+        DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(&self.bytes, &mut contents)).ok()?;
+        Some(contents)
+    }
+}
+
+fn compress(contents: &[u8], level: i32, max_bytes: usize) -> Option<Vec<u8>> {
+    COMPRESSOR.with_borrow_mut(|zstd| {
+        let mut out = [0; PAGE_BYTES];
+        zstd.set_compression_level(level).ok()?;
+        let len = zstd.compress_to_buffer(contents, &mut out[..]).ok()?;
+        (len <= max_bytes).then(|| out[..len].to_vec())
+    })
+}

@@ -1,0 +1,134 @@
+//! What a store knows of a page, and sorted lists of that. Index nodes, the journal and the table of applied LSNs are such lists.
+
+use redoubt_page::Lsn;
+
+use super::blob::{Blob, BlobRef, Encoding};
+
+const MAGIC: &[u8] = b"RdLs";
+
+/// Entries by rising key: the number of a page, of an index node or of a segment.
+pub(super) type List = Vec<(u64, Entry)>;
+
+/// One stored page.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Entry {
+    pub(super) lsn: Lsn,
+    /// Its image; nothing for a discarded page. In an inner node of the index, the child.
+    pub image: Option<BlobRef>,
+    /// The records above the image, in order.
+    pub delta: Option<BlobRef>,
+}
+
+impl Entry {
+    /// The LSN of the page with its delta applied. Of a slot of version 1 only the image tells.
+    pub fn lsn(&self) -> Option<Lsn> {
+        self.image.is_none_or(|image| image.encoding != Encoding::Slot).then_some(self.lsn)
+    }
+
+    /// Equal in two stores when they have the same image and the same delta.
+    pub fn fingerprint(&self) -> (Lsn, [Option<u32>; 2]) {
+        (self.lsn, [self.image, self.delta].map(|blob| blob.map(|blob| blob.checksum)))
+    }
+
+    /// The most bytes of records that its delta may have.
+    pub fn max_delta_bytes(&self) -> usize {
+        self.lsn().and(self.image).map_or(0, |image| usize::from(image.len) / 2)
+    }
+
+    /// Image and delta, as far as it has them.
+    pub fn blobs(&self) -> impl Iterator<Item = BlobRef> + use<> {
+        self.image.into_iter().chain(self.delta)
+    }
+
+    pub(super) fn leading_to(blob: BlobRef) -> Self {
+        Self { image: Some(blob), ..Self::default() }
+    }
+
+    pub(super) fn at(lsn: Lsn) -> Self {
+        Self { lsn, ..Self::default() }
+    }
+}
+
+pub(super) fn encode_list(list: &[(u64, Entry)]) -> Blob {
+    let (mut out, mut last) = (MAGIC.to_vec(), 0);
+    for (key, entry) in list {
+        put_varint(&mut out, key - last);
+        last = *key;
+        put_varint(&mut out, entry.lsn.get());
+        let bits = |blob: Option<BlobRef>| blob.map_or(0, |blob| blob.encoding as u8);
+        out.push(bits(entry.image) | bits(entry.delta) << 2);
+        for blob in entry.blobs() {
+            put_varint(&mut out, blob.offset);
+            out.extend_from_slice(&blob.len.to_le_bytes());
+            out.extend_from_slice(&blob.checksum.to_le_bytes());
+        }
+    }
+    Blob::plain(out)
+}
+
+pub(super) fn decode_list(bytes: &[u8]) -> Option<List> {
+    let (mut rest, mut list, mut key) = (bytes.strip_prefix(MAGIC)?, List::new(), 0_u64);
+    while !rest.is_empty() {
+        key = key.checked_add(take_varint(&mut rest).filter(|step| *step > 0 || list.is_empty())?)?;
+        let mut entry = Entry::at(Lsn::new(take_varint(&mut rest)?));
+        let [bits] = take(&mut rest)?;
+        for (blob, bits) in [(&mut entry.image, bits & 3), (&mut entry.delta, bits >> 2)] {
+            if bits != 0 {
+                *blob = Some(BlobRef {
+                    offset: take_varint(&mut rest)?,
+                    len: u16::from_le_bytes(take(&mut rest)?),
+                    checksum: u32::from_le_bytes(take(&mut rest)?),
+                    encoding: Encoding::from_bits(bits)?,
+                });
+            }
+        }
+        list.push((key, entry));
+    }
+    Some(list)
+}
+
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+fn take_varint(rest: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let [byte] = take(rest)?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+    let (first, others) = rest.split_first_chunk()?;
+    *rest = others;
+    Some(*first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_reads_back_and_no_damage_panics() {
+        let blob = BlobRef { offset: u64::MAX, len: 9, checksum: 7, encoding: Encoding::Zstd };
+        let both = Entry { lsn: Lsn::MAX, image: Some(blob), delta: Some(blob) };
+        let list = vec![(0, Entry::at(Lsn::new(3))), (1, Entry::leading_to(blob)), (u64::MAX, both)];
+        let bytes = encode_list(&list).bytes;
+        assert_eq!(decode_list(&bytes).as_ref(), Some(&list));
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 0xff;
+            assert_ne!(decode_list(&damaged).as_ref(), Some(&list));
+            assert_ne!(decode_list(&bytes[..at]).as_ref(), Some(&list));
+        }
+    }
+}

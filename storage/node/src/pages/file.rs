@@ -1,0 +1,227 @@
+//! A page store's file: two slots with the superblocks, then blobs. Each is encrypted by itself, for its place.
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+
+use futures_util::future::{join_all, try_join_all};
+use redoubt_crypto::{Cipher, TRAILER_BYTES};
+use redoubt_io::{IO_ALIGNMENT, IoBuf, PageDevice, Stretch, is_bad_sector};
+use redoubt_page::PAGE_BYTES;
+
+use super::blob::{Blob, BlobRef, Encoding};
+use super::error::StoreError;
+use super::extents::{Extents, SPARE_EXTENTS, Stream};
+use crate::log::block::{SECTOR_BYTES, trailer_bytes};
+use crate::log::bytes::u32_at;
+use crate::unreadable::salvage;
+
+/// The file is flushed after so many bytes, so that a commit never waits behind very much on the device.
+const FLUSH_BYTES: usize = 4 << 20;
+
+pub(super) struct BlobFile<D> {
+    pub device: D,
+    pub store_id: u64,
+    pub cipher: Option<Cipher>,
+    pub extents: RefCell<Extents>,
+    pub unflushed_bytes: Cell<usize>,
+    /// The file system refused the last request for space.
+    pub is_full: Cell<bool>,
+}
+
+impl<D: PageDevice> BlobFile<D> {
+    /// Nothing when it is damaged.
+    pub async fn read(&self, at: BlobRef) -> Result<Option<Blob>, StoreError> {
+        Ok(self.check(at, self.read_stored(at).await?))
+    }
+
+    /// Reads by what the device has for peers that are catching up.
+    pub async fn read_many(&self, blobs: &[BlobRef]) -> Result<Vec<Option<Blob>>, StoreError> {
+        let stretches: Vec<_> = blobs.iter().map(|at| self.stretch(*at)).collect::<Result<_, _>>()?;
+        match self.device.read_stretches(&stretches).await {
+            Err(error) if is_bad_sector(&error) => try_join_all(blobs.iter().map(|at| self.read(*at))).await,
+            read => Ok(blobs.iter().zip(read?).map(|(at, stored)| self.check(*at, stored)).collect()),
+        }
+    }
+
+    /// Writes blobs behind one another into free space, of which `spare` extents must stay. All or none.
+    pub async fn append(
+        &self,
+        stream: Stream,
+        blobs: &[&Blob],
+        spare: usize,
+    ) -> Result<Vec<BlobRef>, StoreError> {
+        let mut places = Vec::with_capacity(blobs.len());
+        self.extents.borrow_mut().align(stream);
+        let written = async {
+            for blob in blobs {
+                places.push(self.place(stream, blob, spare).await?);
+            }
+            self.write(&places, blobs).await
+        };
+        if let Err(error) = written.await {
+            self.extents.borrow_mut().release(places);
+            return Err(error);
+        }
+        Ok(places)
+    }
+
+    pub async fn flush(&self) -> Result<(), StoreError> {
+        self.unflushed_bytes.set(0);
+        self.device.flush().await.map_err(StoreError::FlushFailed)
+    }
+
+    /// The place of an 8 KiB slot. An encrypted one has a sector more, for the cipher's trailer.
+    pub fn slot(&self, number: u32, checksum: u32) -> BlobRef {
+        let len = (PAGE_BYTES + self.cipher.map_or(0, |_| SECTOR_BYTES)) as u16;
+        BlobRef { offset: u64::from(number) * u64::from(len), len, checksum, encoding: Encoding::Slot }
+    }
+
+    /// Nothing when it does not decrypt.
+    pub async fn read_superblock(&self, turn: u32) -> Result<Option<Vec<u8>>, StoreError> {
+        let at = self.slot(turn, 0);
+        Ok(self.decrypt(at, self.read_stored(at).await?))
+    }
+
+    pub async fn write_superblock(&self, turn: u32, contents: &[u8]) -> Result<(), StoreError> {
+        let at = self.slot(turn, 0);
+        let mut buffer = IoBuf::zeroed(at.len.into());
+        self.encrypt(at, contents, &mut buffer);
+        Ok(self.device.write_at(at.offset, buffer).await?)
+    }
+
+    pub fn stretch(&self, at: BlobRef) -> Result<Stretch, StoreError> {
+        if at.end() > self.device.len_bytes() {
+            return Err(StoreError::Lost("a reference leads past the end of the page file"));
+        }
+        Ok(Stretch { offset: at.offset, len: at.len.into() })
+    }
+
+    /// Takes more free extents from the file system; a single one if it has no room for the usual number.
+    pub async fn allocate(&self) -> Result<(), StoreError> {
+        let growth = self.extents.borrow().growth();
+        let allocated = match self.allocate_up_to(growth).await {
+            Err(StoreError::Full) => self.allocate_up_to(1).await,
+            other => other,
+        };
+        self.is_full.set(allocated.is_err());
+        allocated
+    }
+
+    async fn allocate_up_to(&self, most: usize) -> Result<(), StoreError> {
+        let run = self.extents.borrow().next_to_allocate(most);
+        self.allocate_run(run.clone()).await?;
+        self.extents.borrow_mut().note_allocated(run);
+        Ok(())
+    }
+
+    /// Sees to it, while the disk has room, that the spare extents exist and are no holes.
+    pub async fn keep_spares(&self) -> Result<(), StoreError> {
+        loop {
+            let doubtful = self.extents.borrow().next_doubtful();
+            let is_short = self.extents.borrow().free_count() < SPARE_EXTENTS;
+            let allocated = match doubtful {
+                Some(extent) => self.allocate_run(extent..extent + 1).await.map(|()| {
+                    self.extents.borrow_mut().doubtful.remove(&extent);
+                }),
+                None if is_short => self.allocate().await,
+                None => return Ok(()),
+            };
+            match allocated {
+                Err(StoreError::Full) => return Ok(()),
+                other => other?,
+            }
+        }
+    }
+
+    async fn allocate_run(&self, run: Range<usize>) -> Result<(), StoreError> {
+        let [start, end] = [run.start, run.end].map(|at| at as u64 * self.extents.borrow().extent_bytes);
+        let len_bytes = self.device.len_bytes();
+        if start < len_bytes {
+            self.device.fill_hole(start, end.min(len_bytes) - start).await?;
+        }
+        if end > len_bytes {
+            self.device.grow(end).await?;
+        }
+        Ok(())
+    }
+
+    async fn place(&self, stream: Stream, blob: &Blob, spare: usize) -> Result<BlobRef, StoreError> {
+        assert_ne!(blob.encoding, Encoding::Slot, "slots are only read");
+        let len = blob.bytes.len() + trailer_bytes(self.cipher.as_ref());
+        let len = u16::try_from(len).expect("a blob is shorter than the smallest extent");
+        loop {
+            let taken = self.extents.borrow_mut().take(stream, len.into(), spare);
+            if let Some(offset) = taken {
+                let at =
+                    BlobRef { offset, len, checksum: crc32c::crc32c(&blob.bytes), encoding: blob.encoding };
+                self.extents.borrow_mut().mark(at);
+                return Ok(at);
+            }
+            self.allocate().await?;
+        }
+    }
+
+    async fn write(&self, places: &[BlobRef], blobs: &[&Blob]) -> Result<(), StoreError> {
+        let (mut blobs, mut writes) = (blobs.iter(), Vec::new());
+        for run in places.chunk_by(|one, next| one.end() == next.offset) {
+            let (start, end) =
+                (run[0].offset, run[run.len() - 1].end().next_multiple_of(IO_ALIGNMENT as u64));
+            if end > self.device.len_bytes() {
+                // A file of version 1 ends within an extent.
+                let file_bytes = self.extents.borrow().file_bytes();
+                self.device.grow(file_bytes).await?;
+            }
+            let mut buffer = IoBuf::zeroed((end - start) as usize);
+            for (at, blob) in run.iter().zip(&mut blobs) {
+                self.encrypt(*at, &blob.bytes, &mut buffer[(at.offset - start) as usize..]);
+            }
+            self.unflushed_bytes.set(self.unflushed_bytes.get() + buffer.len());
+            writes.push(self.device.write_at(start, buffer));
+        }
+        // All are waited for, whatever becomes of one: no write is under way when its space is given back.
+        join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
+        if self.unflushed_bytes.get() >= FLUSH_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    async fn read_stored(&self, at: BlobRef) -> Result<Vec<u8>, StoreError> {
+        let Stretch { offset, len } = self.stretch(at)?;
+        let (stored, _) = salvage(offset, len, async |at, len| self.device.read_at(at, len).await).await?;
+        Ok(stored.into_vec())
+    }
+
+    fn check(&self, at: BlobRef, stored: Vec<u8>) -> Option<Blob> {
+        let bytes = self.decrypt(at, stored)?;
+        let checksum = match at.encoding {
+            // Whoever decodes a slot compares this with its contents.
+            Encoding::Slot => u32_at(bytes.get(..PAGE_BYTES)?, 0),
+            Encoding::Plain | Encoding::Zstd => crc32c::crc32c(&bytes),
+        };
+        (checksum == at.checksum).then_some(Blob { bytes, encoding: at.encoding })
+    }
+
+    fn encrypt(&self, at: BlobRef, contents: &[u8], out: &mut [u8]) {
+        out[..contents.len()].copy_from_slice(contents);
+        if let Some(cipher) = &self.cipher {
+            cipher.encrypt(self.cipher_place(at).as_flattened(), &mut out[..contents.len() + TRAILER_BYTES]);
+        }
+    }
+
+    fn decrypt(&self, at: BlobRef, mut stored: Vec<u8>) -> Option<Vec<u8>> {
+        if let Some(cipher) = &self.cipher {
+            if at.encoding == Encoding::Slot {
+                stored.truncate(PAGE_BYTES + TRAILER_BYTES);
+            }
+            let len = cipher.decrypt(self.cipher_place(at).as_flattened(), &mut stored).ok()?.len();
+            stored.truncate(len);
+        }
+        Some(stored)
+    }
+
+    fn cipher_place(&self, at: BlobRef) -> [[u8; 8]; 2] {
+        let place = match at.encoding {
+            Encoding::Slot => at.offset / self.slot(1, 0).offset,
+            Encoding::Plain | Encoding::Zstd => at.offset | 1 << 63,
+        };
+        [self.store_id, place].map(u64::to_le_bytes)
+    }
+}

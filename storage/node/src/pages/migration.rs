@@ -1,0 +1,86 @@
+//! Stores of version 1 (formats 2 and 3), which are files of 8 KiB slots.
+//!
+//! They are read as they are. Before the first change, one switch replaces the index by one that refers to the same slots.
+//! The cleaner then compresses those, a part at a time, so the disk never has to hold the store twice.
+
+use std::collections::BTreeSet;
+
+use redoubt_io::PageDevice;
+use redoubt_page::Lsn;
+
+use super::blob::BlobRef;
+use super::entry::{Entry, List};
+use super::error::StoreError;
+use super::file::BlobFile;
+use super::index::{FANOUT, Tree, Walk};
+use super::planted::StoreBug;
+use super::store::PageStore;
+use super::superblock::{Superblock, is_sealed};
+use super::switch::Change;
+use crate::log::bytes::{u32_at, u64_at};
+
+/// References in an index node of version 1.
+pub(super) const SLOT_FANOUT: u64 = 1016;
+
+impl<D: PageDevice> BlobFile<D> {
+    /// The reference that the bytes begin with.
+    pub(super) fn slot_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
+        (u32_at(bytes, 0) != 0).then(|| self.slot(u32_at(bytes, 0), u32_at(bytes, 4)))
+    }
+
+    /// An index node or a page of the table of applied LSNs.
+    pub(super) fn decode_slot_list(&self, bytes: &[u8]) -> Option<List> {
+        if is_sealed(bytes, b"RdAp") {
+            let rows = bytes[16..].chunks(16).take(u32_at(bytes, 8) as usize);
+            return Some(rows.map(|row| (u64_at(row, 0), Entry::at(Lsn::new(u64_at(row, 8))))).collect());
+        }
+        let first = is_sealed(bytes, b"RdIx").then(|| u64_at(bytes, 16))?.checked_mul(SLOT_FANOUT)?;
+        let refs = (first..=u64::MAX).zip(bytes[64..].chunks(8));
+        Some(refs.filter_map(|(key, bytes)| Some((key, Entry::leading_to(self.slot_ref(bytes)?)))).collect())
+    }
+}
+
+impl<D: PageDevice> PageStore<D> {
+    /// Whether anything of version 1 is left.
+    pub fn is_migrating(&self) -> bool {
+        self.file.extents.borrow().slot_bytes > 0
+    }
+
+    /// Replaces the index if it is of version 1.
+    pub(super) async fn migrate_index(&self) -> Result<(), StoreError> {
+        let old = self.current.borrow().clone();
+        if old.tree.fanout() == FANOUT {
+            return Ok(());
+        }
+        let mut change = Change::default();
+        match self.copy_index(old.tree, &mut change).await {
+            Ok(tree) => self.commit(Superblock { tree, ..old }, change).await,
+            Err(error) => {
+                self.undo(change);
+                Err(error)
+            }
+        }
+    }
+
+    async fn copy_index(&self, old: Tree, change: &mut Change) -> Result<Tree, StoreError> {
+        let (empty, none) = (Tree::default(), BTreeSet::new());
+        let (mut walk, mut pages, mut leaves) = (Walk::new(old, 0..u64::MAX), Vec::new(), Vec::new());
+        while let Some(nodes) = walk.next(self, usize::MAX).await? {
+            for (at, node) in nodes {
+                change.superfluous.push(at.blob);
+                pages
+                    .extend(node.iter().filter(|_| at.level == 1).map(|(page, entry)| (*page, Some(*entry))));
+            }
+            if self.has_bug(StoreBug::MigrationFreesEarly) {
+                self.file.extents.borrow_mut().release(change.superfluous.drain(..));
+            }
+            // The last leaf may get more pages.
+            let last = pages.last().map_or(0, |(page, _)| page / FANOUT);
+            let whole = pages.partition_point(|(page, _)| page / FANOUT < last);
+            leaves.extend(self.rewrite_level(empty, 1, &pages[..whole], &none, change).await?);
+            pages.drain(..whole);
+        }
+        leaves.extend(self.rewrite_level(empty, 1, &pages, &none, change).await?);
+        self.rewrite_parents(empty, leaves, &none, change).await
+    }
+}

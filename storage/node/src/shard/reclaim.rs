@@ -1,0 +1,237 @@
+//! Giving space back: discarded pages, the pages of segments that have left, garbage in the stores, surplus log files.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId};
+use redoubt_protocol::SegmentId;
+
+use super::materialise::MakeError;
+use super::{RESERVED_CHUNKS, Shard};
+use crate::error::ShardError;
+use crate::pages::error::StoreError;
+use crate::pages::staging::{PageUpdate, Staged};
+use crate::pages::store::{PageStore, shed_key};
+use crate::signal::step_back;
+
+/// Pages that one switch discards or removes.
+const PAGES_PER_SWITCH: usize = 16 << 10;
+/// Entries that are looked up before the shard's other work has its turn.
+const PAGES_PER_TURN: usize = 256;
+/// Discards beyond so many wait for their chunk to be coalesced, like any record.
+const MAX_DISCARDS: usize = 4 << 20;
+/// How long discards may use a full disk's reserve.
+const RESERVE_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Reclaim {
+    /// Discard records in the log that the stores may not have yet.
+    discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
+    /// Retired segments whose pages are gone.
+    emptied: RefCell<BTreeSet<SegmentId>>,
+    /// The nudge at which the write loop last looked for work.
+    looked_at: Cell<u64>,
+    /// Nudges and recycled chunks when work was last begun. What fails is tried again only when either has changed.
+    begun_at: Cell<(u64, u64)>,
+}
+
+impl<S: Storage> Shard<S> {
+    /// Whether the background has space to give back. Looks once for each nudge.
+    pub(super) fn is_reclaim_due(&self) -> bool {
+        let nudges = self.handle.nudges();
+        if self.reclaim.looked_at.replace(nudges) == nudges || !self.are_stores_settled.get() {
+            return false;
+        }
+        self.collect_discards();
+        !self.reclaim.discards.borrow().is_empty()
+            || self.has_surplus_log()
+            || self.next_retired().is_some()
+            || self
+                .whole_stores()
+                .any(|(_, store)| store.has_surplus() || store.wants_sweep(self.handle.is_quiet()))
+    }
+
+    /// Takes a step of all of it.
+    pub(super) async fn reclaim_space(&self) -> Result<(), ShardError> {
+        let now = (self.handle.nudges(), self.handle.counters().chunks_recycled);
+        let before = self.reclaim.begun_at.replace(now);
+        if now != before {
+            self.store_discards().await?;
+            self.remove_retired().await?;
+        }
+        if now.0 != before.0 {
+            while self.has_surplus_log() && self.log.remove_free_file().await? {}
+        }
+        for (slot, store) in self.whole_stores() {
+            if now.0 != before.0 {
+                self.unless_failed(slot, store.punch_holes().await)?;
+            }
+            let mut is_due =
+                store.is_sweeping() || now != before && store.wants_sweep(self.handle.is_quiet());
+            while is_due && !self.closed.get() {
+                for page in self.unless_failed(slot, store.sweep_some().await)?.unwrap_or_default() {
+                    let note = |pg| self.note_damage(slot, pg, page, MakeError::DamagedImage);
+                    self.pg_of(page).into_iter().for_each(note);
+                }
+                self.keep_house().await?;
+                is_due = store.is_sweep_urgent();
+            }
+            if store.is_sweeping() {
+                self.background_wanted.set();
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over the discards that the log has noted. It forgets those of a chunk when it writes the chunk's index.
+    pub(super) fn collect_discards(&self) {
+        let mut discards = self.reclaim.discards.borrow_mut();
+        let room = MAX_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
+        for (pg, page, lsn) in self.log.take_discards().into_iter().take(room) {
+            discards.entry(pg).or_default().push_back((page, lsn));
+        }
+    }
+
+    /// The stores that can be changed, each with the place of its keeper.
+    pub(super) fn whole_stores(&self) -> impl Iterator<Item = (usize, Rc<PageStore<S::Pages>>)> {
+        let whole = self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(slot, node)| node.keeper == *slot && !node.needs_rebuild.get());
+        whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
+    }
+
+    /// A discard says all about its page, so the stores get it as soon as images may go that far.
+    async fn store_discards(&self) -> Result<(), ShardError> {
+        self.collect_discards();
+        while !self.closed.get()
+            && let Some((pg, pages)) = self.next_discards()
+        {
+            let mut is_stored = true;
+            for (slot, store) in self.whole_stores() {
+                let mut stored = self.discard_in(&store, pg, &pages).await;
+                if let (Err(StoreError::Full), Some(reserve)) = (&stored, self.storage.reserve()) {
+                    reserve.open_for(RESERVE_TIME);
+                    stored = self.discard_in(&store, pg, &pages).await;
+                }
+                is_stored &= self.unless_failed(slot, stored)?.is_some();
+            }
+            if !is_stored {
+                break;
+            }
+            self.reclaim.discards.borrow_mut().entry(pg).and_modify(|queue| drop(queue.drain(..pages.len())));
+            self.keep_house().await?;
+        }
+        Ok(())
+    }
+
+    /// The first discards of some group that are within its limit.
+    fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
+        let mut discards = self.reclaim.discards.borrow_mut();
+        discards.retain(|pg, queue| {
+            while queue.front().is_some_and(|(_, lsn)| self.is_voided_anywhere(*pg, *lsn)) {
+                queue.pop_front();
+            }
+            !queue.is_empty() && self.present_limit(*pg).is_some()
+        });
+        discards.iter().find_map(|(pg, queue)| {
+            let limit = self.present_limit(*pg)?;
+            let ready = queue.iter().take(PAGES_PER_SWITCH).take_while(|(_, lsn)| *lsn <= limit);
+            let ready: Vec<_> = ready.copied().collect();
+            if ready.is_empty() {
+                self.handle.want_positions(queue.back()?.1);
+            }
+            (!ready.is_empty()).then_some((*pg, ready))
+        })
+    }
+
+    async fn discard_in(
+        &self,
+        store: &PageStore<S::Pages>,
+        pg: PgId,
+        pages: &[(PageId, Lsn)],
+    ) -> Result<(), StoreError> {
+        // Discards have no blobs, so there is nothing to abandon after an error.
+        let mut staged = Staged::default();
+        for some in pages.chunks(PAGES_PER_TURN) {
+            for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_voided_anywhere(pg, *lsn)) {
+                let stored = match store.entry(page).await?.map_or(Some(Lsn::ZERO), |entry| entry.lsn()) {
+                    Some(stored) => stored,
+                    None => match store.read(page).await {
+                        Err(StoreError::Rot(_)) => continue,
+                        read => read?.map_or(Lsn::ZERO, |image| image.lsn()),
+                    },
+                };
+                if stored < lsn {
+                    store.stage_updates(&mut staged, &[PageUpdate::discard(page, lsn)]).await?;
+                }
+            }
+            step_back().await;
+        }
+        if staged.is_empty() { Ok(()) } else { store.switch(staged, &[]).await }
+    }
+
+    /// A segment that has left its group, with its pages. Nodes that share a shard also share images, and keep them.
+    fn next_retired(&self) -> Option<(SegmentId, Range<u64>)> {
+        let [node] = self.nodes.as_slice() else { return None };
+        let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied.borrow());
+        let (id, core) = segments.iter().find(|(id, core)| core.is_retired() && !emptied.contains(id))?;
+        (!node.needs_rebuild.get()).then(|| (*id, core.control().pages()))
+    }
+
+    async fn remove_retired(&self) -> Result<(), ShardError> {
+        let (store, begun) = (Rc::clone(&self.nodes[0].store.borrow()), self.handle.nudges());
+        while self.handle.nudges() == begun
+            && let Some((segment, range)) = self.next_retired()
+        {
+            let remove = async {
+                let pages = store.page_ids_in(range, PAGES_PER_SWITCH).await?;
+                if pages.is_empty() {
+                    self.reclaim.emptied.borrow_mut().insert(segment);
+                    return Ok(());
+                }
+                let (mut staged, updates) =
+                    (Staged::default(), pages.iter().copied().map(PageUpdate::remove));
+                store.stage_updates(&mut staged, &updates.collect::<Vec<_>>()).await?;
+                // The store itself says that it lacks pages, in case rot makes the node forget the retirement.
+                store.switch(staged, &[(shed_key(segment), store.applied(segment))]).await?;
+                self.count(|counters| counters.pages_removed += pages.len() as u64);
+                Ok(())
+            };
+            if self.unless_failed(0, remove.await)?.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Making a file again costs as much as writing it once more. So an idle log keeps as many as its pages would fill, up to
+    /// its window, and a busy one twice the window.
+    fn has_surplus_log(&self) -> bool {
+        let kept = if self.is_store_full.get() {
+            0
+        } else if self.handle.is_quiet() {
+            let images = self.whole_stores().map(|(_, store)| store.counts().images).max().unwrap_or(0);
+            self.options.lazy_chunks.min(images as usize * PAGE_BYTES / self.identity.borrow().chunk_bytes)
+        } else {
+            2 * self.options.lazy_chunks + RESERVED_CHUNKS
+        };
+        self.log.free_chunks() > RESERVED_CHUNKS + 1 + kept.saturating_sub(self.log.full_chunks().len())
+    }
+
+    /// Nothing when the store is full or lost.
+    fn unless_failed<T>(&self, slot: usize, result: Result<T, StoreError>) -> Result<Option<T>, ShardError> {
+        match result {
+            Ok(value) => return Ok(Some(value)),
+            Err(StoreError::Full) => {}
+            Err(StoreError::Lost(_)) => self.lose_store(slot),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,358 @@
+//! One real page store against a model: merging, discarding, cleaning and migration under kills, torn writes, rot and full disks.
+
+mod device;
+mod version_1;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Waker};
+
+use redoubt_crypto::Cipher;
+use redoubt_io::{IoBuf, PageDevice, Storage, block_on};
+use redoubt_node::pages::error::StoreError;
+use redoubt_node::pages::planted::StoreBug;
+use redoubt_node::pages::staging::{PageUpdate, Staged};
+use redoubt_node::pages::store::{PageStore, StoreOptions};
+use redoubt_page::{
+    Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
+};
+use redoubt_protocol::SegmentId;
+
+use crate::faults::Coverage;
+use crate::rng::Rng;
+use device::{Device, Machine};
+
+const FILE: &str = "pages";
+const STORE_ID: u64 = 77;
+const SEGMENT: SegmentId = SegmentId::new(9);
+const STEPS: usize = 120;
+/// What a store without images may take: spare, open and growing extents of 64 KiB.
+const EMPTY_BYTES: u64 = 28 << 16;
+
+type Checked<T = ()> = Result<T, Box<dyn Error>>;
+type Read = Result<Option<Page>, StoreError>;
+type SlowRead = Pin<Box<dyn Future<Output = bool>>>;
+
+/// Runs one seed; odd ones begin with a store of version 1. A bug has effect only with the feature `planted-bugs`.
+///
+/// # Errors
+/// What was found wrong.
+pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
+    let run = async {
+        let mut run = Run::new(seed, bug).await?;
+        for step in 0..STEPS {
+            run.step(step).await.map_err(|error| format!("step {step}: {error}"))?;
+        }
+        run.finish().await
+    };
+    let ended = catch_unwind(AssertUnwindSafe(|| block_on(run))).map_err(|_| "a panic")?;
+    ended.map_err(|error| error.to_string())
+}
+
+#[derive(Clone, Default)]
+struct Model {
+    pages: BTreeMap<PageId, Rc<Page>>,
+    /// Pages with a blob that was damaged.
+    rotten: BTreeSet<PageId>,
+    applied: Lsn,
+}
+
+impl Model {
+    /// Changes a page, and returns the record of it.
+    fn change(&mut self, id: PageId, rng: &mut Rng) -> Vec<u8> {
+        let page = Rc::make_mut(self.pages.entry(id).or_insert_with(|| Page::absent(id).into()));
+        let is_new = !page.is_initialised() || page.is_blank() || !page.fits(400);
+        let (len, mask) = (1 + rng.below(if is_new { 8000 } else { 400 }), [0, 15, 255, 255][rng.below(4)]);
+        let bytes: Vec<u8> = (0..len).map(|_| rng.next() as u8 & mask).collect();
+        let (mut ops, mut record) = (OpsBuf::new(), Vec::new());
+        let (prev_page_lsn, before, lsn) = (page.lsn(), self.applied, Lsn::new(self.applied.get() + 1));
+        let initialise = is_new.then_some(Op::Initialise { kind: PageKind::new(7), special: &[] });
+        for op in initialise.into_iter().chain([Op::InsertItem { slot: 0, bytes: &bytes, shift: true }]) {
+            apply_op(page, &op).expect("the operation fits");
+            ops.push(&op);
+        }
+        finish(page, lsn);
+        self.applied = lsn;
+        let (pg, flags) = (PgId::new(0), RecordFlags::CPL);
+        let header = RecordHeader {
+            lsn,
+            page_id: id,
+            pg,
+            prev_pg_lsn: before,
+            prev_page_lsn,
+            prev_volume_lsn: before,
+            flags,
+        };
+        encode_record(&header, ops.as_bytes(), &mut record);
+        record
+    }
+
+    fn discard(&mut self, id: PageId) -> PageUpdate {
+        self.applied = Lsn::new(self.applied.get() + 1);
+        self.pages.insert(id, Page::blank(id, self.applied).into());
+        self.rotten.remove(&id);
+        PageUpdate::image(&sealed(&self.pages[&id]))
+    }
+
+    fn allows(&self, id: PageId, read: &Read) -> bool {
+        match read {
+            Ok(page) => page.as_ref() == self.pages.get(&id).map(Rc::as_ref),
+            Err(error) => matches!(error, StoreError::Rot(_)) && self.rotten.contains(&id),
+        }
+    }
+}
+
+struct Run {
+    rng: Rng,
+    machine: Rc<Machine>,
+    options: StoreOptions,
+    store: Rc<PageStore<Device>>,
+    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "there is nothing to plant"))]
+    bug: Option<StoreBug>,
+    model: Model,
+    /// A read that waits for the device while the store changes. It ends with whether it was right.
+    slow_read: Option<SlowRead>,
+    coverage: Coverage,
+}
+
+impl Run {
+    async fn new(seed: u64, bug: Option<StoreBug>) -> Checked<Self> {
+        let (mut rng, machine, mut model) = (Rng::new(seed, 0), Rc::<Machine>::default(), Model::default());
+        let cipher = rng.permille(300).then(Cipher::random);
+        let options = StoreOptions { cached_nodes: [0, 8, 1000][rng.below(3)], extent_bytes: 0, cipher };
+        let device = Device(Rc::clone(&machine), machine.storage.open_pages(FILE).await?);
+        let store = if seed.is_multiple_of(2) {
+            PageStore::create(device, STORE_ID, options).await?
+        } else {
+            for _ in 0..1 + rng.below(600) {
+                model.change(any_page(&mut rng), &mut rng);
+            }
+            let bytes = version_1::file_of(&model, cipher, &mut rng);
+            device.grow(bytes.len() as u64).await?;
+            device.write_at(0, IoBuf::from_slice(&bytes)).await?;
+            device.flush().await?;
+            PageStore::open(device, STORE_ID, options).await?
+        };
+        let mut run = Self {
+            rng,
+            machine,
+            options,
+            store: store.into(),
+            bug,
+            model,
+            slow_read: None,
+            coverage: Coverage::default(),
+        };
+        run.store = run.open().await?.into();
+        run.check_pages().await?;
+        Ok(run)
+    }
+
+    async fn open(&self) -> Result<PageStore<Device>, StoreError> {
+        let device = Device(Rc::clone(&self.machine), self.machine.storage.open_pages(FILE).await?);
+        #[cfg_attr(not(feature = "planted-bugs"), expect(unused_mut, reason = "there is nothing to plant"))]
+        let mut store = PageStore::open(device, STORE_ID, self.options).await?;
+        #[cfg(feature = "planted-bugs")]
+        store.plant(self.bug);
+        store.find_free_space().await?;
+        Ok(store)
+    }
+
+    async fn step(&mut self, step: usize) -> Checked {
+        // The migration comes first, and is short.
+        self.strike(if step < 4 { 400 } else { 50 }).await?;
+        let (mut next, was_migrating) = (self.model.clone(), self.store.is_migrating());
+        let (done, killed) = match self.rng.below(10) {
+            0 | 1 => (self.store.sweep_some().await.map(drop), "killed while cleaning"),
+            2 => (self.store.punch_holes().await, "killed while punching"),
+            _ => (self.change(&mut next).await, "killed while merging"),
+        };
+        match done {
+            _ if self.machine.is_killed.take() => {
+                self.coverage.hit(if was_migrating { "killed while migrating" } else { killed });
+                (self.slow_read, self.store) = (None, self.open().await?.into());
+                if self.store.applied(SEGMENT) == next.applied {
+                    self.model = next;
+                }
+                self.check_pages().await?;
+            }
+            Ok(()) => self.model = next,
+            Err(StoreError::Full) => {
+                self.coverage.hit(if was_migrating { "full while migrating" } else { "disk full" });
+                self.check_space().await?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    async fn strike(&mut self, permille: u64) -> Checked {
+        let (machine, id) = (Rc::clone(&self.machine), any_page(&mut self.rng));
+        if self.rng.permille(permille) {
+            machine.kill_after.set(Some((self.rng.below(16), self.rng.next())));
+        }
+        if self.rng.permille(permille) {
+            machine
+                .storage
+                .set_capacity_bytes(Some(machine.storage.used_bytes() + self.rng.between(0, 100_000)));
+        } else if self.rng.permille(100) {
+            machine.storage.set_capacity_bytes(None);
+        }
+        if self.rng.permille(50) {
+            self.end_slow_read().await?;
+        }
+        if self.slow_read.is_none() && self.rng.permille(150) {
+            let blobs: Vec<_> = self.store.entry(id).await?.unwrap_or_default().blobs().collect();
+            if let Some(blob) = self.rng.pick(&blobs) {
+                machine.storage.damage(
+                    FILE,
+                    blob.offset + self.rng.below(usize::from(blob.len) - 7) as u64,
+                    b"it rots!",
+                );
+                self.model.rotten.insert(id);
+                self.coverage.hit("sector rotted");
+            }
+        } else if self.slow_read.is_none() && self.rng.permille(50) {
+            let (store, model) = (Rc::clone(&self.store), self.model.clone());
+            let mut read: SlowRead = Box::pin(async move { model.allows(id, &store.read(id).await) });
+            machine.holds_reads.set(true);
+            self.slow_read =
+                read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending().then_some(read);
+            machine.holds_reads.set(false);
+        }
+        Ok(())
+    }
+
+    async fn end_slow_read(&mut self) -> Checked {
+        let Some(read) = self.slow_read.take() else { return Ok(()) };
+        ensure(read.await, "a slow read is not as of its beginning")
+    }
+
+    async fn change(&mut self, next: &mut Model) -> Result<(), StoreError> {
+        let ids: BTreeSet<PageId> = (0..1 + self.rng.below(60)).map(|_| any_page(&mut self.rng)).collect();
+        let (kind, mut updates) = (self.rng.below(12), Vec::new());
+        for id in ids {
+            updates.push(match kind {
+                0 => next.discard(id),
+                1 => {
+                    next.discard(id);
+                    next.pages.remove(&id);
+                    PageUpdate::remove(id)
+                }
+                _ => self.merge(next, id).await?,
+            });
+        }
+        self.switch(&updates, next.applied).await
+    }
+
+    async fn merge(&mut self, next: &mut Model, id: PageId) -> Result<PageUpdate, StoreError> {
+        let records: Vec<u8> =
+            (0..1 + self.rng.below(2)).flat_map(|_| next.change(id, &mut self.rng)).collect();
+        let entry = self.store.entry(id).await?.unwrap_or_default();
+        match self.store.merge_delta(id, entry, &records).await {
+            Ok(Some(update)) => {
+                self.coverage.add("delta merged", entry.delta.is_some().into());
+                return Ok(update);
+            }
+            Ok(None) => {}
+            Err(StoreError::Rot(_)) if next.rotten.contains(&id) => {}
+            Err(error) => return Err(error),
+        }
+        next.rotten.remove(&id);
+        Ok(PageUpdate::image(&sealed(&next.pages[&id])))
+    }
+
+    async fn switch(&self, updates: &[PageUpdate], applied: Lsn) -> Result<(), StoreError> {
+        let mut staged = Staged::default();
+        self.store.stage_updates(&mut staged, updates).await?;
+        self.store.switch(staged, &[(SEGMENT, applied)]).await
+    }
+
+    async fn check_pages(&self) -> Checked {
+        ensure(self.store.applied(SEGMENT) == self.model.applied, "the applied LSN is wrong")?;
+        ensure(self.store.page_ids().await?.iter().eq(self.model.pages.keys()), "other pages are stored")?;
+        for id in self.model.pages.keys() {
+            ensure(self.model.allows(*id, &self.store.read(*id).await), "a page is not what was written")?;
+        }
+        Ok(())
+    }
+
+    /// What the store has counted along is what a walk of its index finds.
+    async fn check_space(&self) -> Checked {
+        let space = |store: &PageStore<Device>| (store.live_bytes(), store.counts());
+        ensure(
+            self.slow_read.is_some() || space(&self.store) == space(&self.open().await?),
+            "space is miscounted",
+        )
+    }
+
+    /// Ends with all pages discarded on a full disk, or with rot anywhere.
+    async fn finish(mut self) -> Checked<Coverage> {
+        let storage = self.machine.storage.clone();
+        self.machine.kill_after.set(None);
+        storage.set_capacity_bytes(None);
+        self.end_slow_read().await?;
+        self.store.sweep_some().await?;
+        self.check_space().await?;
+        self.check_pages().await?;
+        let ids: Vec<PageId> = self.model.pages.keys().copied().collect();
+        if self.rng.permille(300) {
+            return self.rot_anywhere(&ids).await;
+        }
+        self.switch(&[], self.model.applied).await?;
+        storage.set_capacity_bytes(Some(storage.used_bytes()));
+        let updates: Vec<_> = ids.into_iter().map(|id| self.model.discard(id)).collect();
+        self.switch(&updates, self.model.applied).await.map_err(|error| format!("discarding: {error}"))?;
+        for _ in 0..8 {
+            if self.store.is_sweeping() || self.store.wants_sweep(true) {
+                self.store.sweep_some().await?;
+            }
+            self.store.punch_holes().await?;
+        }
+        ensure(storage.used_bytes() <= EMPTY_BYTES, "space does not come back")?;
+        ensure(!self.store.wants_sweep(true), "the cleaner finds no end")?;
+        storage.kill(self.rng.next());
+        self.store = self.open().await?.into();
+        self.check_pages().await?;
+        Ok(self.coverage)
+    }
+
+    async fn rot_anywhere(mut self, ids: &[PageId]) -> Checked<Coverage> {
+        let len = self.machine.storage.open_pages(FILE).await?.len_bytes();
+        for _ in 0..200 {
+            self.machine.storage.damage(FILE, self.rng.between(20_000, len - 8), b"it rots!");
+        }
+        self.model.rotten.extend(ids);
+        match self.open().await {
+            Err(StoreError::Lost(_)) => self.coverage.hit("index rotted"),
+            store => {
+                self.store = store?.into();
+                self.store.sweep_some().await?;
+                self.check_pages().await?;
+            }
+        }
+        Ok(self.coverage)
+    }
+}
+
+/// Mostly neighbours; some across a leaf of version 1, and some so far away that the index grows by levels.
+fn any_page(rng: &mut Rng) -> PageId {
+    PageId::new(match rng.below(100) {
+        0 => 1 << rng.below(36),
+        1..40 => rng.between(900, 1200),
+        _ => rng.between(0, 100),
+    })
+}
+
+fn sealed(page: &Page) -> Page {
+    let mut sealed = page.clone();
+    sealed.seal(page.page_id());
+    sealed
+}
+
+fn ensure(holds: bool, otherwise: &str) -> Checked {
+    if holds { Ok(()) } else { Err(otherwise.into()) }
+}

@@ -1,0 +1,66 @@
+//! A page file whose machine can be killed before any operation.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::rc::Rc;
+use std::task::Poll;
+
+use redoubt_io::forgetting::{ForgettingPages, ForgettingStorage};
+use redoubt_io::{IoBuf, PageDevice};
+
+#[derive(Default)]
+pub struct Machine {
+    pub storage: ForgettingStorage,
+    /// The changes that are left before the kill, and its seed.
+    pub kill_after: Cell<Option<(usize, u64)>>,
+    pub is_killed: Cell<bool>,
+    /// Reads wait while this is set.
+    pub holds_reads: Cell<bool>,
+}
+
+pub struct Device(pub Rc<Machine>, pub ForgettingPages);
+
+impl Device {
+    fn changed(&self) -> &ForgettingPages {
+        match self.0.kill_after.take() {
+            Some((0, seed)) => {
+                self.0.storage.kill(seed);
+                self.0.is_killed.set(true);
+            }
+            later => self.0.kill_after.set(later.map(|(left, seed)| (left - 1, seed))),
+        }
+        &self.1
+    }
+}
+
+impl PageDevice for Device {
+    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.changed().write_at(offset, bytes).await
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        self.changed().flush().await
+    }
+
+    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        poll_fn(|_| if self.0.holds_reads.get() { Poll::Pending } else { Poll::Ready(()) }).await;
+        self.1.read_at(offset, len).await
+    }
+
+    async fn grow(&self, len_bytes: u64) -> io::Result<()> {
+        self.changed().grow(len_bytes).await
+    }
+
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.changed().punch_hole(offset, len).await
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.changed().fill_hole(offset, len).await
+    }
+
+    fn len_bytes(&self) -> u64 {
+        self.1.len_bytes()
+    }
+}
