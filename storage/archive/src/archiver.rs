@@ -252,6 +252,11 @@ impl Worker {
             if self.volume.ended().is_some() || matches!(stop, Some((Stop::Handover, _))) {
                 break;
             }
+            // Until the opening has its write quorum, another opener may void records below this VDL.
+            if self.volume.is_recovering() {
+                pause = LOOK / 10;
+                continue;
+            }
             self.status.lock().busy_since = Some(Instant::now());
             let turn = self.in_shift(&mut shift, |shift| match &stop {
                 Some((why, _)) => shift.finish(*why).map(|()| LOOK),

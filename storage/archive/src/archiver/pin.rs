@@ -17,6 +17,8 @@ use crate::claim;
 const LOOK: Duration = Duration::from_millis(200);
 /// Writes that stand still for so long may be waiting for room, if what is pinned could fill the log.
 const STALL: Duration = Duration::from_secs(1);
+/// After so long it lets go in any case: a node's log may be smaller than this writer's settings say.
+const LONG_STALL: Duration = Duration::from_secs(30);
 /// A record takes less than half of this: six copies of a page, each with a block of padding.
 const LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
@@ -69,13 +71,14 @@ fn hold(volume: &Volume, follower: &Follower, archived: &Weak<AtomicU64>, room: 
     while let Some(after) = archived.upgrade().map(|after| Lsn::new(after.load(Ordering::Relaxed)))
         && volume.ended().is_none()
     {
-        if volume.vdl() > vdl || volume.status().unacked_bytes == 0 {
+        if volume.vdl() > vdl || volume.status().unacked_bytes == 0 || volume.is_recovering() {
             (vdl, moved) = (volume.vdl(), Instant::now());
         }
         follower.forget(after);
         // A clone gives up its origin only when the floor has passed all its pages.
         let must_yield = follower.kept_bytes() >= room.limit_bytes
             || moved.elapsed() >= STALL && room.may_be_filled(after, vdl)
+            || moved.elapsed() >= LONG_STALL
             || follower.is_disk_short()
             || volume.origin_lsn().is_some();
         follower.hold_read_floor(if must_yield { Lsn::MAX } else { after });

@@ -288,7 +288,9 @@ impl<'a> Shift<'a> {
                 return Ok(false);
             }
         }
-        Ok(parent.possible_images().all(|images| self.folder.catalog.contains(&images)))
+        // The catalog has these names from the manifest, whether or not the objects are still there.
+        let listed = store.list_from(Kind::Images, parent.after)?;
+        Ok(parent.possible_images().all(|images| listed.contains(&images)))
     }
 
     /// A full base backup is the cure for what an incremental one cannot read. But a bucket may only be throttling.
