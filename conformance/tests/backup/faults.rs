@@ -156,3 +156,23 @@ fn a_stall_does_not_release_log_that_is_not_archived() {
     let floor = status(&home.0)["writer"]["read_floor"].as_u64().expect("an LSN");
     assert!(floor <= archived.parse().expect("an LSN"), "{floor} {archived}");
 }
+
+#[test]
+fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
+    let home = Home::new("early");
+    let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
+    server.psql("CREATE TABLE t AS SELECT 1 n; COMMIT; SELECT pg_switch_wal(); INSERT INTO t VALUES (2)");
+    let signal = |name| {
+        (1..=3).for_each(|n| redoubt_conformance::members::signal(&home.0, &format!("node-{n}"), name))
+    };
+    signal("-STOP");
+    kill_9(&home.0, "writer");
+    wait_until("the next one answers", || server.try_psql("SELECT 1").is_ok());
+    let switched = server.try_psql("SET statement_timeout = '1s'; SELECT pg_switch_wal()");
+    let archived = server.psql("SELECT archived_count FROM pg_stat_archiver");
+    signal("-CONT");
+    assert!(switched.is_err() && archived == "0", "{switched:?} {archived}");
+    server.psql("SELECT pg_switch_wal()");
+    assert_eq!(count(&home.0, "windows"), 1);
+    assert_eq!(ask_restored(&home.0, &[], "SELECT sum(n) FROM t"), "3");
+}
