@@ -50,7 +50,8 @@ fn tail_segments_lose_nothing() {
 
 #[test]
 fn growth_and_surveys_survive_a_failing_store() {
-    for seed in 0..400 {
+    // In 598 the store offers a repair the numbers of a new group.
+    for seed in (0..400).chain([598]) {
         assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
     }
 }

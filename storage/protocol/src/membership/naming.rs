@@ -82,7 +82,7 @@ impl MembershipCore {
         match (self.jobs.pop_front(), answer) {
             (Some(Job::Name(pg, next, stage)), answer) => self.go_on_naming(pg, next, stage, answer),
             // Growth may have been given the same ones meanwhile, by a store that went back.
-            (_, LayoutAnswer::Identities(identities)) if identities.start >= self.next_segment => {
+            (_, LayoutAnswer::Identities(identities)) if identities.start >= self.lowest_unreserved() => {
                 self.reserve_segments_below(identities.end);
                 self.identities = identities;
             }
@@ -158,6 +158,15 @@ impl MembershipCore {
         }
     }
 
+    /// The identities that the next tick may give to new segments.
+    pub fn identities(&self) -> Range<u64> {
+        self.identities.clone()
+    }
+
+    fn lowest_unreserved(&self) -> u64 {
+        if self.bugs.has(Planted::RepairReusesNumbers) { 0 } else { self.next_segment }
+    }
+
     /// The first of so many identities, or nothing until the store has given them.
     pub(super) fn take_identities(&mut self, count: u64) -> Option<u64> {
         let first = self.identities.start;
@@ -179,10 +188,9 @@ impl MembershipCore {
             let joining = self.changes.values().flat_map(|change| &change.swaps).map(|(_, member)| member);
             let highest =
                 groups.iter().flat_map(|group| group.members()).chain(joining).map(|m| m.segment.get()).max();
-            let reserved = if self.bugs.has(Planted::RepairReusesNumbers) { 0 } else { self.next_segment };
             self.request(LayoutRequest::TakeIdentities {
                 count,
-                at_least: highest.unwrap_or(0).saturating_add(1).max(reserved),
+                at_least: highest.unwrap_or(0).saturating_add(1).max(self.lowest_unreserved()),
             });
         }
     }

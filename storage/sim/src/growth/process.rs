@@ -221,15 +221,16 @@ impl World {
         }
         while let Some(request) = members.poll_request() {
             let answer = self.execute(request);
-            if let (LayoutAnswer::Identities(taken), Some(growth)) = (&answer, &process.growth) {
-                let is_reserving =
-                    process.is_asking || growth.known().next_segment > members.reserve_segments_below(0);
+            let reserved = members.reserve_segments_below(0);
+            members.on_answer(answer.clone());
+            // A store that went back may offer any numbers. What counts is those that the machine keeps.
+            if let (LayoutAnswer::Identities(_), Some(growth)) = (&answer, &process.growth) {
+                let is_reserving = process.is_asking || growth.known().next_segment > reserved;
                 ensure(
-                    is_reserving || taken.start >= growth.known().next_segment,
+                    is_reserving || members.identities().all(|kept| kept >= growth.known().next_segment),
                     "a repair takes the numbers of a new group",
                 )?;
             }
-            members.on_answer(answer.clone());
             if answer == LayoutAnswer::Failed {
                 break;
             }
