@@ -196,7 +196,7 @@ fn describe() {
     describe_gauge!("redoubt_data_failures_tolerated", "Further nodes that may be lost without losing data.");
     describe_gauge!("redoubt_configuration_differences", "Differences from the cluster at the last reload.");
     describe_gauge!("redoubt_vdl", "The durable end of the log (VDL), an LSN.");
-    describe_gauge!("redoubt_unacked_bytes", "Bytes of redo that no write quorum has acknowledged.");
+    describe_gauge!("redoubt_unacked_bytes", "Bytes of redo above the volume durable LSN.");
     describe_gauge!("redoubt_quorum_lag_records", "Records a node's segment is behind its group's quorum.");
     describe_gauge!("redoubt_segment_ready", "Whether a node's segment takes records: 1 or 0.");
 }

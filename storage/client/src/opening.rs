@@ -48,7 +48,7 @@ pub struct VolumeShape {
 /// How a volume is written.
 #[derive(Clone, Copy, Debug)]
 pub struct WriterOptions {
-    /// The cap on bytes that no write quorum has acknowledged.
+    /// The cap on bytes of records above VDL.
     pub max_unacked_bytes: u64,
     /// How many bytes that a write quorum holds are kept for slower segments.
     pub max_straggler_bytes: u64,

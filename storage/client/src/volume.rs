@@ -385,7 +385,7 @@ pub struct VolumeStatus {
     pub next_lsn: Lsn,
     /// The lowest read point that may still be asked for.
     pub read_floor: Lsn,
-    /// Bytes of records that no write quorum has acknowledged.
+    /// Bytes of records above VDL.
     pub unacked_bytes: u64,
     /// Bytes of changes appended since the volume was opened: what each copy's records hold.
     pub redo_bytes: u64,

@@ -63,7 +63,8 @@ pub struct WriterStart {
     pub groups: Vec<GroupStart>,
     /// LSNs that may be allocated above the base; the volume's own, see `LSN_ALLOCATION_LIMIT`.
     pub allocation_limit: u64,
-    /// The cap on bytes that no write quorum has acknowledged; at least `MIN_UNACKED_BYTES`.
+    /// The cap on bytes of records above VDL; at least `MIN_UNACKED_BYTES`. No node can free them, so logs must hold
+    /// as many and still have room for a recovery's copies.
     pub max_unacked_bytes: u64,
     /// How many bytes that a write quorum already holds are kept for slower segments.
     pub max_straggler_bytes: u64,
@@ -135,6 +136,7 @@ struct Run {
     group: u32,
     first: Lsn,
     last: Lsn,
+    bytes: u64,
     ends_mtr: bool,
 }
 
@@ -215,7 +217,7 @@ impl WriterCore {
     }
 
     /// Asks for leave to append up to this many records with up to this many bytes of operations. Nothing
-    /// when too many LSNs or bytes are above what is durable: ask again when VDL or an acknowledgement has
+    /// when too many LSNs or bytes are above what is durable: ask again when VDL has
     /// moved. This is where back-pressure is felt.
     pub fn reserve(&mut self, records: u32, ops_bytes: u64) -> Option<Budget> {
         let (records, headers) = (u64::from(records), u64::from(records) * MAX_RECORD_HEADER_BYTES as u64);
@@ -291,19 +293,21 @@ impl WriterCore {
         group.push(&header, record.ops);
         self.last = self.next;
         self.next = self.next.next();
-        self.push_run(pg.get(), is_last);
-        encoded_len(&header, record.ops.len()) as u64
+        let bytes = encoded_len(&header, record.ops.len()) as u64;
+        self.push_run(pg.get(), bytes, is_last);
+        bytes
     }
 
     /// Extends the newest run by the last record, or begins one.
-    fn push_run(&mut self, group: u32, ends_mtr: bool) {
+    fn push_run(&mut self, group: u32, bytes: u64, ends_mtr: bool) {
         let lsn = self.last;
         match self.runs.back_mut() {
             Some(run) if run.group == group && !run.ends_mtr => {
                 run.last = lsn;
+                run.bytes += bytes;
                 run.ends_mtr = ends_mtr;
             }
-            _ => self.runs.push_back(Run { group, first: lsn, last: lsn, ends_mtr }),
+            _ => self.runs.push_back(Run { group, first: lsn, last: lsn, bytes, ends_mtr }),
         }
     }
 
@@ -330,6 +334,7 @@ impl WriterCore {
             let Some(run) = self.runs.pop_front() else { break };
             self.groups[run.group as usize].set_tail(run.last);
             self.vdl = run.last;
+            self.unacked_bytes -= run.bytes;
         }
         if self.bugs.has(Planted::VdlIgnoresCpl) {
             self.vdl = self.vcl;
@@ -434,9 +439,10 @@ impl WriterCore {
         }
         // An SCL that is no news may still raise PGCL: the quorum may have changed.
         group.take_scl(from.segment, scl);
-        let Some(acked_bytes) = group.raise_pgcl(self.bugs) else { return WriterEvent::Nothing };
+        if !group.raise_pgcl(self.bugs) {
+            return WriterEvent::Nothing;
+        }
         group.release_stragglers(self.max_straggler_bytes);
-        self.unacked_bytes -= acked_bytes;
         let advanced = self.advance();
         self.check_order();
         if advanced { WriterEvent::VdlAdvanced } else { WriterEvent::Nothing }
@@ -487,8 +493,7 @@ impl WriterCore {
         };
         let woken = group.is_up_to_date(written.from, written.membership_epoch);
         // A change of membership that just took effect may have moved PGCL.
-        let acked_bytes = group.raise_pgcl(self.bugs).unwrap_or(0);
-        self.unacked_bytes -= acked_bytes;
+        group.raise_pgcl(self.bugs);
         if self.advance() { WriterEvent::VdlAdvanced } else { woken }
     }
 

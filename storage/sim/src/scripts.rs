@@ -217,8 +217,8 @@ impl World {
         assert!(has_begun(self), "the lost segment is not replaced");
         self.places[paused].is_paused = false;
         self.run_host(paused);
-        // VDL stands still. Small logs must keep room for the recovery's copies: see "What is not modelled" in the README.
-        self.go_on_for(if self.plan.is_tight { 120_000 } else { 300_000 });
+        // VDL stands still. The other groups must not fill small logs, or the recovery has no room for its copies.
+        self.go_on_for(300_000);
         let next = Party::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block();
         self.cut(hidden, &AHEAD, &[next]);

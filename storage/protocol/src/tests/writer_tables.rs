@@ -214,7 +214,7 @@ fn unacknowledged_bytes_are_limited() {
     assert!(!core.can_allocate(1, MIN_UNACKED_BYTES - unacked + 1));
     (1..=12).for_each(|s| _ = appends(&mut core, s));
     acks(&mut core, 1..=4, 51);
-    assert!(core.unacked_bytes() < unacked);
+    assert_eq!(core.unacked_bytes(), unacked, "they count until VDL has passed them");
     acks(&mut core, 7..=10, 52);
     assert_eq!(core.unacked_bytes(), 0);
 }

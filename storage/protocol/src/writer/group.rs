@@ -223,8 +223,8 @@ impl Group {
         }
     }
 
-    /// Recomputes PGCL. Returns how many bytes it newly covers, or nothing when it did not move.
-    pub(super) fn raise_pgcl(&mut self, bugs: Bugs) -> Option<u64> {
+    /// Recomputes PGCL. Returns whether it moved.
+    pub(super) fn raise_pgcl(&mut self, bugs: Bugs) -> bool {
         let links = &self.links;
         let scl = |s: SegmentId| links.iter().find(|l| l.segment == s).map_or(Lsn::ZERO, |l| l.scl);
         let mut reached = self.membership.write().reached(scl);
@@ -236,20 +236,18 @@ impl Group {
             reached = self.membership.read().reached(scl);
         }
         if reached <= self.pgcl {
-            return None;
+            return false;
         }
         self.pgcl = reached;
         self.links.iter_mut().for_each(|l| l.leads = l.scl >= reached);
-        let mut bytes = 0;
         while let Some(batch) = self.kept.get(self.covered) {
             if batch.summary().last() > reached {
                 break;
             }
-            bytes += batch.bytes().len() as u64;
+            self.covered_bytes += batch.bytes().len() as u64;
             self.covered += 1;
         }
-        self.covered_bytes += bytes;
-        Some(bytes)
+        true
     }
 
     /// Drops batches that a write quorum holds and that no connected segment still has to be sent, or that

@@ -57,7 +57,7 @@ impl WriterCore {
         self.vdl.max(self.history.end())
     }
 
-    /// Bytes that no write quorum has acknowledged.
+    /// Bytes of the records above VDL, including those that their own group has acknowledged.
     pub fn unacked_bytes(&self) -> u64 {
         self.unacked_bytes
     }
