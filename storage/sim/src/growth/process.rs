@@ -324,6 +324,11 @@ impl World {
                     counters.volume_epoch <= writer.volume_epoch(),
                     "a deposed writer changes the volume's record",
                 )?;
+                ensure(
+                    counters.volume_epoch == writer.volume_epoch()
+                        && counters.groups as usize >= writer.group_count(),
+                    "growth builds on a record that has gone back",
+                )?;
                 store.compare_and_set(now, tag, VOLUME_KEY, process.volume_revision, Value::Volume(counters));
             }
             GrowthStep::WriteGroup(group) => {
