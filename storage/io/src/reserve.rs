@@ -28,7 +28,8 @@ impl DiskReserve {
 
     /// Lets files grow into it for some time.
     pub fn open_for(&self, time: Duration) {
-        *OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + time);
+        let mut until = OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
+        *until = (*until).max(Some(Instant::now() + time));
     }
 }
 

@@ -109,9 +109,13 @@ impl<S: Storage> Shard<S> {
     /// A discard says all about its page, so the stores get it as soon as images may go that far.
     async fn store_discards(&self) -> Result<(), ShardError> {
         self.collect_discards();
+        // What comes meanwhile lets the background's other work go first.
+        let mut left: usize = self.reclaim.discards.borrow().values().map(VecDeque::len).sum();
         while !self.closed.get()
+            && left > 0
             && let Some((pg, pages)) = self.next_discards()
         {
+            left = left.saturating_sub(pages.len());
             let mut is_stored = true;
             for (slot, store) in self.whole_stores() {
                 let mut stored = self.discard_in(&store, pg, &pages).await;
