@@ -146,7 +146,7 @@ fn a_flood_of_silent_connections_keeps_nobody_out() {
         let messages = client.until_closed();
         assert!(messages.is_empty(), "a client that never spoke is told nothing: {messages:?}");
     }
-    let grown = peak_bytes(&server) - before;
+    let grown = peak_bytes(&server).saturating_sub(before);
     assert!(grown < 64 * MIB, "the flood took {grown} bytes");
     check_all_gone(&server);
 }
@@ -204,7 +204,7 @@ fn garbage_inside_a_session_ends_only_that_session() {
         client.finish();
         client.until_closed();
     }
-    let grown = peak_bytes(&server) - before;
+    let grown = peak_bytes(&server).saturating_sub(before);
     assert!(grown < 64 * MIB, "garbage took {grown} bytes");
     check_all_gone(&server);
 }
@@ -364,7 +364,7 @@ fn a_value_of_100_mb_goes_both_ways() {
         assert!(only_value(&answer) == value, "type {type_oid}, format {format}");
     }
     check_serves(&server);
-    let grown = peak_bytes(&server) - before;
+    let grown = peak_bytes(&server).saturating_sub(before);
     eprintln!("a value of {BYTES} bytes took {grown} bytes of memory");
     assert!(grown < 12 * BYTES as u64, "{grown} bytes");
 }
