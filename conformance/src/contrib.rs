@@ -11,20 +11,25 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Not `postgres_fdw`: PostgreSQL itself fails that suite in this harness.
-const EXTENSIONS: [&str; 15] = [
+const EXTENSIONS: &[&str] = &[
+    "bloom",
     "btree_gin",
     "btree_gist",
     "citext",
+    "cube",
+    "earthdistance",
     "file_fdw",
     "fuzzystrmatch",
     "hstore",
     "intarray",
+    "isn",
     "ltree",
     "pg_stat_statements",
     "pg_trgm",
     "pgcrypto",
     "plpgsql",
     "tablefunc",
+    "tsm_system_rows",
     "unaccent",
     "uuid-ossp",
 ];
@@ -44,7 +49,7 @@ impl Contrib {
             let makefile = read(&directory(suite, name).join("Makefile"))?;
             Ok(Contrib { name, files: listed_files(&makefile) })
         };
-        EXTENSIONS.into_iter().map(of).collect()
+        EXTENSIONS.iter().copied().map(of).collect()
     }
 
     /// Runs it on a new Redoubt. Also returns the differences that pg_regress has found.

@@ -4,17 +4,18 @@ use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use std::process::Command;
 
 const INSTALL_ALL: &str = "DO $$ DECLARE e name; BEGIN FOR e IN SELECT name FROM pg_available_extensions LOOP
-    EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I', e); END LOOP; END $$";
+    EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I CASCADE', e); END LOOP; END $$";
 
 const SCHEMA: &str = "
     CREATE TABLE t (id uuid DEFAULT uuid_generate_v4(), name citext UNIQUE, facts hstore, path ltree, pattern lquery,
-        words ltxtquery, v vector(2), EXCLUDE USING gist (id WITH =));
+        words ltxtquery, v vector(2), h halfvec(2), s sparsevec(9), c cube, e earth, EXCLUDE USING gist (id WITH =));
     CREATE INDEX ON t USING gin (id, facts, name gin_trgm_ops);
     CREATE INDEX ON t USING gist (path);
     CREATE INDEX ON t USING hnsw (v vector_cosine_ops);
     CREATE VIEW found AS SELECT name, v FROM t WHERE name = 'änn' AND facts ? 'a' AND path <@ 'top';
     GRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO pg_monitor;
-    INSERT INTO t VALUES (DEFAULT, 'Änn', 'a=>NULL, b=>ü', 'top.x', '*.x@', 'a & !b', '[-0,1.5]')";
+    INSERT INTO t VALUES (DEFAULT, 'Änn', 'a=>NULL, b=>ü', 'top.x', '*.x@', 'a & !b', '[-0,1.5]',
+        '[-0,0.1]', '{2:-1,9:0.5}/9', '(3,-0),(1,2)', ll_to_earth(1, 2))";
 
 fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("the client is installed");
@@ -152,11 +153,10 @@ fn what_is_not_built_says_so() {
             scope.spawn(|| server.psql(INSTALL_ALL));
         }
     });
-    server.psql("CREATE TABLE t (v vector(2), s text); DROP EXTENSION citext");
+    server.psql("DROP EXTENSION citext");
     for (statement, named) in [
         ("CREATE EXTENSION postgis", "postgis"),
         ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
-        ("ALTER TABLE t ADD h halfvec(3)", "halfvec"),
         ("SELECT digest('a', 'sha3-256')", "sha3-256"),
     ] {
         let output = server.psql_command().args(["-v", "VERBOSITY=verbose", "-c", statement]).output();

@@ -30,12 +30,12 @@ pub struct Nearest {
     method: NearestMethod,
     class: &'static VectorClass,
     /// Vectors of graph nodes, which never change.
-    nodes: FxHashMap<u64, Arc<[f32]>>,
+    nodes: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
     /// As of the last change of the graph through this handle.
     doomed: Arc<hnsw::Doomed>,
     /// The centres of the lists, once read.
-    centres: Option<Vec<Vec<f32>>>,
+    centres: Option<Vec<Vec<u8>>>,
 }
 
 /// A distance in the order of `float8`.
@@ -44,7 +44,7 @@ struct Distance(i64);
 
 impl Distance {
     /// Everything is equally far from NULL, which is an empty `query` here.
-    fn between(class: &VectorClass, vector: &[f32], query: &[f32]) -> PgResult<Distance> {
+    fn between(class: &VectorClass, vector: &[u8], query: &[u8]) -> PgResult<Distance> {
         let distance = if query.is_empty() { f64::NAN } else { (class.distance)(query, vector)? };
         let size = distance.abs().to_bits().cast_signed();
         Ok(Distance(if distance < 0.0 { -size } else { size }))
@@ -73,13 +73,14 @@ impl Nearest {
     /// Appends a value's key. False if it has no distance to anything, and so no entry.
     ///
     /// # Errors
-    /// `XX000` for a value of another type.
+    /// `XX000` for a value of another type, `54000` for one that is too large.
     pub fn key(class: &VectorClass, value: &Datum, out: &mut Vec<u8>) -> PgResult<bool> {
         if value.is_null() {
             return Ok(false);
         }
-        let vector = (class.numbers)(value)?;
-        out.extend(bytes_of(&vector));
+        let vector = (class.format.encode)(value)?;
+        (class.format.check_size)(&vector)?;
+        out.extend_from_slice(&vector);
         Ok(!(class.distance)(&vector, &vector)?.is_nan())
     }
 
@@ -110,7 +111,7 @@ impl Nearest {
     fn read_vectors(
         &self,
         prefix: &[u8],
-        mut each: impl FnMut(&[u8], Tid, &[f32]) -> PgResult<()>,
+        mut each: impl FnMut(&[u8], Tid, &[u8]) -> PgResult<()>,
     ) -> PgResult<()> {
         let (mut scan, mut current, mut pieces, mut vector) = (self.scan(prefix), Vec::new(), 0, Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
@@ -121,7 +122,7 @@ impl Nearest {
                 vector.clear();
                 pieces = 0;
             }
-            vector.extend(numbers_of(entry.payload));
+            vector.extend_from_slice(entry.payload);
             pieces += 1;
             if pieces == usize::from(*count) {
                 each(name, entry.tid, &vector)?;
@@ -134,7 +135,7 @@ impl Nearest {
 /// Rows by ascending distance from a value. Some may be missed; none comes twice or out of order.
 pub struct NearestSearch {
     index: Nearest,
-    query: Vec<f32>,
+    query: Vec<u8>,
     /// Candidates of a graph, or lists, in the next round.
     width: usize,
     max_width: usize,
@@ -172,7 +173,7 @@ impl NearestSearch {
     /// # Errors
     /// `XX000` for a value of another type.
     pub fn new(index: Nearest, value: &Datum, width: usize, max_width: usize) -> PgResult<Self> {
-        let query = if value.is_null() { Vec::new() } else { (index.class.numbers)(value)? };
+        let query = if value.is_null() { Vec::new() } else { (index.class.format.encode)(value)? };
         let round = Round { delivered: None, limit: width.max(ROUND_ROWS.0), rows: Vec::new() };
         Ok(NearestSearch {
             index,
@@ -210,14 +211,6 @@ impl NearestSearch {
 fn pieces_of<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
     let count = bytes.len().div_ceil(PIECE_BYTES) as u8;
     (1..=count).map(move |number| [name, &[number, count]].concat()).zip(bytes.chunks(PIECE_BYTES))
-}
-
-fn numbers_of(bytes: &[u8]) -> impl Iterator<Item = f32> {
-    bytes.as_chunks().0.iter().map(|number| f32::from_le_bytes(*number))
-}
-
-fn bytes_of(vector: &[f32]) -> impl Iterator<Item = u8> {
-    vector.iter().flat_map(|number| number.to_le_bytes())
 }
 
 fn damaged() -> PgError {

@@ -182,17 +182,19 @@ pub struct RangeTblEntry {
 pub struct TableSample {
     /// How rows are chosen.
     pub method: SampleMethod,
-    /// The percentage, `float4`; with REPEATABLE the seed, `float8`.
+    /// The percentage, `float4`, or the number of rows, `int8`; with REPEATABLE the seed, `float8`.
     pub args: Vec<Expr>,
 }
 
-/// PostgreSQL's own sampling methods.
+/// The sampling methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SampleMethod {
     /// Row by row.
     Bernoulli,
     /// Block by block.
     System,
+    /// Block by block, up to a number of rows. It has the OID of its extension's handler function.
+    SystemRows(Oid),
 }
 
 impl SampleMethod {
@@ -201,6 +203,7 @@ impl SampleMethod {
         match self {
             SampleMethod::Bernoulli => "bernoulli",
             SampleMethod::System => "system",
+            SampleMethod::SystemRows(_) => "system_rows",
         }
     }
 }

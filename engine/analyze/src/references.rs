@@ -83,6 +83,11 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
                         .filter_map(|(field, _)| field),
                 );
             }
+            if let Some(crate::query::SampleMethod::SystemRows(handler)) =
+                entry.sample.as_ref().map(|sample| sample.method)
+            {
+                found.push(ObjectAddress::new(class::PROC, handler));
+            }
             if entry.perms_relid == 0 {
                 continue;
             }

@@ -24,21 +24,40 @@ impl Analyzer<'_> {
         let method = match &**name {
             "bernoulli" if in_catalog => SampleMethod::Bernoulli,
             "system" if in_catalog => SampleMethod::System,
-            _ => {
-                let message = format!("tablesample method {name} does not exist");
-                return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(raw.method.pos())));
-            }
+            _ => self.installed_sample_method(&raw.method)?,
         };
-        let [percent] = raw.args.as_slice() else {
+        let [size] = raw.args.as_slice() else {
             let message =
                 format!("tablesample method {} requires 1 argument, not {}", method.name(), raw.args.len());
             return Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message).at(Some(raw.pos)));
         };
-        let mut args = vec![self.sample_argument(percent, types::FLOAT4, "TABLESAMPLE")?];
+        let counts_rows = matches!(method, SampleMethod::SystemRows(_));
+        let size_type = if counts_rows { types::INT8 } else { types::FLOAT4 };
+        let mut args = vec![self.sample_argument(size, size_type, "TABLESAMPLE")?];
         if let Some(seed) = &raw.repeatable {
+            if counts_rows {
+                let message = format!("tablesample method {name} does not support REPEATABLE");
+                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(raw.method.pos())));
+            }
             args.push(self.sample_argument(seed, types::FLOAT8, "REPEATABLE")?);
         }
         Ok(TableSample { method, args })
+    }
+
+    /// An extension's method has the name of its handler function.
+    fn installed_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
+        let path = match name.schema() {
+            Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
+            None => self.path.to_vec(),
+        };
+        let named = self.catalog.procs_by_name(&name.last().name)?;
+        let handler = named.iter().find(|row| {
+            path.contains(&row.pronamespace) && &*row.prosrc == "tsm_system_rows:system_rows(internal)"
+        });
+        handler.map(|row| SampleMethod::SystemRows(row.oid)).ok_or_else(|| {
+            let message = format!("tablesample method {} does not exist", name.last().name);
+            PgError::new(code::UNDEFINED_OBJECT, message).at(Some(name.pos()))
+        })
     }
 
     fn sample_argument(&mut self, raw: &ast::Expr, type_oid: u32, construct: &str) -> PgResult<Expr> {

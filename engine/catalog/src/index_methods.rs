@@ -60,6 +60,7 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
     },
     IndexMethod { oid: HNSW, can_order_by_operator: true, gives_rows: true, ..NOTHING },
     IndexMethod { oid: IVFFLAT, can_order_by_operator: true, gives_rows: true, ..NOTHING },
+    IndexMethod { oid: BLOOM, can_have_columns: true, ..NOTHING },
     IndexMethod { oid: GIN, can_have_columns: true, ..NOTHING },
     IndexMethod { oid: BRIN, can_have_columns: true, searches_nulls: true, ..NOTHING },
     IndexMethod {
@@ -80,6 +81,8 @@ pub const BRIN: Oid = 3580;
 pub const HNSW: Oid = 16001;
 /// The same for IVFFlat.
 pub const IVFFLAT: Oid = 16002;
+/// The same for the method of the extension `bloom`.
+pub const BLOOM: Oid = 16003;
 
 const NOTHING: IndexMethod = IndexMethod {
     oid: 0,
@@ -109,7 +112,7 @@ impl IndexMethod {
     /// How its entries lie on pages; none if no index can be made with it yet.
     pub fn kind(&self) -> Option<IndexKind> {
         match Self::behind(self.oid) {
-            BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT => Some(IndexKind::BTree),
+            BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT | BLOOM => Some(IndexKind::BTree),
             // See docs/decisions/0013-sp-gist-indexes.md.
             GIST | SPGIST => Some(IndexKind::Gist),
             _ => None,

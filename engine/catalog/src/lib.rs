@@ -48,7 +48,7 @@ mod view;
 pub use bootstrap::{CATALOG_VERSION, bootstrap};
 pub use cache::{Key, Pending};
 pub use database_storage::{copy_database, database_pages, drop_database_storage, is_empty_database};
-pub use index_methods::{BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
+pub use index_methods::{BLOOM, BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
 pub use memory::MemoryCatalog;
 pub use nodes::{POSTGRES, TEMPLATE0, TEMPLATE1};
 pub use pages::PageStore;

@@ -49,6 +49,9 @@ pub fn encode_key<'v>(
     match &index.form {
         IndexForm::Searched(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
         IndexForm::Inverted(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
+        IndexForm::Bloom(layout) => {
+            return crate::bloom::key(index, layout, env, values, out).map(|()| Some(false));
+        }
         IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Summarized(_) | IndexForm::Nearest { .. } => {}
     }
     for (at, (column, value)) in index.columns[..index.key_columns].iter().zip(values).enumerate() {

@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod bitmap;
+mod bloom;
 mod brin_key;
 mod constraints;
 mod context;

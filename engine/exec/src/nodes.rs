@@ -21,6 +21,7 @@ pub(crate) mod project_set;
 pub(crate) mod recursive_union;
 pub(crate) mod result;
 mod sample;
+mod sample_rows;
 pub(crate) mod seq_scan;
 pub(crate) mod set_operation;
 pub(crate) mod sort;

@@ -17,21 +17,36 @@ pub(crate) const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 
 #[derive(Default)]
 pub(crate) struct Definition {
+    /// The extensions whose objects it uses.
+    pub requires: &'static [&'static str],
+    /// Whether a release has installed this version with fewer functions and operator classes.
+    pub has_grown: bool,
     pub types: Vec<BaseType>,
+    pub domains: Vec<Domain>,
+    /// Assignment casts that keep the value as it is: source and target.
+    pub binary_casts: Vec<(&'static str, &'static str)>,
     /// Composite types: names and columns.
     pub composites: Vec<(String, Vec<Argument>)>,
     pub functions: Vec<Function>,
     pub classes: Vec<OperatorClass>,
     /// Text search templates, each with a dictionary of its name: that name, and the dictionary's options.
     pub dictionaries: Vec<(&'static str, &'static str)>,
-    /// Index access methods, under the OIDs that the engine knows them by.
-    pub access_methods: Vec<(&'static str, Oid)>,
+    /// Index access methods: name, the OID that the engine knows it by, handler function.
+    pub access_methods: Vec<(&'static str, Oid, &'static str)>,
 }
 
 pub(crate) struct BaseType {
     pub name: &'static str,
     /// Of the string category, and collatable.
     pub is_string: bool,
+    pub comment: Option<&'static str>,
+}
+
+pub(crate) struct Domain {
+    pub name: &'static str,
+    pub base: &'static str,
+    /// Names, and conditions in SQL as for [`Definition::sql_function`].
+    pub checks: &'static [(&'static str, &'static str)],
 }
 
 pub(crate) struct Argument {
@@ -48,6 +63,10 @@ pub(crate) struct Function {
     pub returns_set: bool,
     /// None for an aggregate, and where the session has the code.
     pub code: Option<Code>,
+    /// The expression that it returns, if it is written in SQL.
+    pub body: Option<&'static str>,
+    /// Ends its symbol, where databases that have not updated the extension must not get the new code.
+    pub revision: &'static str,
     pub volatility: char,
     pub strict: bool,
     pub operators: Vec<Operator>,
@@ -77,9 +96,11 @@ pub(crate) struct Aggregate {
     pub initial: Option<&'static str>,
 }
 
-/// An operator class, alone in a family of its name.
+/// An operator class.
 pub(crate) struct OperatorClass {
     pub name: String,
+    /// Its family, unless it is alone in one of its own name.
+    pub family: Option<&'static str>,
     pub method: Oid,
     pub type_name: &'static str,
     /// The left operand of its operators.
@@ -95,6 +116,12 @@ impl Definition {
     /// A function: immutable and strict, unless the caller goes on to say otherwise.
     pub(crate) fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
         self.declare(signature, Some(Code::Scalar(code)))
+    }
+
+    /// A function that returns an SQL expression, in which `@name` is the schema of the extension `name`. The arguments of its
+    /// calls must have exactly the declared types, so that nobody's overload in such a schema fits better.
+    pub(crate) fn sql_function(&mut self, signature: &str, body: &'static str) {
+        self.declare(signature, None).body = Some(body);
     }
 
     pub(crate) fn set_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
@@ -122,6 +149,8 @@ impl Definition {
             result: result.trim_start_matches("setof ").into(),
             returns_set: result.starts_with("setof "),
             code,
+            body: None,
+            revision: "",
             volatility: 'i',
             strict: true,
             operators: Vec::new(),
@@ -135,18 +164,24 @@ impl Definition {
     /// A base type with its four I/O functions. A function `NAME_typmod_in` gives it a modifier.
     pub(crate) fn base_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         let name = code.name;
-        let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
-        self.declare(&format!("{name}_in(cstring) {name}"), Some(Code::Input(input, code)));
-        let output: ScalarFn =
-            scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
-        self.function(&format!("{name}_out({name}) cstring"), output);
         self.not_built(&format!("{name}_recv(internal) {name}"));
         self.function(&format!("{name}_send({name}) bytea"), |ctx, args| {
             let mut out = Vec::new();
             io::send(arg(args, 0)?, ctx.arg_type(0)?, ctx.env, &mut out)?;
             Ok(Datum::Bytea(out.into()))
         });
-        self.types.push_mut(BaseType { name, is_string: false })
+        self.text_only_type(code)
+    }
+
+    /// A base type without a binary format.
+    pub(crate) fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
+        let name = code.name;
+        let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
+        self.declare(&format!("{name}_in(cstring) {name}"), Some(Code::Input(input, code)));
+        let output: ScalarFn =
+            scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
+        self.function(&format!("{name}_out({name}) cstring"), output);
+        self.types.push_mut(BaseType { name, is_string: false, comment: None })
     }
 
     pub(crate) fn composite(&mut self, name: String, columns: &str) {
@@ -227,6 +262,7 @@ impl Definition {
         let (name, operators) = (name.into(), Vec::new());
         self.classes.push_mut(OperatorClass {
             name,
+            family: None,
             method,
             type_name,
             left: type_name,
@@ -244,7 +280,13 @@ impl Function {
 
     /// Its `pg_proc.prosrc`. Databases keep it, so a released signature must stay declared.
     pub(crate) fn symbol(&self, extension: &Extension) -> String {
-        format!("{}:{}({})", extension.name, self.name, Vec::from_iter(self.inputs()).join(","))
+        format!(
+            "{}:{}({}){}",
+            extension.name,
+            self.name,
+            Vec::from_iter(self.inputs()).join(","),
+            self.revision
+        )
     }
 
     pub(crate) fn stable(&mut self) -> &mut Self {

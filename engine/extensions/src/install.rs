@@ -3,8 +3,10 @@
 //! No SQL runs and no name is looked up along a search path, so whoever installs a trusted extension has no way to get
 //! objects of their own into it.
 
+mod domains;
 mod functions;
 mod operators;
+mod update;
 
 use crate::Extension;
 use crate::definition::{Argument, BaseType, Definition};
@@ -37,6 +39,8 @@ struct Installer<'a> {
     owner: Oid,
     /// The functions made so far; of several with one name, the last.
     functions: FxHashMap<&'a str, Oid>,
+    /// The operator families made so far, by method and name.
+    families: FxHashMap<(Oid, String), Oid>,
 }
 
 impl Extension {
@@ -60,15 +64,30 @@ impl Extension {
         ddl.create_object(&row, oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
         let address = ObjectAddress::new(class::EXTENSION, oid);
         ddl.set_comment(address, Some(self.comment))?;
-        let (definition, functions) = (&self.definition(), FxHashMap::default());
-        Installer { ddl, extension: self, definition, address, schema, owner: objects_owner, functions }.run()
+        Installer::new(ddl, self, &self.definition(), &row, objects_owner).run()
     }
 }
 
-impl Installer<'_> {
+impl<'a> Installer<'a> {
+    fn new(
+        ddl: Ddl<'a>,
+        extension: &'a Extension,
+        definition: &'a Definition,
+        row: &PgExtension,
+        owner: Oid,
+    ) -> Self {
+        let (address, schema) = (ObjectAddress::new(class::EXTENSION, row.oid), row.extnamespace);
+        let (functions, families) = Default::default();
+        Installer { ddl, extension, definition, address, schema, owner, functions, families }
+    }
+
     fn run(&mut self) -> PgResult<()> {
         let definition = self.definition;
         definition.types.iter().try_for_each(|base| self.base_type(base))?;
+        definition.domains.iter().try_for_each(|domain| self.domain(domain))?;
+        for (source, target) in &definition.binary_casts {
+            self.cast(self.type_oid(source)?, self.type_oid(target)?, 0, 'a')?;
+        }
         for (name, columns) in &definition.composites {
             self.ddl.create_relation(&self.relation('c', name, columns)?)?;
             self.add_member(class::TYPE, self.type_oid(name)?)?;
@@ -79,8 +98,8 @@ impl Installer<'_> {
             }
         }
         definition.dictionaries.iter().try_for_each(|(name, options)| self.dictionary(name, options))?;
-        for &(name, oid) in &definition.access_methods {
-            let amhandler = self.functions[&*format!("{name}handler")];
+        for &(name, oid, handler) in &definition.access_methods {
+            let amhandler = self.functions[handler];
             let ties =
                 ObjectTies { needs: &[ObjectAddress::new(class::PROC, amhandler)], ..ObjectTies::default() };
             self.ddl.create_object(&PgAm { oid, amname: name.into(), amhandler, amtype: 'i' }, oid, &ties)?;
@@ -108,11 +127,36 @@ impl Installer<'_> {
         ObjectTies { namespace: self.schema, owner: self.owner, needs, ..ObjectTies::default() }
     }
 
-    /// A built-in type, or one of the extension's own.
+    /// The schema of this extension, or of one that it requires.
+    fn schema_of(&self, extension: &str) -> PgResult<Oid> {
+        let found = self.ddl.view().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == extension);
+        found
+            .map(|row| row.extnamespace)
+            .ok_or_else(|| PgError::internal(format!("extension {extension} is missing")))
+    }
+
+    /// SQL of the definition, with schemas in place of `@extension`.
+    fn qualified(&self, sql: &str) -> PgResult<String> {
+        let mut parts = sql.split('@');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (extension, rest) = part.split_once('.').expect("a name follows a schema");
+            let (name, rest) =
+                rest.split_at(rest.find(|c: char| c != '_' && !c.is_alphanumeric()).unwrap_or(rest.len()));
+            text += &self.ddl.view().quote_in_schema(Some(self.schema_of(extension)?), name)?;
+            text += rest;
+        }
+        Ok(text)
+    }
+
+    /// A built-in type, one of the extension's own, or that which a required extension is named after.
     fn type_oid(&self, name: &str) -> PgResult<Oid> {
         let found = match (name.strip_suffix("[]"), builtin_type_by_name(name)) {
             (Some(element), _) => self.ddl.view().array_type(self.type_oid(element)?)?,
             (None, Some(builtin)) => Some(builtin.oid),
+            (None, None) if self.definition.requires.contains(&name) => {
+                self.ddl.view().type_by_name(self.schema_of(name)?, name)?.map(|found| found.oid)
+            }
             (None, None) => self.ddl.view().type_by_name(self.schema, name)?.map(|found| found.oid),
         };
         found.ok_or_else(|| PgError::internal(format!("extension {} lacks type {name}", self.extension.name)))
@@ -140,6 +184,7 @@ impl Installer<'_> {
             typmodin,
             ..self.ddl.view().type_must(oid)?.row.clone()
         })?;
+        self.ddl.set_comment(ObjectAddress::type_(oid), base.comment)?;
         self.add_member(class::TYPE, oid)
     }
 

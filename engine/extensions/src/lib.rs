@@ -1,17 +1,21 @@
 //! The extensions that CREATE EXTENSION can install: what each adds to the catalogs, and its code.
 
+mod bloom;
 mod boolean_query;
 mod btree_gin;
 mod btree_gist;
 mod calls;
 mod citext;
+mod cube;
 mod definition;
+mod earthdistance;
 mod file_fdw;
 mod fuzzystrmatch;
 mod hstore;
 mod index;
 mod install;
 mod intarray;
+mod isn;
 mod ltree;
 mod pg_stat_statements;
 mod pg_trgm;
@@ -20,6 +24,7 @@ mod postgres_fdw;
 mod regress;
 mod tablefunc;
 mod triggers;
+mod tsm_system_rows;
 mod unaccent;
 mod uuid_ossp;
 mod vector;
@@ -48,13 +53,17 @@ pub struct Extension {
 /// Every extension but `plpgsql`, which is part of each database.
 pub static EXTENSIONS: &[Extension] = &[
     triggers::AUTOINC,
+    bloom::EXTENSION,
     btree_gin::EXTENSION,
     btree_gist::EXTENSION,
     citext::EXTENSION,
+    cube::EXTENSION,
+    earthdistance::EXTENSION,
     file_fdw::EXTENSION,
     fuzzystrmatch::EXTENSION,
     hstore::EXTENSION,
     intarray::EXTENSION,
+    isn::EXTENSION,
     ltree::EXTENSION,
     triggers::MODDATETIME,
     pg_stat_statements::EXTENSION,
@@ -62,6 +71,7 @@ pub static EXTENSIONS: &[Extension] = &[
     pgcrypto::EXTENSION,
     postgres_fdw::EXTENSION,
     tablefunc::EXTENSION,
+    tsm_system_rows::EXTENSION,
     unaccent::EXTENSION,
     uuid_ossp::EXTENSION,
     vector::EXTENSION,
@@ -82,7 +92,7 @@ pub fn register() {
     // Most symbols that come here are those of the session's functions, and need no table.
     extension::register(|symbol| {
         if symbol.contains(':') {
-            CODE.get(symbol).copied()
+            CODE.get(symbol).copied().or_else(|| vector::outdated_code(symbol))
         } else if symbol == "unaccent_dict" {
             // Applications declare this one again, as IMMUTABLE, in order to index it.
             Some(Code::Scalar(|context, args| {
@@ -103,6 +113,11 @@ impl Extension {
     /// The extension of this name.
     pub fn named(name: &str) -> Option<&'static Extension> {
         EXTENSIONS.iter().find(|extension| extension.name == name)
+    }
+
+    /// The extensions that must be installed first.
+    pub fn requires(&self) -> &'static [&'static str] {
+        self.definition().requires
     }
 
     fn definition(&self) -> Definition {

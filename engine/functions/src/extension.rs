@@ -32,12 +32,34 @@ pub enum Code {
 /// An operator class of nearest-neighbour indexes.
 #[derive(Debug)]
 pub struct VectorClass {
-    /// A value's coordinates: at least one.
-    pub numbers: fn(&Datum) -> PgResult<Vec<f32>>,
-    /// Exactly what the class's operator returns.
-    pub distance: fn(&[f32], &[f32]) -> PgResult<f64>,
+    /// How an index holds the values.
+    pub format: &'static VectorFormat,
+    /// Exactly what the class's operator returns, from two encoded values.
+    pub distance: fn(&[u8], &[u8]) -> PgResult<f64>,
     /// Whether vectors are grouped by their direction alone.
     pub by_direction: bool,
+}
+
+/// The encoding of a type's values in nearest-neighbour indexes.
+#[derive(Debug)]
+pub struct VectorFormat {
+    /// A value's bytes: at least one.
+    pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
+    /// The most dimensions that an indexed column may be declared with.
+    pub max_dimensions: i32,
+    /// Refuses an encoded value that is too large for an index, though its column is not.
+    pub check_size: fn(&[u8]) -> PgResult<()>,
+    /// What IVFFlat needs to average values.
+    pub coordinates: Option<Coordinates>,
+}
+
+/// Between encoded values and points.
+#[derive(Clone, Copy, Debug)]
+pub struct Coordinates {
+    /// A value's point.
+    pub decode: fn(&[u8]) -> Vec<f32>,
+    /// The value that is nearest to a point.
+    pub encode: fn(&[f32]) -> Vec<u8>,
 }
 
 /// A method of nearest-neighbour indexes, with an index's storage parameters.

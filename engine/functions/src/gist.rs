@@ -22,7 +22,7 @@ use std::fmt::Debug;
 /// How bad it would be to put a value under a key: less is better, the second number decides between equals.
 pub type Penalty = (f64, f64);
 
-/// The strategy of a search for the nearest values.
+/// The strategy of a search for the nearest values. A class with several distances numbers them from here.
 pub const DISTANCE_STRATEGY: i16 = 15;
 
 /// An operator class.

@@ -136,6 +136,7 @@ impl<'a> CatalogFacts<'a> {
                 Ok(IndexForm::Hashed(self.hash_functions(family)?))
             }
             GIST | SPGIST => self.searched_form(index),
+            redoubt_catalog::BLOOM => self.bloom_form(index),
             BRIN => self.summarized_form(index),
             HNSW | IVFFLAT => self.nearest_form(index),
             // `extractValue`.

@@ -81,6 +81,8 @@ pub enum IndexForm {
     },
     /// As the least and the greatest of each range of blocks: brin. How many blocks a range has.
     Summarized(Arc<redoubt_functions::brin::BrinLayout>),
+    /// As a signature for each row, with some bits for each column: bloom.
+    Bloom(Arc<crate::bloom::BloomLayout>),
 }
 
 /// The operator of an exclusion constraint for one key column: rows for which all of them hold exclude each other.
@@ -153,7 +155,7 @@ impl IndexFacts {
 
     /// Whether NULLs have entries and can be looked for.
     pub fn searches_nulls(&self) -> bool {
-        !matches!(self.form, IndexForm::Hashed(_) | IndexForm::Inverted(_) | IndexForm::Nearest { .. })
+        matches!(self.form, IndexForm::Ordered | IndexForm::Searched(_) | IndexForm::Summarized(_))
     }
 
     /// Whether equality with each of a list of values can be looked for.
@@ -163,7 +165,7 @@ impl IndexFacts {
 
     /// Whether it is read into bitmaps only, not row by row.
     pub fn gives_bitmaps_only(&self) -> bool {
-        matches!(self.form, IndexForm::Inverted(_) | IndexForm::Summarized(_))
+        matches!(self.form, IndexForm::Inverted(_) | IndexForm::Summarized(_) | IndexForm::Bloom(_))
     }
 }
 

@@ -5,6 +5,7 @@
 //! PostgreSQL's planner, so that EXPLAIN shows plans of the same shape.
 
 pub mod aggregate;
+pub mod bloom;
 mod builder;
 mod catalog_facts;
 mod compile;

@@ -49,8 +49,8 @@ pub struct SeqScan {
 pub struct Sample {
     /// How rows are chosen.
     pub method: SampleMethod,
-    /// `float4`, from 0 to 100.
-    pub percent: Value,
+    /// A percentage, `float4`, or a number of rows, `int8`.
+    pub size: Value,
     /// REPEATABLE's seed, `float8`.
     pub seed: Option<Value>,
     /// Both for EXPLAIN.
@@ -121,6 +121,8 @@ pub struct IndexScan {
 pub struct Distance {
     /// Of the index.
     pub column: usize,
+    /// Which of the distances of the column's operator class it is.
+    pub strategy: i16,
     /// The point.
     pub origin: Value,
     /// The distance of the scan's row.

@@ -159,9 +159,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn text_parameter(&self, name: &str) -> PgResult<Arc<str>> {
-        let parameter =
-            Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
-        Ok(Arc::from(&*self.tx.settings.text(parameter)))
+        self.tx.settings.show(name).map(Arc::from)
     }
 
     fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {

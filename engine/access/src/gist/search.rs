@@ -93,7 +93,13 @@ pub struct GistEntry {
 
 /// Distances in SQL's order: numbers, NaN, NULL.
 pub fn gist_distance_rank(distance: Option<f64>) -> u64 {
-    distance.map_or(u64::MAX, |distance| distance.abs().to_bits())
+    const ZERO: u64 = 1 << 63;
+    match distance {
+        None => u64::MAX,
+        Some(distance) if distance.is_nan() => u64::MAX - 1,
+        Some(distance) if distance < 0.0 => ZERO - distance.abs().to_bits(),
+        Some(distance) => ZERO + distance.abs().to_bits(),
+    }
 }
 
 impl GistSearch {

@@ -172,7 +172,10 @@ fn plan(
         }
         items.extend(append.take());
         let (left, right) = halves(columns, items);
+        check_room(&left)?;
+        check_room(&right)?;
         if is_root {
+            check_room(&[&left, &right].map(|items| inner_item(0, &key_over(columns, items))))?;
             changes.push(Change::Grow { left, right });
             break;
         }
@@ -185,13 +188,27 @@ fn plan(
     Ok(changes)
 }
 
+fn size(items: &[Vec<u8>]) -> usize {
+    items.iter().map(|item| item.len() + SLOT_BYTES).sum()
+}
+
+/// The limit on entries does not bound inner keys: each of their columns is as long as the longest below.
+fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
+    if size(items) > CAPACITY {
+        return Err(PgError::new(
+            code::PROGRAM_LIMIT_EXCEEDED,
+            "keys are too large for a page of a GiST index",
+        ));
+    }
+    Ok(())
+}
+
 fn key_over(columns: &GistColumns, items: &Items) -> Vec<u8> {
     union_of(columns, items.iter().map(|item| key_of(item)))
 }
 
 /// Divides a node's items as the operator classes want it, if both halves have room then; otherwise in the middle.
 fn halves(columns: &GistColumns, items: Items) -> (Items, Items) {
-    let size = |items: &Items| items.iter().map(|item| item.len() + SLOT_BYTES).sum::<usize>();
     let keys: Vec<&[u8]> = items.iter().map(|item| key_of(item)).collect();
     let sides = pick_split(columns, &keys);
     let part = |wanted: bool| {

@@ -6,7 +6,7 @@ mod vacuum;
 
 pub use build::GraphBuilder;
 
-use super::{Distance, NO_ROW, Nearest, Round, damaged, numbers_of};
+use super::{Distance, NO_ROW, Nearest, Round, damaged};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use graph::{Candidate, Graph};
@@ -62,7 +62,6 @@ impl Nearest {
             exclusive = locks.exclusive();
             exclusive.clone()
         };
-        let vector: Vec<f32> = numbers_of(bytes).collect();
         let _making = loop {
             let held = lock_for(&locks.nodes, node);
             if !self.is_doomed(node) {
@@ -71,7 +70,7 @@ impl Nearest {
                 }
                 // Rows with one vector share its node, unless a crash or a cancel has left that half linked.
                 self.nodes.remove(&node);
-                if self.has(FINISHED, node)? && self.vector(node)?.is_some_and(|other| *other == *vector) {
+                if self.has(FINISHED, node)? && self.vector(node)?.is_some_and(|other| *other == *bytes) {
                     return self.insert_once(&key(ROW, node, &[]), row, &[]);
                 }
             }
@@ -79,7 +78,7 @@ impl Nearest {
         };
         self.write_vector(&key(VECTOR, node, &[]), NO_ROW, bytes)?;
         let top = level_of(node, m);
-        if self.link(node, &vector, m, width)? <= usize::from(top) {
+        if self.link(node, bytes, m, width)? <= usize::from(top) {
             tree.insert(&entrance_key(node, top), NO_ROW, &[])?;
         }
         tree.insert(&key(FINISHED, node, &[]), NO_ROW, &[])?;
@@ -87,7 +86,7 @@ impl Nearest {
     }
 
     /// Offers the rows of the `width` nearest nodes. Where the graph leads to fewer, it offers all rows and says so.
-    pub(super) fn search_graph(&mut self, query: &[f32], width: usize, round: &mut Round) -> PgResult<bool> {
+    pub(super) fn search_graph(&mut self, query: &[u8], width: usize, round: &mut Round) -> PgResult<bool> {
         let found = if width > MAX_WIDTH { None } else { self.descend(query, 0, width)?.pop() };
         let mut offer = |(distance, node): Candidate| {
             let mut scan = self.scan(&key(ROW, node, &[]));
@@ -106,7 +105,7 @@ impl Nearest {
     }
 
     /// Gives a node its links, then links its neighbours to it. Says on how many levels.
-    fn link(&mut self, node: u64, vector: &[f32], m: usize, width: usize) -> PgResult<usize> {
+    fn link(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
         for (level, mut candidates) in (0..).zip(self.descend(vector, level_of(node, m), width)?) {
             candidates.retain(|candidate| candidate.1 != node);
@@ -150,18 +149,18 @@ impl Nearest {
 }
 
 impl Graph for Nearest {
-    type Vector = Arc<[f32]>;
+    type Vector = Arc<[u8]>;
     type Links = Vec<u64>;
 
     fn class(&self) -> &'static VectorClass {
         self.class
     }
 
-    fn vector(&mut self, node: u64) -> PgResult<Option<Arc<[f32]>>> {
+    fn vector(&mut self, node: u64) -> PgResult<Option<Arc<[u8]>>> {
         if let Some(known) = self.nodes.get(&node) {
             return Ok(Some(known.clone()));
         }
-        let mut found: Option<Arc<[f32]>> = None;
+        let mut found: Option<Arc<[u8]>> = None;
         self.read_vectors(&key(VECTOR, node, &[]), |_, _, vector| {
             found = Some(vector.into());
             Ok(())

@@ -1,9 +1,9 @@
 //! Inverted lists: each row lies in the list of the nearest centre, and k-means finds the centres.
 
-use super::{Distance, NO_ROW, Nearest, Round, bytes_of, numbers_of};
+use super::{Distance, NO_ROW, Nearest, Round};
 use crate::tuple::Tid;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::VectorClass;
+use redoubt_functions::extension::{Coordinates, VectorClass};
 use redoubt_functions::interrupts;
 use redoubt_functions::random::Prng;
 
@@ -22,11 +22,12 @@ impl Nearest {
     /// # Errors
     /// Those of `keys`, and of [`Nearest::insert`].
     pub fn train(&mut self, lists: usize, keys: impl Iterator<Item = PgResult<Vec<u8>>>) -> PgResult<()> {
+        let Some(Coordinates { decode, encode }) = self.class.format.coordinates else { return Ok(()) };
         let (mut sample, mut random) = (Vec::new(), Prng::from_seed(0));
         for (seen, key) in (1..).zip(keys) {
             // A shuffle of all keys, of which only the beginning is kept.
             let (key, place, last) = (key?, (random.next_u64() % seen) as usize, sample.len());
-            sample.push(scaled(self.class, numbers_of(&key).collect()));
+            sample.push(encode(&scaled(self.class, decode(&key))));
             sample.swap(place.min(last), last);
             sample.truncate((self.cache_bytes / key.len()).clamp(lists, lists * SAMPLES_PER_LIST));
         }
@@ -39,18 +40,23 @@ impl Nearest {
             for (centre, members) in
                 centres.iter_mut().zip(members).filter(|(_, members)| !members.is_empty())
             {
-                let mean =
-                    |at: usize| members.iter().map(|member| member[at] / members.len() as f32).sum::<f32>();
-                *centre = scaled(self.class, (0..centre.len()).map(mean).collect());
+                let mut mean = vec![0.0; decode(centre).len()];
+                for member in &members {
+                    mean.iter_mut()
+                        .zip(decode(member))
+                        .for_each(|(sum, number)| *sum += number / members.len() as f32);
+                }
+                *centre = encode(&scaled(self.class, mean));
             }
         }
-        centres.iter().enumerate().try_for_each(|(list, centre)| {
-            self.write_vector(&key(CENTRE, list), NO_ROW, &Vec::from_iter(bytes_of(centre)))
-        })
+        centres
+            .iter()
+            .enumerate()
+            .try_for_each(|(list, centre)| self.write_vector(&key(CENTRE, list), NO_ROW, centre))
     }
 
     pub(super) fn add_to_list(&mut self, bytes: &[u8], row: Tid) -> PgResult<()> {
-        let list = self.nearest_lists(&Vec::from_iter(numbers_of(bytes)), 1)?.pop().unwrap_or(UNASSIGNED);
+        let list = self.nearest_lists(bytes, 1)?.pop().unwrap_or(UNASSIGNED);
         self.write_vector(
             &[&key(MEMBER, list)[..], &row.block.to_be_bytes(), &row.slot.to_be_bytes()].concat(),
             row,
@@ -59,7 +65,7 @@ impl Nearest {
     }
 
     /// Offers the rows of the nearest lists, and says whether there were fewer than that.
-    pub(super) fn search_lists(&mut self, query: &[f32], probes: usize, round: &mut Round) -> PgResult<bool> {
+    pub(super) fn search_lists(&mut self, query: &[u8], probes: usize, round: &mut Round) -> PgResult<bool> {
         let lists = self.nearest_lists(query, probes)?;
         for list in lists.iter().chain(&[UNASSIGNED]) {
             self.read_vectors(&key(MEMBER, *list), |_, row, vector| {
@@ -69,7 +75,7 @@ impl Nearest {
         Ok(lists.len() < probes)
     }
 
-    fn nearest_lists(&mut self, vector: &[f32], count: usize) -> PgResult<Vec<usize>> {
+    fn nearest_lists(&mut self, vector: &[u8], count: usize) -> PgResult<Vec<usize>> {
         if self.centres.is_none() {
             let mut centres = Vec::new();
             self.read_vectors(&[CENTRE], |_, _, centre| {
@@ -90,8 +96,8 @@ fn key(kind: u8, list: usize) -> [u8; 3] {
 /// The numbers of the `count` nearest centres, in no order.
 fn by_distance(
     class: &VectorClass,
-    centres: &[Vec<f32>],
-    vector: &[f32],
+    centres: &[Vec<u8>],
+    vector: &[u8],
     count: usize,
 ) -> PgResult<Vec<usize>> {
     interrupts::check()?;

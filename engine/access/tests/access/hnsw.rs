@@ -4,7 +4,7 @@ use crate::common::{Dice, begin};
 use redoubt_access::{BTree, Engine, GraphBuilder, Nearest, NearestSearch, Tid, Workers};
 use redoubt_buffer::RelNode;
 use redoubt_functions::Datum;
-use redoubt_functions::extension::{NearestMethod, VectorClass};
+use redoubt_functions::extension::{NearestMethod, VectorClass, VectorFormat};
 use redoubt_txn::Xid;
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,11 +13,19 @@ const NODE: RelNode = RelNode(30_000);
 
 /// An integer stands for a random point.
 static CLASS: VectorClass = VectorClass {
-    numbers: |value| {
-        let mut dice = Dice((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        Ok((0..4).map(|_| dice.roll(9973) as f32).collect())
+    format: &VectorFormat {
+        encode: |value| {
+            let mut dice = Dice((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            Ok((0..4).flat_map(|_| (dice.roll(9973) as f32).to_le_bytes()).collect())
+        },
+        max_dimensions: 4,
+        check_size: |_| Ok(()),
+        coordinates: None,
     },
-    distance: |a, b| Ok(a.iter().zip(b).map(|(a, b)| f64::from(a - b).powi(2)).sum()),
+    distance: |a, b| {
+        let pairs = a.as_chunks().0.iter().zip(b.as_chunks().0);
+        Ok(pairs.map(|(a, b)| f64::from(f32::from_le_bytes(*a) - f32::from_le_bytes(*b)).powi(2)).sum())
+    },
     by_direction: false,
 };
 

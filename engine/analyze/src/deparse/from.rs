@@ -205,7 +205,11 @@ impl Printer<'_> {
 
     fn print_sample(&mut self, sample: &TableSample) -> PgResult<()> {
         self.text(" TABLESAMPLE ");
-        self.text(sample.method.name());
+        let name = match sample.method {
+            SampleMethod::SystemRows(handler) => self.proc_name(&*self.proc(handler)?)?,
+            built_in => built_in.name().into(),
+        };
+        self.text(&name);
         for (word, arg) in [" (", " REPEATABLE ("].into_iter().zip(&sample.args) {
             self.text(word);
             self.expr(arg, false)?;

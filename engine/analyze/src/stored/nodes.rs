@@ -159,7 +159,7 @@ enums! { Node for
     }
     CommandType { Select, Insert, Update, Delete, Merge }
     MergeCommand { Nothing, Insert, Update, Delete }
-    SampleMethod { Bernoulli, System }
+    SampleMethod { Bernoulli, System, SystemRows(handler) }
     FromItem { Rte(rt), Join { kind, left, right, quals, rt, using } }
     JoinKind { Inner, Left, Right, Full }
     Distinct { All(keys), On(keys) }

@@ -117,7 +117,7 @@ impl IndexColumns {
             }
         };
         if matches!(method.oid, HNSW | IVFFLAT) {
-            check_dimensions(&method_name(scope, method.oid)?, ty.typmod)?;
+            super::index_nearest::check_dimensions(scope, &method_name(scope, method.oid)?, &class, ty)?;
         }
         super::collation::check_class_serves(scope, &class, collation)?;
         if !method.can_order {
@@ -239,19 +239,6 @@ fn as_text(
     let type_name = Box::new(redoubt_sql::parse_type_name("pg_catalog.text")?);
     let expr = ast::Expr::Cast { arg: Box::new(element.expr.clone()), type_name, pos: element.pos };
     Ok(Some(IndexElement { expr, ..element.clone() }))
-}
-
-/// All vectors of an index have one length.
-fn check_dimensions(method: &str, typmod: i32) -> PgResult<()> {
-    const MAX_DIMENSIONS: i32 = 2000;
-    match typmod {
-        ..1 => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "column does not have dimensions")),
-        1..=MAX_DIMENSIONS => Ok(()),
-        _ => Err(PgError::new(
-            code::PROGRAM_LIMIT_EXCEEDED,
-            format!("column cannot have more than {MAX_DIMENSIONS} dimensions for {method} index"),
-        )),
-    }
 }
 
 fn included(name: Arc<str>, attnum: i16) -> NewIndexColumn {

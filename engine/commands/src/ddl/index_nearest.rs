@@ -4,14 +4,44 @@ use super::index_build::{Fill, SortedKeys, count_entry};
 use super::index_pair::Pair;
 use crate::maintenance::workers_for;
 use redoubt_access::{GraphBuilder, Nearest};
+use redoubt_analyze::query::ColumnType;
 use redoubt_buffer::RelNode;
+use redoubt_catalog::rows::PgOpclass;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Oid;
-use redoubt_functions::extension::NearestMethod;
+use redoubt_functions::extension::{self, Code, NearestMethod};
+use redoubt_functions::{Oid, types};
 use redoubt_plan::facts::IndexForm;
 use redoubt_plan::{CatalogFacts, PlanCatalog};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+
+/// All values of an indexed column have the same number of dimensions, which their operator class limits.
+pub(super) fn check_dimensions(
+    scope: &StatementScope<'_>,
+    method: &str,
+    class: &PgOpclass,
+    column: ColumnType,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let support = catalog.family_proc(class.opcfamily, class.opcintype, class.opcintype, 1)?;
+    let most = match catalog.proc_by_oid(support)?.and_then(|row| extension::code(&row.prosrc)) {
+        Some(Code::Vector(class)) if column.type_oid != types::VARBIT => class.format.max_dimensions,
+        _ => {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("type not supported for {method} index"),
+            ));
+        }
+    };
+    match column.typmod {
+        ..1 => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "column does not have dimensions")),
+        count if count <= most => Ok(()),
+        _ => Err(PgError::new(
+            code::PROGRAM_LIMIT_EXCEEDED,
+            format!("column cannot have more than {most} dimensions for {method} index"),
+        )),
+    }
+}
 
 /// Fills an index, and says how many rows it has.
 pub(super) fn fill_nearest(

@@ -5,7 +5,7 @@
 //! transaction numbers have 64 bits), no statement runs in parallel workers. Values that would ask for more are refused
 //! with 0A000.
 
-use redoubt_catalog::{BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
+use redoubt_catalog::{BLOOM, BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, parse_bool};
 use redoubt_sql::tree::DefElem;
@@ -96,6 +96,11 @@ pub(crate) fn index_options(
         BRIN => BRIN_OPTIONS,
         HNSW => &[("m", Kind::Int(2, 100)), ("ef_construction", Kind::Int(4, 1000))],
         IVFFLAT => &[("lists", Kind::Int(1, 32768))],
+        BLOOM => {
+            let names = Vec::from_iter((1..=32).map(|column| format!("col{column}")));
+            let columns = names.iter().map(|name| (name.as_str(), Kind::Int(1, 4095)));
+            return merged(before, options, &Vec::from_iter(columns.chain([("length", Kind::Int(1, 4096))])));
+        }
         GIN => GIN_OPTIONS,
         GIST => GIST_OPTIONS,
         _ => BTREE_OPTIONS,

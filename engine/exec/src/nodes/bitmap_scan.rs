@@ -110,6 +110,7 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
                 }
                 IndexForm::Searched(columns) => search_gist(x, node, columns, &mut bitmap)?,
                 IndexForm::Inverted(classes) => search_gin(x, node, classes, &mut bitmap)?,
+                IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
                 IndexForm::Summarized(layout) => search_brin(x, node, layout, &mut bitmap)?,
             };
             let mut tally = ScanTally::of(x, node.index.storage)?;

@@ -29,7 +29,7 @@ impl Sampling {
         drawn: &mut Option<u32>,
     ) -> PgResult<Sampling> {
         let refuse = |message: &str| Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message));
-        let percent = match x.value(&sample.percent)? {
+        let percent = match x.value(&sample.size)? {
             Datum::Null => return refuse("TABLESAMPLE parameter cannot be null"),
             percent => f64::from(percent.as_float4()?),
         };
@@ -54,7 +54,7 @@ impl Sampling {
     pub(crate) fn chooses(&self, tid: Tid) -> bool {
         let hash = match self.method {
             SampleMethod::Bernoulli => hash_words(&[tid.block, u32::from(tid.slot), self.seed]),
-            SampleMethod::System => hash_words(&[tid.block, self.seed]),
+            SampleMethod::System | SampleMethod::SystemRows(_) => hash_words(&[tid.block, self.seed]),
         };
         u64::from(hash) < self.cutoff
     }

@@ -3,10 +3,12 @@
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampling;
+use crate::nodes::sample_rows::RowsSample;
 use crate::pushdown::{pushdown_detail, pushdown_of};
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{Direction, HeapScan, Pushdown};
+use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
@@ -17,6 +19,7 @@ pub(crate) struct SeqScanState {
     /// TABLESAMPLE, once its arguments are known.
     sampling: Option<Sampling>,
     sample_seed: Option<u32>,
+    rows_sample: Option<Box<RowsSample>>,
     pushdown: Option<Pushdown>,
     foreign: super::foreign_scan::ForeignScan,
 }
@@ -30,6 +33,7 @@ impl SeqScanState {
             foreign: Default::default(),
             sampling: None,
             sample_seed: None,
+            rows_sample: None,
             pushdown: None,
         }
     }
@@ -61,6 +65,14 @@ impl Node for SeqScanState {
         if let Some(sample) = &node.sample
             && self.sampling.is_none()
         {
+            if let SampleMethod::SystemRows(_) = sample.method {
+                let rows = self
+                    .rows_sample
+                    .get_or_insert_with(|| RowsSample::new(reader.table.heap.nblocks()).into());
+                let found = rows.next(x, &sample.size, reader, &node.scan)?;
+                self.tally.returned += u64::from(found);
+                return Ok(found);
+            }
             self.sampling = Some(Sampling::start(x, sample, &mut self.sample_seed)?);
         }
         while let Some((tid, tuple)) = scan.next(Direction::Forward)? {
@@ -81,6 +93,7 @@ impl Node for SeqScanState {
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         (self.sampling, self.foreign.at) = (None, 0);
+        self.rows_sample.iter_mut().for_each(|rows| rows.rewind());
         if let Some((_, scan)) = &mut self.open {
             scan.rewind();
             self.tally.scans += 1;

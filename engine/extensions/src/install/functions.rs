@@ -9,6 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 
 const C_LANGUAGE: Oid = 13;
+const SQL_LANGUAGE: Oid = 14;
 /// The grantee that stands for every role.
 const PUBLIC: Oid = 0;
 
@@ -28,7 +29,7 @@ impl<'a> Installer<'a> {
         self.functions.insert(&function.name, row.oid);
         function.operators.iter().try_for_each(|operator| self.operator(operator, &row))?;
         if let Some(context) = function.cast {
-            self.cast(&row, context)?;
+            self.cast(row.proargtypes[0], row.prorettype, row.oid, context)?;
         }
         if !function.is_public {
             let (address, acl) =
@@ -82,13 +83,14 @@ impl<'a> Installer<'a> {
         let has_outputs = all_types.len() > inputs.len();
         let mode = |one: &Argument| if one.is_output { 'o' } else { 'i' };
         let defaults: Vec<&str> = all().filter_map(|one| one.default.as_deref()).collect();
+        let body = function.body.map(|body| self.qualified(body)).transpose()?;
         Ok(PgProc {
             oid: 0,
             proname: function.name.as_str().into(),
             pronamespace: self.schema,
             proowner: self.owner,
-            prolang: C_LANGUAGE,
-            procost: 1.0,
+            prolang: if body.is_some() { SQL_LANGUAGE } else { C_LANGUAGE },
+            procost: if body.is_some() { 100.0 } else { 1.0 },
             prorows: if function.returns_set { 1000.0 } else { 0.0 },
             provariadic: 0,
             prosupport: 0,
@@ -110,9 +112,9 @@ impl<'a> Installer<'a> {
                 .then(|| all().map(|one| one.name.as_str().into()).collect()),
             proargdefaults: (!defaults.is_empty()).then(|| defaults.join(", ").into()),
             protrftypes: None,
-            prosrc: function.symbol(self.extension).into(),
-            probin: Some(format!("$libdir/{}", self.extension.name).into()),
-            prosqlbody: None,
+            prosrc: if body.is_some() { "".into() } else { function.symbol(self.extension).into() },
+            probin: body.is_none().then(|| format!("$libdir/{}", self.extension.name).into()),
+            prosqlbody: body.map(|body| format!("RETURN {body}").into()),
             proconfig: None,
             proacl: None,
         })
@@ -146,14 +148,20 @@ impl<'a> Installer<'a> {
         })
     }
 
-    fn cast(&self, function: &PgProc, castcontext: char) -> PgResult<Oid> {
-        let (castsource, casttarget, castfunc) = (function.proargtypes[0], function.prorettype, function.oid);
+    pub(super) fn cast(
+        &self,
+        castsource: Oid,
+        casttarget: Oid,
+        castfunc: Oid,
+        castcontext: char,
+    ) -> PgResult<Oid> {
+        let castmethod = if castfunc == 0 { 'b' } else { 'f' };
         let needs = &[
             ObjectAddress::type_(castsource),
             ObjectAddress::type_(casttarget),
             ObjectAddress::new(class::PROC, castfunc),
         ];
-        let row = |oid| PgCast { oid, castsource, casttarget, castfunc, castcontext, castmethod: 'f' };
+        let row = |oid| PgCast { oid, castsource, casttarget, castfunc, castcontext, castmethod };
         self.create(&ObjectTies { needs, ..ObjectTies::default() }, row)
     }
 }

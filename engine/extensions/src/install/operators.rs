@@ -4,9 +4,9 @@ use super::Installer;
 use crate::definition::{Operator, OperatorClass};
 use redoubt_catalog::ddl::{FIRST_UNPINNED_OID, NewOperator, ObjectAddress, ObjectTies, OperatorKey, class};
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgOperator, PgOpfamily, PgProc};
-use redoubt_catalog::{BTREE, HASH, HNSW, IVFFLAT};
+use redoubt_catalog::{BTREE, HASH};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, types};
 
 /// The B-tree family that orders distances.
 const FLOAT_OPS: Oid = 1970;
@@ -50,12 +50,19 @@ impl Installer<'_> {
     }
 
     fn estimator(&self, operator: &Operator, suffix: &str) -> PgResult<Oid> {
-        let found = self.ddl.view().procs_by_name(&format!("{}{suffix}", operator.estimator))?;
+        self.built_in_function(&format!("{}{suffix}", operator.estimator))
+    }
+
+    /// 0 if there is none.
+    fn built_in_function(&self, name: &str) -> PgResult<Oid> {
+        let found = self.ddl.view().procs_by_name(name)?;
         Ok(found.iter().map(|row| row.oid).find(|oid| *oid < FIRST_UNPINNED_OID).unwrap_or(0))
     }
 
-    pub(super) fn operator_class(&self, class: &OperatorClass) -> PgResult<()> {
-        let (name, method, input) = (class.name.as_str(), class.method, self.type_oid(class.type_name)?);
+    fn family(&mut self, method: Oid, name: &str) -> PgResult<Oid> {
+        if let Some(made) = self.families.get(&(method, name.into())) {
+            return Ok(*made);
+        }
         let family =
             self.create(&self.ties(&[ObjectAddress::new(class::ACCESS_METHOD, method)]), |oid| PgOpfamily {
                 oid,
@@ -64,6 +71,13 @@ impl Installer<'_> {
                 opfnamespace: self.schema,
                 opfowner: self.owner,
             })?;
+        self.families.insert((method, name.into()), family);
+        Ok(family)
+    }
+
+    pub(super) fn operator_class(&mut self, class: &OperatorClass) -> PgResult<()> {
+        let (name, method, input) = (class.name.as_str(), class.method, self.type_oid(class.type_name)?);
+        let family = self.family(method, class.family.unwrap_or(name))?;
         let (needs, goes_with) =
             (&[ObjectAddress::type_(input)], &[ObjectAddress::new(class::OPFAMILY, family)]);
         let oid = self.create(&ObjectTies { goes_with, ..self.ties(needs) }, |oid| PgOpclass {
@@ -79,12 +93,12 @@ impl Installer<'_> {
         })?;
         let part =
             ObjectTies { part_of: Some(ObjectAddress::new(class::OPCLASS, oid)), ..ObjectTies::default() };
-        let (amoppurpose, amopsortfamily) =
-            if matches!(method, HNSW | IVFFLAT) { ('o', FLOAT_OPS) } else { ('s', 0) };
         for &(amopstrategy, name, right) in &class.operators {
             let left = if right == "anyarray" { right } else { class.left };
             let (amoplefttype, amoprighttype) = (self.type_oid(left)?, self.type_oid(right)?);
-            let amopopr = self.operator_oid(name, amoplefttype, amoprighttype)?;
+            let (amopopr, result) = self.find_operator(name, amoplefttype, amoprighttype)?;
+            let (amoppurpose, amopsortfamily) =
+                if result == types::BOOL { ('s', 0) } else { ('o', FLOAT_OPS) };
             let needs = &[ObjectAddress::new(class::OPERATOR, amopopr)];
             self.create(&ObjectTies { needs, ..part }, |oid| PgAmop {
                 oid,
@@ -98,30 +112,50 @@ impl Installer<'_> {
                 amopsortfamily,
             })?;
         }
-        for (number, name) in &class.support {
-            let amproc = self.functions[name.as_str()];
+        for (amprocnum, amprocrighttype, amproc) in self.support_functions(class, input)? {
             let needs = &[ObjectAddress::new(class::PROC, amproc)];
             self.create(&ObjectTies { needs, ..part }, |oid| PgAmproc {
                 oid,
                 amprocfamily: family,
                 amproclefttype: input,
-                amprocrighttype: input,
-                amprocnum: *number,
+                amprocrighttype,
+                amprocnum,
                 amproc,
             })?;
         }
         Ok(())
     }
 
-    /// A built-in operator, or else the extension's own.
-    fn operator_oid(&self, name: &str, left: Oid, right: Oid) -> PgResult<Oid> {
+    /// Number, right operand and function. A B-tree class has a comparison for each type that it has operators for.
+    fn support_functions(&self, class: &OperatorClass, input: Oid) -> PgResult<Vec<(i16, Oid, Oid)>> {
+        let mut found = Vec::new();
+        for (number, name) in &class.support {
+            if class.method == BTREE {
+                for (_, _, right) in class.operators.iter().filter(|(strategy, ..)| *strategy == 1) {
+                    let right = self.type_oid(right)?;
+                    found.extend(
+                        self.ddl
+                            .find_function(self.schema, name, &[input, right])?
+                            .map(|oid| (*number, right, oid)),
+                    );
+                }
+            } else {
+                let own = self.functions.get(name.as_str()).copied();
+                found.push((*number, input, own.map_or_else(|| self.built_in_function(name), Ok)?));
+            }
+        }
+        Ok(found)
+    }
+
+    /// A built-in operator, or else the extension's own, and the type of its result.
+    fn find_operator(&self, name: &str, left: Oid, right: Oid) -> PgResult<(Oid, Oid)> {
         let named = self.ddl.view().operators_by_name(name)?;
         let fitting = named.iter().filter(|row| {
             (row.oprleft, row.oprright) == (left, right)
                 && (row.oid < FIRST_UNPINNED_OID || row.oprnamespace == self.schema)
         });
         fitting
-            .map(|row| row.oid)
+            .map(|row| (row.oid, row.oprresult))
             .min()
             .ok_or_else(|| PgError::internal(format!("operator {name} is missing")))
     }

@@ -1,18 +1,28 @@
-//! `vector` values and their formats.
+//! `vector` and `halfvec` values and their formats.
 //!
-//! The key has four bytes for each number, in the numbers' order. Zeros have no sign there; the positions of negative
+//! The key has four or two bytes for each number, in the numbers' order. Zeros have no sign there; the positions of negative
 //! ones follow the key, in two bytes each.
 
+use super::distance::{Components, dense_sum};
+use super::half;
 use crate::calls::damaged;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, PlainEnv, io, types};
 
-pub(super) const IO: TypeIo = TypeIo { input, output, recv, send };
-pub(super) const MAX_DIMENSIONS: usize = 16000;
 const SIGN: u32 = 1 << 31;
 
-pub(super) struct Vector(pub Vec<f32>);
+/// With `HALF` the numbers are rounded to half precision when it becomes a datum.
+pub(super) struct Dense<const HALF: bool>(pub Vec<f32>);
+pub(super) type Vector = Dense<false>;
+pub(super) type HalfVector = Dense<true>;
+
+/// A type's name, and the most dimensions that it has.
+#[derive(Clone, Copy)]
+pub(super) struct Limit {
+    pub name: &'static str,
+    pub dimensions: usize,
+}
 
 pub(super) fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::DATA_EXCEPTION, message)
@@ -27,95 +37,144 @@ pub(super) fn check_expected(typmod: i32, dimensions: usize) -> PgResult<()> {
     }
 }
 
-fn check_dimensions(count: usize) -> PgResult<()> {
-    match count {
-        0 => Err(invalid("vector must have at least 1 dimension")),
-        1..=MAX_DIMENSIONS => Ok(()),
-        _ => Err(PgError::new(
-            code::PROGRAM_LIMIT_EXCEEDED,
-            format!("vector cannot have more than {MAX_DIMENSIONS} dimensions"),
-        )),
+impl Limit {
+    pub(super) fn check(self, count: usize) -> PgResult<()> {
+        let Limit { name, dimensions } = self;
+        match count {
+            0 => Err(invalid(format!("{name} must have at least 1 dimension"))),
+            _ if count <= dimensions => Ok(()),
+            _ => Err(PgError::new(
+                code::PROGRAM_LIMIT_EXCEEDED,
+                format!("{name} cannot have more than {dimensions} dimensions"),
+            )),
+        }
     }
 }
 
-impl std::ops::Deref for Vector {
-    type Target = [f32];
+pub(super) fn check_finite(name: &str, number: f32) -> PgResult<()> {
+    if number.is_finite() {
+        return Ok(());
+    }
+    let what = if number.is_nan() { "NaN" } else { "infinite value" };
+    Err(invalid(format!("{what} not allowed in {name}")))
+}
 
-    fn deref(&self) -> &[f32] {
-        &self.0
+pub(super) fn malformed(name: &str, text: &str) -> PgError {
+    PgError::new(
+        code::INVALID_TEXT_REPRESENTATION,
+        format!("invalid input syntax for type {name}: \"{text}\""),
+    )
+}
+
+pub(super) fn out_of_range(name: &str, number: &str) -> PgError {
+    PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("\"{number}\" is out of range for type {name}"))
+}
+
+/// None if the word is no number.
+pub(super) fn parse_number(name: &str, word: &str, overflow: f32) -> PgResult<Option<f32>> {
+    match word.parse::<f32>() {
+        Ok(number) if number.abs() >= overflow && word.contains(|c: char| c.is_ascii_digit()) => {
+            Err(out_of_range(name, word))
+        }
+        parsed => Ok(parsed.ok()),
     }
 }
 
-impl Vector {
+/// From the bits of a number to an integer in the numbers' order.
+pub(super) fn ordered(bits: u32) -> u32 {
+    if bits > SIGN { !bits } else { bits | SIGN }
+}
+
+pub(super) fn from_ordered(bits: u32) -> u32 {
+    if bits < SIGN { !bits } else { bits ^ SIGN }
+}
+
+impl<const HALF: bool> Dense<HALF> {
+    pub(super) const NAME: &'static str = if HALF { "halfvec" } else { "vector" };
+    pub(super) const LIMIT: Limit = Limit { name: Self::NAME, dimensions: 16000 };
+    /// The least size that is too large for a number.
+    pub(super) const OVERFLOW: f32 = if HALF { half::OVERFLOW } else { f32::INFINITY };
+    pub(super) const IO: TypeIo =
+        TypeIo { input: input::<HALF>, output: output::<HALF>, recv: recv::<HALF>, send: send::<HALF> };
+    const NUMBER_BYTES: usize = if HALF { 2 } else { 4 };
+
+    /// Those of half precision are the upper ones.
+    pub(super) fn bits(number: f32) -> u32 {
+        if HALF { u32::from(half::from_f32(number)) << 16 } else { number.to_bits() }
+    }
+
     pub(super) fn with_modifier(self, typmod: i32) -> PgResult<Datum> {
-        check_dimensions(self.0.len())?;
+        Self::LIMIT.check(self.0.len())?;
         check_expected(typmod, self.0.len())?;
-        let (mut key, mut negative_zeros) = (Vec::with_capacity(self.0.len() * 4), Vec::new());
+        let (mut key, mut negative_zeros) =
+            (Vec::with_capacity(self.0.len() * Self::NUMBER_BYTES), Vec::new());
         for (at, number) in (0_u16..).zip(self.0) {
-            if !number.is_finite() {
-                let what = if number.is_nan() { "NaN" } else { "infinite value" };
-                return Err(invalid(format!("{what} not allowed in vector")));
+            check_finite(Self::NAME, number)?;
+            if number.abs() >= Self::OVERFLOW {
+                let text = io::output_string(&Datum::Float4(number), types::FLOAT4, &PlainEnv::default())?;
+                return Err(out_of_range(Self::NAME, &text));
             }
-            let bits = number.to_bits();
+            let bits = Self::bits(number);
             if bits == SIGN {
                 negative_zeros.extend(at.to_be_bytes());
             }
-            key.extend((if bits > SIGN { !bits } else { bits | SIGN }).to_be_bytes());
+            key.extend_from_slice(&ordered(bits).to_be_bytes()[..Self::NUMBER_BYTES]);
         }
         Datum::extension(&key, &negative_zeros)
     }
 }
 
-impl IntoDatum for Vector {
+impl<const HALF: bool> Components for Dense<HALF> {
+    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        dense_sum(Self::NAME, &self.0, &other.0, term)
+    }
+}
+
+impl<const HALF: bool> IntoDatum for Dense<HALF> {
     fn into_datum(self) -> PgResult<Datum> {
         self.with_modifier(-1)
     }
 }
 
-impl FromDatum<'_> for Vector {
+impl<const HALF: bool> FromDatum<'_> for Dense<HALF> {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         let (key, negative_zeros) = datum.as_extension()?;
-        let number = |bits: u32| f32::from_bits(if bits < SIGN { !bits } else { bits ^ SIGN });
-        let mut numbers: Vec<f32> =
-            key.as_chunks().0.iter().map(|bytes| number(u32::from_be_bytes(*bytes))).collect();
+        let bits = |bytes| from_ordered(u32::from_be_bytes(bytes));
+        let mut numbers: Vec<f32> = if HALF {
+            key.as_chunks()
+                .0
+                .iter()
+                .map(|&[high, low]| half::to_f32((bits([high, low, 0, 0]) >> 16) as u16))
+                .collect()
+        } else {
+            key.as_chunks().0.iter().map(|bytes| f32::from_bits(bits(*bytes))).collect()
+        };
         for at in negative_zeros.as_chunks().0 {
             *numbers.get_mut(usize::from(u16::from_be_bytes(*at))).ok_or_else(damaged)? = -0.0;
         }
-        Ok(Vector(numbers))
+        Ok(Dense(numbers))
     }
 }
 
-fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
-    let malformed = || {
-        PgError::new(
-            code::INVALID_TEXT_REPRESENTATION,
-            format!("invalid input syntax for type vector: \"{text}\""),
-        )
-    };
+fn input<const HALF: bool>(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
+    let name = Dense::<HALF>::NAME;
+    let malformed = || malformed(name, text);
     let inner = text.trim_ascii().strip_prefix('[');
     let inner = inner.ok_or_else(|| malformed().detail("Vector contents must start with \"[\"."))?;
     let (list, after) = inner.split_once(']').ok_or_else(malformed)?;
-    check_dimensions(if list.trim_ascii().is_empty() { 0 } else { list.split(',').count() })?;
-    let number = |word: &str| match word.parse::<f32>() {
-        Ok(number) if number.is_infinite() && word.contains(|c: char| c.is_ascii_digit()) => {
-            Err(PgError::new(
-                code::NUMERIC_VALUE_OUT_OF_RANGE,
-                format!("\"{word}\" is out of range for type vector"),
-            ))
-        }
-        parsed => parsed.map_err(|_| malformed()),
-    };
+    Dense::<HALF>::LIMIT.check(if list.trim_ascii().is_empty() { 0 } else { list.split(',').count() })?;
+    let number = |word| parse_number(name, word, Dense::<HALF>::OVERFLOW)?.ok_or_else(malformed);
     let numbers = list.split(',').map(str::trim_ascii).map(number).collect::<PgResult<_>>()?;
     if !after.is_empty() {
         return Err(malformed().detail("Junk after closing right brace."));
     }
-    Vector(numbers).with_modifier(typmod)
+    Dense::<HALF>(numbers).with_modifier(typmod)
 }
 
-fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+fn output<const HALF: bool>(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     // Numbers are exact whatever `extra_float_digits` says.
     let defaults = PlainEnv::default();
-    for (at, number) in Vector::from_datum(value)?.0.into_iter().enumerate() {
+    for (at, number) in Dense::<HALF>::from_datum(value)?.0.into_iter().enumerate() {
         out.push(if at == 0 { b'[' } else { b',' });
         io::output(&Datum::Float4(number), types::FLOAT4, &defaults, out)?;
     }
@@ -123,21 +182,30 @@ fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-fn recv(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
+fn recv<const HALF: bool>(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let (count, unused) = (reader.i16()?, reader.i16()?);
     if unused != 0 {
         return Err(invalid(format!("expected unused to be 0, not {unused}")));
     }
-    let numbers = (0..count).map(|_| reader.u32().map(f32::from_bits)).collect::<PgResult<_>>()?;
+    let number = |_| {
+        if HALF {
+            reader.i16().map(|bits| half::any_to_f32(bits.cast_unsigned()))
+        } else {
+            reader.u32().map(f32::from_bits)
+        }
+    };
+    let numbers = (0..count).map(number).collect::<PgResult<_>>()?;
     reader.finish()?;
-    Vector(numbers).with_modifier(typmod)
+    Dense::<HALF>(numbers).with_modifier(typmod)
 }
 
-fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let numbers = Vector::from_datum(value)?.0;
+fn send<const HALF: bool>(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    let numbers = Dense::<HALF>::from_datum(value)?.0;
     out.extend((numbers.len() as u16).to_be_bytes());
     out.extend([0, 0]);
-    out.extend(numbers.into_iter().flat_map(f32::to_be_bytes));
+    for number in numbers {
+        out.extend_from_slice(&Dense::<HALF>::bits(number).to_be_bytes()[..Dense::<HALF>::NUMBER_BYTES]);
+    }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Operator classes that take options.
 
 use super::CatalogFacts;
+use crate::bloom::{BloomColumn, BloomLayout};
 use crate::facts::IndexForm;
 use redoubt_catalog::{Index, IndexColumn};
 use redoubt_error::{PgError, PgResult};
@@ -28,6 +29,21 @@ impl CatalogFacts<'_> {
             .map(sized)
             .collect::<PgResult<_>>()
             .map(IndexForm::Searched)
+    }
+
+    pub(super) fn bloom_form(&self, index: &Index) -> PgResult<IndexForm> {
+        let column = |(column, number): (&IndexColumn, usize)| {
+            let bits: u16 = option(&index.options, &format!("col{number}=")).unwrap_or(2);
+            Ok(BloomColumn {
+                bits: bits.try_into().unwrap_or(u8::MAX),
+                hash_functions: self.hash_functions(column.opfamily)?,
+            })
+        };
+        let columns = index.columns.iter().zip(1..).map(column).collect::<PgResult<_>>()?;
+        let length: usize = option(&index.options, "length=").unwrap_or(80);
+        Ok(IndexForm::Bloom(
+            BloomLayout { signature_bytes: length.max(1).next_multiple_of(16) / 8, columns }.into(),
+        ))
     }
 
     pub(super) fn summarized_form(&self, index: &Index) -> PgResult<IndexForm> {

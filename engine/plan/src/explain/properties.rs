@@ -409,7 +409,7 @@ fn each_program(kind: &NodeKind, f: &mut dyn FnMut(&Program)) {
         }
         NodeKind::SeqScan(node) => {
             if let Some(sample) = &node.sample {
-                std::iter::once(&sample.percent).chain(&sample.seed).for_each(|value| f(&value.program));
+                std::iter::once(&sample.size).chain(&sample.seed).for_each(|value| f(&value.program));
             }
         }
         NodeKind::FunctionScan(node) => node.functions.iter().for_each(|function| match &function.call {

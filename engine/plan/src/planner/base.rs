@@ -152,9 +152,9 @@ impl LevelPlanner<'_, '_> {
                     base.all_visible_fraction = visible.min(1.0);
                 }
                 if let Some(sample) = &self.builder.ranges[base.range].sample {
-                    let fraction = sampled_fraction(sample);
+                    let fraction = sampled_fraction(sample, base.tuples);
                     base.tuples = clamp_rows(base.tuples * fraction);
-                    if sample.method == SampleMethod::System {
+                    if sample.method != SampleMethod::Bernoulli {
                         base.pages = clamp_rows(base.pages * fraction);
                     }
                     return Ok(());
@@ -417,9 +417,10 @@ fn series_rows(args: &[Expr]) -> Option<f64> {
 }
 
 /// The part of a table that a sample is expected to be; a tenth when that is not known before it runs.
-fn sampled_fraction(sample: &TableSample) -> f64 {
+fn sampled_fraction(sample: &TableSample, tuples: f64) -> f64 {
     let percent = match &sample.args[0] {
         Expr::Const { value: Datum::Float4(percent), .. } => f64::from(*percent),
+        Expr::Const { value: Datum::Int8(rows), .. } => (100.0 * *rows as f64 / tuples).min(100.0),
         _ => 10.0,
     };
     if (0.0..=100.0).contains(&percent) { percent / 100.0 } else { 0.1 }

@@ -72,6 +72,8 @@ impl LevelPlanner<'_, '_> {
         let whole_key = index.unique && equality_columns(&bounds) == index.key_columns && scans == 1.0;
         let tuples = if whole_key {
             1.0
+        } else if matches!(index.form, IndexForm::Bloom(_)) {
+            index_tuples
         } else {
             let bounding: Vec<Rc<Clause>> = bounds.iter().map(|condition| condition.clause.clone()).collect();
             let tuples = self.clauses_selectivity(&bounding)? * indexed * base.tuples;
@@ -107,7 +109,10 @@ impl LevelPlanner<'_, '_> {
             // Hash codes lead to their page at once, as PostgreSQL reckons.
             IndexForm::Hashed(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
             IndexForm::Ordered => self.index_correlation(base, index)?,
-            IndexForm::Searched(_) | IndexForm::Summarized(_) | IndexForm::Nearest { .. } => 0.0,
+            IndexForm::Searched(_)
+            | IndexForm::Summarized(_)
+            | IndexForm::Nearest { .. }
+            | IndexForm::Bloom(_) => 0.0,
             IndexForm::Inverted(ref classes) => {
                 // Each key costs what one scan does; without any, the whole table is read.
                 let lookups = self.gin_lookups(classes, conditions)?;

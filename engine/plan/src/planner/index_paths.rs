@@ -176,7 +176,7 @@ impl LevelPlanner<'_, '_> {
             IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
             IndexForm::Nearest { .. } => None,
             // A hash family has one operator.
-            IndexForm::Hashed(_) => Some(EQUAL),
+            IndexForm::Hashed(_) | IndexForm::Bloom(_) => Some(EQUAL),
             // Every family has numbers of its own.
             IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
         }))

@@ -313,7 +313,7 @@ impl Pass<'_> {
             NodeKind::SeqScan(node) => {
                 scan_writes(&node.scan, effect);
                 for value in
-                    node.sample.iter().flat_map(|sample| std::iter::once(&sample.percent).chain(&sample.seed))
+                    node.sample.iter().flat_map(|sample| std::iter::once(&sample.size).chain(&sample.seed))
                 {
                     self.value(value, effect);
                 }

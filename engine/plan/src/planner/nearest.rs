@@ -10,13 +10,31 @@ use super::path::{ByDistance, Path, PathKind};
 use super::relset::RelSet;
 use crate::facts::{IndexFacts, IndexForm};
 use redoubt_error::PgResult;
-use redoubt_functions::Oid;
 use redoubt_functions::extension::NearestMethod;
+use redoubt_functions::{DISTANCE_STRATEGY, Oid};
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// The default of `hnsw.ef_search`.
 const USUAL_CANDIDATES: f64 = 40.0;
+
+/// For a distance that GiST indexes know: which of the function's arguments may be the column, and its strategy.
+fn searched_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
+    let sides = match function {
+        "point_distance" | "similarity_dist" => 0..2,
+        "cash_dist" | "date_dist" | "float4_dist" | "float8_dist" | "int2_dist" | "int4_dist"
+        | "int8_dist" | "interval_dist" | "oid_dist" | "time_dist" | "ts_dist" | "tstz_dist" => 0..2,
+        "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
+        "word_similarity_dist_commutator_op" | "strict_word_similarity_dist_commutator_op" => 0..1,
+        "dist_bp" | "dist_polyp" | "dist_cpoint" | "cube_coord_llur" => 0..1,
+        "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
+        "distance_taxicab" => return Some((0..2, DISTANCE_STRATEGY + 1)),
+        "cube_distance" => return Some((0..2, DISTANCE_STRATEGY + 2)),
+        "distance_chebyshev" => return Some((0..2, DISTANCE_STRATEGY + 3)),
+        _ => return None,
+    };
+    Some((sides, DISTANCE_STRATEGY))
+}
 
 impl LevelPlanner<'_, '_> {
     /// The scan of such an index, if the query asks for its order.
@@ -78,6 +96,7 @@ impl LevelPlanner<'_, '_> {
                 distance: member.expr.clone(),
                 from: from.clone(),
                 column: 0,
+                strategy: 1,
             })
         })
     }
@@ -90,19 +109,7 @@ impl LevelPlanner<'_, '_> {
         self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
             |member| {
                 let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
-                let sides =
-                    match &*call.name {
-                        "point_distance" | "similarity_dist" => 0..2,
-                        "cash_dist" | "date_dist" | "float4_dist" | "float8_dist" | "int2_dist"
-                        | "int4_dist" | "int8_dist" | "interval_dist" | "oid_dist" | "time_dist"
-                        | "ts_dist" | "tstz_dist" => 0..2,
-                        "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
-                        "word_similarity_dist_commutator_op"
-                        | "strict_word_similarity_dist_commutator_op" => 0..1,
-                        "dist_bp" | "dist_polyp" | "dist_cpoint" => 0..1,
-                        "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
-                        _ => return None,
-                    };
+                let (sides, strategy) = searched_operands(&call.name)?;
                 sides.into_iter().find_map(|side| {
                     let column = index.columns[..index.key_columns].iter().zip(classes.iter()).position(
                         |(column, class)| {
@@ -114,6 +121,7 @@ impl LevelPlanner<'_, '_> {
                         distance: member.expr.clone(),
                         from: from.clone(),
                         column,
+                        strategy,
                     })
                 })
             },

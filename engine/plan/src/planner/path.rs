@@ -56,6 +56,8 @@ pub(crate) struct ByDistance {
     /// The operand that is not the index's column.
     pub from: Expr,
     pub column: usize,
+    /// Which of the distances of the column's operator class it is.
+    pub strategy: i16,
 }
 
 /// One index condition: the clause it stands for and what the index is asked.

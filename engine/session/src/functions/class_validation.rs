@@ -1,8 +1,8 @@
 //! `amvalidate`: whether an operator class has what its access method needs here.
 
 use super::{Family, session_functions};
-use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass};
-use redoubt_catalog::{BRIN, BTREE, GIN, GIST, HASH, SPGIST};
+use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgOpfamily};
+use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, SPGIST};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, types};
 use redoubt_statement::env::StatementEnv;
@@ -30,13 +30,29 @@ fn validate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -
             faults.insert(format!("contains operator {} with wrong signature", operator.oprname));
         }
     }
-    for fault in &faults {
-        let message = format!("operator class \"{}\" {fault}", class.opcname);
+    let mut messages =
+        Vec::from_iter(faults.iter().map(|fault| format!("operator class \"{}\" {fault}", class.opcname)));
+    if matches!(class.opcmethod, BTREE | HASH) && lacks_pairs(&operators) {
+        let family = env.catalog.row_by_oid::<PgOpfamily>(class.opcfamily)?.opfname;
+        let method = if class.opcmethod == BTREE { "btree" } else { "hash" };
+        messages.push(format!(
+            "operator family \"{family}\" of access method {method} is missing cross-type operator(s)"
+        ));
+    }
+    let is_valid = messages.is_empty();
+    for message in messages {
         context
             .env
             .notice(PgError::new(code::INVALID_OBJECT_DEFINITION, message).with_severity(Severity::Info));
     }
-    Ok(Datum::Bool(faults.is_empty()))
+    Ok(Datum::Bool(is_valid))
+}
+
+/// Whether a family has two types with no operator between them.
+fn lacks_pairs(operators: &[Arc<PgAmop>]) -> bool {
+    let pairs =
+        BTreeSet::from_iter(operators.iter().map(|member| [member.amoplefttype, member.amoprighttype]));
+    pairs.len() < BTreeSet::from_iter(pairs.iter().flatten()).len().pow(2)
 }
 
 fn missing(class: &PgOpclass, operators: &[Arc<PgAmop>], procs: &[Arc<PgAmproc>]) -> BTreeSet<String> {
@@ -53,7 +69,7 @@ fn missing(class: &PgOpclass, operators: &[Arc<PgAmop>], procs: &[Arc<PgAmproc>]
         BTREE => (5, 1, pairs.iter().all(|pair| has_proc(*pair))),
         HASH => (1, 1, pairs.iter().all(|&(left, right)| has_proc((left, left)) && has_proc((right, right)))),
         GIN => (0, 2, has_number(2)),
-        GIST | SPGIST | BRIN => (0, 1, has_number(1)),
+        GIST | SPGIST | BRIN | BLOOM => (0, 1, has_number(1)),
         _ => (0, 0, true),
     };
     let mut faults = BTreeSet::new();

@@ -176,6 +176,7 @@ parameters! {
     IntegerDatetimes "integer_datetimes" Kind::Bool, "on", Internal, [Report NotInSample], "Preset Options", "Times are stored as integers.";
     IntervalStyle "IntervalStyle" Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]), "postgres", User, [Report], "Client Connection Defaults / Locale and Formatting", "Text form of intervals.";
     IsSuperuser "is_superuser" Kind::Bool, "off", Internal, [Report NoShowAll NotInSample], "Ungrouped", "Whether the current user is a superuser.";
+    IsnWeak "isn.weak" Kind::Bool, "off", User, [], "Customized Options", "Whether the types of isn accept a wrong check digit, and mark the number as invalid.";
     IvfflatIterativeScan "ivfflat.iterative_scan" Kind::Enum(&["off", "relaxed_order"]), "relaxed_order", User, [], "Customized Options", "Whether a search of an IVFFlat index widens while more rows are asked for.";
     IvfflatMaxProbes "ivfflat.max_probes" Kind::Int(1, 32768, Unit::None), "32768", User, [], "Customized Options", "Lists up to which a search of an IVFFlat index widens.";
     IvfflatProbes "ivfflat.probes" Kind::Int(1, 32768, Unit::None), "1", User, [], "Customized Options", "Lists with which a search of an IVFFlat index begins.";

@@ -6,7 +6,7 @@
 use super::graph::Graph;
 use super::{FINISHED, ROW, VECTOR, entrance_key, hash_of, key, level_of, links_key};
 use crate::btree::BulkBuilder;
-use crate::nearest::{NO_ROW, Nearest, bytes_of, numbers_of, pieces_of};
+use crate::nearest::{NO_ROW, Nearest, pieces_of};
 use crate::tuple::Tid;
 use crate::workers::Workers;
 use redoubt_error::PgResult;
@@ -33,7 +33,7 @@ pub struct GraphBuilder<'a> {
 }
 
 struct Node {
-    vector: Vec<f32>,
+    vector: Vec<u8>,
     rows: Vec<Tid>,
 }
 
@@ -41,20 +41,20 @@ struct Node {
 #[derive(Clone, Copy)]
 struct InMemory<'a> {
     class: &'static VectorClass,
-    vectors: &'a [&'a [f32]],
+    vectors: &'a [&'a [u8]],
     /// By node and level.
     links: &'a [Vec<Vec<u64>>],
 }
 
 impl<'a> Graph for InMemory<'a> {
-    type Vector = &'a [f32];
+    type Vector = &'a [u8];
     type Links = &'a [u64];
 
     fn class(&self) -> &'static VectorClass {
         self.class
     }
 
-    fn vector(&mut self, node: u64) -> PgResult<Option<&'a [f32]>> {
+    fn vector(&mut self, node: u64) -> PgResult<Option<&'a [u8]>> {
         Ok(Some(self.vectors[node as usize]))
     }
 
@@ -81,12 +81,12 @@ impl<'a> GraphBuilder<'a> {
     /// Adds a row. Those with equal keys come in the order of their places.
     pub fn add(&mut self, key: &[u8], row: Tid) {
         let mut number = hash_of(key);
-        while self.nodes.get(&number).is_some_and(|node| !bytes_of(&node.vector).eq(key.iter().copied())) {
+        while self.nodes.get(&number).is_some_and(|node| node.vector != key) {
             number = number.wrapping_add(1);
         }
         let node = self.nodes.entry(number).or_insert_with(|| {
             self.bytes += NODE_BYTES + key.len() + 2 * self.m * size_of::<u64>();
-            Node { vector: numbers_of(key).collect(), rows: Vec::new() }
+            Node { vector: key.to_vec(), rows: Vec::new() }
         });
         node.rows.push(row);
         self.bytes += size_of::<Tid>();
@@ -116,15 +116,15 @@ impl<'a> GraphBuilder<'a> {
             node.rows.iter().try_for_each(|row| add(&key(ROW, *number, &[]), *row, &[]))?;
         }
         for (number, node) in &self.nodes {
-            let (name, bytes) = (key(VECTOR, *number, &[]), Vec::from_iter(bytes_of(&node.vector)));
-            pieces_of(&name, &bytes).try_for_each(|(key, piece)| add(&key, NO_ROW, piece))?;
+            let name = key(VECTOR, *number, &[]);
+            pieces_of(&name, &node.vector).try_for_each(|(key, piece)| add(&key, NO_ROW, piece))?;
         }
         tree.finish()
     }
 
     fn link(&self, numbers: &[u64], workers: Workers) -> PgResult<Vec<Vec<Vec<u64>>>> {
         let (class, m, width) = (self.index.class, self.m, self.width);
-        let vectors: Vec<&[f32]> = self.nodes.values().map(|node| &node.vector[..]).collect();
+        let vectors: Vec<&[u8]> = self.nodes.values().map(|node| &node.vector[..]).collect();
         let mut links = vec![vec![Vec::new(); usize::from(level_of(numbers[0], m)) + 1]];
         while links.len() < numbers.len() {
             let batch = links.len()

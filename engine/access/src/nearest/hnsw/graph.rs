@@ -12,7 +12,7 @@ use std::ops::Deref;
 pub(super) type Candidate = (Distance, u64);
 
 pub(super) trait Graph {
-    type Vector: Deref<Target = [f32]>;
+    type Vector: Deref<Target = [u8]>;
     type Links: Deref<Target = [u64]>;
 
     fn class(&self) -> &'static VectorClass;
@@ -30,14 +30,14 @@ pub(super) trait Graph {
         false
     }
 
-    fn candidate(&mut self, node: u64, query: &[f32]) -> PgResult<Option<Candidate>> {
+    fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         self.vector(node)?
             .map(|vector| Ok((Distance::between(self.class(), &vector, query)?, node)))
             .transpose()
     }
 
     /// The `width` nearest nodes of each level from 0 to `top`, as far as the graph has these levels.
-    fn descend(&mut self, query: &[f32], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
+    fn descend(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
         let Some((entrance, highest)) = self.entrance()? else { return Ok(Vec::new()) };
         let (mut nearest, mut levels) = (Vec::from_iter(self.candidate(entrance, query)?), Vec::new());
         for level in (0..=highest).rev() {
@@ -50,7 +50,7 @@ pub(super) trait Graph {
 
     fn search_level(
         &mut self,
-        query: &[f32],
+        query: &[u8],
         starts: Vec<Candidate>,
         level: u8,
         width: usize,

@@ -7,7 +7,7 @@ use crate::ddl::operator::operator_between;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
-use redoubt_catalog::{BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
+use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
@@ -73,7 +73,7 @@ impl Family<'_, '_> {
     fn number(&self, member: &FamilyMember) -> PgResult<i16> {
         let most = match (IndexMethod::behind(self.method.oid), member.is_operator) {
             (BTREE, _) => 5,
-            (HASH, true) => 1,
+            (HASH | BLOOM, true) => 1,
             (_, true) => i16::MAX,
             (GIST, false) => 11,
             (GIN | SPGIST, false) => 7,

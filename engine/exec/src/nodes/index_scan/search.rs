@@ -128,7 +128,7 @@ impl IndexScanState {
             && !from.is_null()
         {
             let (_, query) = origin.insert((distance.column, Vec::new()));
-            columns[distance.column].query(&from, redoubt_functions::DISTANCE_STRATEGY, x.ctx.env, query)?;
+            columns[distance.column].query(&from, distance.strategy, x.ctx.env, query)?;
         }
         x.ctx.storage.index_locks(node.scan.relid, &node.index)?.gist(columns, &conditions);
         let (tree, is_ordered) = (x.ctx.storage.open_gist(node.index.storage)?, origin.is_some());

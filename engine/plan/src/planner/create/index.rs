@@ -33,6 +33,7 @@ impl Builder<'_> {
             if let IndexForm::Searched(_) = index.form {
                 distance = Some(Box::new(Distance {
                     column: order.column,
+                    strategy: order.strategy,
                     origin,
                     exact: self.compile(&order.distance)?,
                 }));

@@ -102,9 +102,9 @@ impl Builder<'_> {
     fn sample_of(&mut self, range: usize) -> PgResult<Option<Sample>> {
         let Some(sample) = self.ranges[range].sample.clone() else { return Ok(None) };
         let TableSample { method, args: exprs } = *sample;
-        let percent = self.compile(&exprs[0])?;
+        let size = self.compile(&exprs[0])?;
         let seed = exprs.get(1).map(|seed| self.compile(seed)).transpose()?;
-        Ok(Some(Sample { method, percent, seed, exprs }))
+        Ok(Some(Sample { method, size, seed, exprs }))
     }
 
     /// Sets a filter that sees the node's columns. A whole-row column is computed by projection,

@@ -1,0 +1,108 @@
+//! Bloom indexes: a B-tree whose keys are the rows' signatures, and which every search reads whole.
+//!
+//! A key starts with how many bits each column has set, as runs of two bytes: a number of columns, and their bits. The rest
+//! is the signature. So an entry stays right when ALTER INDEX changes the parameters.
+
+use crate::bitmap::Bitmap;
+use crate::exec::Exec;
+use crate::index_key::{hash_code, key_type};
+use redoubt_access::{BTreeScan, Direction, KeyRange};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Env, hash_words};
+use redoubt_plan::bloom::BloomLayout;
+use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
+
+/// Appends a row's key.
+pub(crate) fn key<'v>(
+    index: &IndexFacts,
+    layout: &BloomLayout,
+    env: &dyn Env,
+    values: impl Iterator<Item = &'v Datum>,
+    out: &mut Vec<u8>,
+) -> PgResult<()> {
+    out.extend(
+        layout.columns.chunk_by(|a, b| a.bits == b.bits).flat_map(|run| [run.len() as u8, run[0].bits]),
+    );
+    let start = out.len();
+    out.resize(start + layout.signature_bytes, 0);
+    for (at, (part, value)) in layout.columns.iter().zip(values).enumerate() {
+        if !value.is_null() {
+            let column = &index.columns[at];
+            let hash = hash_code(&part.hash_functions, column, (key_type(column), value), env)?;
+            set_bits(&mut out[start..], at, hash, part.bits);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the rows that may satisfy the conditions, and counts them.
+pub(crate) fn search<'a>(
+    x: &mut Exec<'a>,
+    node: &'a BitmapIndexScan,
+    layout: &BloomLayout,
+    bitmap: &mut Bitmap,
+) -> PgResult<u64> {
+    let (env, storage, mut hashes) = (x.ctx.env, x.ctx.storage, Vec::new());
+    for condition in &node.conditions {
+        let IndexTest::Compare { value, type_oid, .. } = &condition.test else { continue };
+        let (at, value) = (condition.column, x.value(value)?);
+        if value.is_null() {
+            return Ok(0);
+        }
+        let functions = &layout.columns[at].hash_functions;
+        hashes.push((at, hash_code(functions, &node.index.columns[at], (*type_oid, value), env)?));
+    }
+    storage.index_locks(node.relid, &node.index)?.all();
+    let mut scan = BTreeScan::new(storage.open_index(node.index.storage)?, KeyRange::all());
+    let (mut probes, mut found) = (Vec::<Probe>::new(), 0);
+    while let Some(entry) = scan.next(Direction::Forward)? {
+        x.ctx.check_for_interrupts()?;
+        let probe = match probes.iter().position(|probe| probe.fits(entry.key)) {
+            Some(at) => &probes[at],
+            None => probes.push_mut(Probe::like(entry.key, layout.columns.len(), &hashes)?),
+        };
+        if entry.key[probe.runs.len()..]
+            .iter()
+            .zip(&probe.signature)
+            .all(|(has, needs)| has & needs == *needs)
+        {
+            bitmap.insert(entry.tid);
+            found += 1;
+        }
+    }
+    Ok(found)
+}
+
+/// The bits that a search needs in the entries that were made with one set of parameters.
+struct Probe {
+    runs: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+impl Probe {
+    fn like(key: &[u8], columns: usize, hashes: &[(usize, u32)]) -> PgResult<Probe> {
+        let (mut bits, mut rest) = (Vec::new(), key);
+        while bits.len() < columns {
+            let &[count, each, _, ..] = rest else {
+                return Err(PgError::new(code::INDEX_CORRUPTED, "an entry of a bloom index is damaged"));
+            };
+            bits.extend(std::iter::repeat_n(each, count.into()));
+            rest = &rest[2..];
+        }
+        let mut signature = vec![0; rest.len()];
+        hashes.iter().for_each(|&(column, hash)| set_bits(&mut signature, column, hash, bits[column]));
+        Ok(Probe { runs: key[..key.len() - rest.len()].to_vec(), signature })
+    }
+
+    fn fits(&self, key: &[u8]) -> bool {
+        key.len() == self.runs.len() + self.signature.len() && key.starts_with(&self.runs)
+    }
+}
+
+fn set_bits(signature: &mut [u8], column: usize, hash: u32, count: u8) {
+    for number in 0..count {
+        let bit = hash_words(&[hash, column as u32, number.into()]) as usize % (signature.len() * 8);
+        signature[bit / 8] |= 1 << (bit % 8);
+    }
+}

@@ -1,0 +1,86 @@
+//! `TABLESAMPLE system_rows (n)`: the first rows of a table's blocks in a random order. Other blocks are not read.
+
+use crate::exec::Exec;
+use crate::table::TableReader;
+use redoubt_access::{Direction, HeapScan};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_functions::random::Prng;
+use redoubt_plan::program::Value;
+use redoubt_plan::scan::ScanColumns;
+
+/// The order is drawn once, so that a rescan has the same rows.
+pub(crate) struct RowsSample {
+    blocks: u64,
+    first: u64,
+    /// Coprime to `blocks`, so that each block comes once.
+    stride: u64,
+    blocks_read: u64,
+    /// None until the argument has been evaluated.
+    rows_left: Option<i64>,
+    block: Option<HeapScan>,
+}
+
+impl RowsSample {
+    pub(crate) fn new(blocks: u32) -> Self {
+        let (blocks, mut random) = (u64::from(blocks), Prng::from_entropy());
+        let [first, least] = [(); 2].map(|()| random.next_u64() % blocks.max(1));
+        let stride = (least..blocks).find(|stride| gcd(*stride, blocks) == 1).unwrap_or(1);
+        RowsSample { blocks, first, stride, blocks_read: 0, rows_left: None, block: None }
+    }
+
+    pub(crate) fn rewind(&mut self) {
+        (self.blocks_read, self.rows_left, self.block) = (0, None, None);
+    }
+
+    /// Delivers the next row; false at the end.
+    pub(crate) fn next<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        size: &'a Value,
+        table: &TableReader,
+        columns: &ScanColumns,
+    ) -> PgResult<bool> {
+        let left = match self.rows_left {
+            Some(left) => left,
+            None => *self.rows_left.insert(row_count(x.value(size)?)?),
+        };
+        if left == 0 {
+            return Ok(false);
+        }
+        loop {
+            if let Some(scan) = &mut self.block
+                && let Some((tid, tuple)) = scan.next(Direction::Forward)?
+            {
+                self.rows_left = Some(left - 1);
+                table.deliver(columns, tid, tuple, &mut x.frame)?;
+                return Ok(true);
+            }
+            if self.blocks_read == self.blocks {
+                return Ok(false);
+            }
+            x.ctx.check_for_interrupts()?;
+            let block = ((self.first + self.blocks_read * self.stride) % self.blocks) as u32;
+            self.blocks_read += 1;
+            self.block = Some(HeapScan::over(
+                table.table.heap.clone(),
+                x.ctx.storage.snapshot.clone(),
+                block,
+                block + 1,
+            ));
+        }
+    }
+}
+
+fn row_count(size: &Datum) -> PgResult<i64> {
+    let message = match size {
+        Datum::Null => "TABLESAMPLE parameter cannot be null",
+        Datum::Int8(..0) => "sample size must not be negative",
+        size => return size.as_int8(),
+    };
+    Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message))
+}
+
+fn gcd(a: u64, b: u64) -> u64 {
+    if b == 0 { a } else { gcd(b, a % b) }
+}

@@ -1,0 +1,21 @@
+//! `bloom`: indexes for equality on any of many columns. Their code is in `engine/exec/src/bloom.rs`.
+
+use crate::Extension;
+use crate::definition::Definition;
+use redoubt_catalog::BLOOM;
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "bloom",
+    version: "1.0",
+    comment: "indexes of Bloom filters over several columns",
+    trusted: false,
+    define,
+};
+
+fn define(x: &mut Definition) {
+    x.not_built("blhandler(internal) index_am_handler");
+    x.access_methods.push(("bloom", BLOOM, "blhandler"));
+    for name in ["int4", "text"] {
+        x.class(&format!("{name}_ops"), BLOOM, name, vec![(1, format!("hash{name}"))]).numbered(&["="]);
+    }
+}

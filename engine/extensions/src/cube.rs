@@ -1,0 +1,175 @@
+//! `cube`: boxes and points of up to 100 dimensions.
+
+mod search;
+mod text;
+mod value;
+
+use crate::Extension;
+use crate::calls::scalar;
+use crate::definition::{COMPARISONS, Definition};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::ArrayValue;
+use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
+use value::{Cube, MAX_DIMENSIONS, Metric, Side, check_dimensions, greater, lesser};
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "cube",
+    version: "1.5",
+    comment: "boxes and points of many dimensions",
+    trusted: true,
+    define,
+};
+
+static CUBE: ExtensionType = ExtensionType {
+    name: "cube",
+    io: TypeIo { input: text::input, output: text::output, recv: value::recv, send: value::send },
+    subscript: None,
+    to_json: None,
+};
+
+const CANNOT_EXTEND: &str = "can't extend cube";
+const TOO_LONG: &str = "array is too long";
+
+fn define(x: &mut Definition) {
+    x.base_type(&CUBE).comment =
+        Some("multi-dimensional cube '(FLOAT-1, FLOAT-2, ..., FLOAT-N), (FLOAT-1, FLOAT-2, ..., FLOAT-N)'");
+    x.equality("cube");
+    x.btree_class("cube_ops", "cube", "cube", COMPARISONS);
+    define_constructors(x);
+    x.function("cube_contains(cube, cube) bool", scalar!(|a: Cube, b: Cube| a.contains(&b)))
+        .comparison("@>", "<@", "", "cont");
+    x.function("cube_contained(cube, cube) bool", scalar!(|a: Cube, b: Cube| b.contains(&a)))
+        .comparison("<@", "@>", "", "cont");
+    x.function(
+        "cube_overlap(cube, cube) bool",
+        scalar!(|a: Cube, b: Cube| a.beside(&b).all(|(a, b)| a.overlaps(b))),
+    )
+    .comparison("&&", "&&", "", "area");
+    x.function(
+        "cube_distance(cube, cube) float8",
+        scalar!(|a: Cube, b: Cube| distance(Metric::Euclidean, &a, &b)),
+    )
+    .commuting("<->", "<->");
+    x.function(
+        "distance_taxicab(cube, cube) float8",
+        scalar!(|a: Cube, b: Cube| distance(Metric::Taxicab, &a, &b)),
+    )
+    .commuting("<#>", "<#>");
+    x.function(
+        "distance_chebyshev(cube, cube) float8",
+        scalar!(|a: Cube, b: Cube| distance(Metric::Chebyshev, &a, &b)),
+    )
+    .commuting("<=>", "<=>");
+    x.function("cube_dim(cube) int4", scalar!(|cube: Cube| cube.0.len() as i32));
+    x.function("cube_is_point(cube) bool", scalar!(|cube: Cube| cube.is_point()));
+    x.function("cube_size(cube) float8", scalar!(|cube: Cube| volume(&cube)));
+    x.function(
+        "cube_ll_coord(cube, int4) float8",
+        scalar!(|cube: Cube, number: i32| numbered(&cube.0, number).map_or(0.0, Side::low)),
+    );
+    x.function(
+        "cube_ur_coord(cube, int4) float8",
+        scalar!(|cube: Cube, number: i32| numbered(&cube.0, number).map_or(0.0, Side::high)),
+    );
+    x.function("cube_coord(cube, int4) float8", scalar!(|cube: Cube, number: i32| coordinate(&cube, number)))
+        .operator("->");
+    x.function("cube_coord_llur(cube, int4) float8", scalar!(|cube: Cube, number: i32| bound(&cube, number)))
+        .operator("~>");
+    x.gist_class("gist_cube_ops", "cube", &search::Cubes).with(search::OPERATORS);
+}
+
+fn define_constructors(x: &mut Definition) {
+    x.function("cube(float8) cube", scalar!(|at: f64| Cube::point(&[at])));
+    x.function("cube(float8, float8) cube", scalar!(|a: f64, b: f64| Cube(vec![Side(a, b)])));
+    x.function("cube(float8[]) cube", scalar!(|at: &ArrayValue| Cube::point(&elements(at, TOO_LONG)?)));
+    x.function("cube(float8[], float8[]) cube", scalar!(|a: &ArrayValue, b: &ArrayValue| of_arrays(a, b)));
+    x.function("cube(cube, float8) cube", scalar!(|cube: Cube, at: f64| extended(cube, Side(at, at))));
+    x.function(
+        "cube(cube, float8, float8) cube",
+        scalar!(|cube: Cube, a: f64, b: f64| extended(cube, Side(a, b))),
+    );
+    x.function(
+        "cube_subset(cube, int4[]) cube",
+        scalar!(|cube: Cube, numbers: &ArrayValue| subset(&cube, numbers)),
+    );
+    x.function("cube_union(cube, cube) cube", scalar!(|a: Cube, b: Cube| a.union(&b)));
+    x.function("cube_inter(cube, cube) cube", scalar!(|a: Cube, b: Cube| intersection(&a, &b)));
+    x.function(
+        "cube_enlarge(cube, float8, int4) cube",
+        scalar!(|cube: Cube, by: f64, dimensions: i32| enlarged(&cube, by, dimensions)),
+    );
+}
+
+fn bad_element(message: impl Into<String>) -> PgError {
+    PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message)
+}
+
+/// An array with an element for each dimension.
+fn elements<'a, T: FromDatum<'a>>(array: &'a ArrayValue, too_many: &str) -> PgResult<Vec<T>> {
+    if array.has_nulls() {
+        return Err(bad_element("cannot work with arrays containing NULLs"));
+    }
+    check_dimensions(array.elems.len(), too_many)?;
+    array.elems.iter().map(T::from_datum).collect()
+}
+
+/// Counting from 1.
+fn numbered<T: Copy>(all: &[T], number: i32) -> Option<T> {
+    all.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
+}
+
+fn of_arrays(a: &ArrayValue, b: &ArrayValue) -> PgResult<Cube> {
+    let (a, b) = (elements(a, CANNOT_EXTEND)?, elements(b, CANNOT_EXTEND)?);
+    if a.len() != b.len() {
+        return Err(bad_element("UR and LL arrays must be of same length"));
+    }
+    Ok(Cube::between(&a, &b))
+}
+
+fn extended(mut cube: Cube, side: Side) -> PgResult<Cube> {
+    cube.0.push(side);
+    check_dimensions(cube.0.len(), CANNOT_EXTEND).map(|()| cube)
+}
+
+fn subset(cube: &Cube, numbers: &ArrayValue) -> PgResult<Cube> {
+    let sides = elements(numbers, TOO_LONG)?.into_iter().map(|number| numbered(&cube.0, number));
+    sides.collect::<Option<_>>().map(Cube).ok_or_else(|| bad_element("Index out of bounds"))
+}
+
+/// Where the cubes do not overlap, it spans the gap between them.
+fn intersection(a: &Cube, b: &Cube) -> Cube {
+    Cube(a.beside(b).map(|(a, b)| Side(greater(a.low(), b.low()), lesser(a.high(), b.high()))).collect())
+}
+
+/// A cube that grows gets at least so many dimensions. A side that shrinks stops at its middle.
+fn enlarged(cube: &Cube, by: f64, dimensions: i32) -> Cube {
+    let least = if by > 0.0 { dimensions.clamp(0, MAX_DIMENSIONS as i32) as usize } else { 0 };
+    let side = |at| match (cube.side(at).low() - by, cube.side(at).high() + by) {
+        (low, high) if low > high => Side(low.midpoint(high), low.midpoint(high)),
+        (low, high) => Side(low, high),
+    };
+    Cube((0..cube.0.len().max(least)).map(side).collect())
+}
+
+fn volume(cube: &Cube) -> f64 {
+    if cube.is_point() { 0.0 } else { cube.0.iter().map(|side| (side.1 - side.0).abs()).product() }
+}
+
+fn distance(metric: Metric, a: &Cube, b: &Cube) -> f64 {
+    metric.of(a.beside(b).map(|(a, b)| a.gap(b)))
+}
+
+/// `->` counts through the first corner, then the second.
+fn coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
+    numbered(&cube.corners().concat(), number)
+        .ok_or_else(|| bad_element(format!("cube index {number} is out of bounds")))
+}
+
+/// `~>` counts the lower and the upper bound of each dimension in turn. A negative number negates the result.
+fn bound(cube: &Cube, number: i32) -> PgResult<f64> {
+    let at =
+        number.unsigned_abs().checked_sub(1).ok_or_else(|| bad_element("zero cube index is not defined"))?;
+    let side = cube.side(at as usize / 2);
+    let bound = if at.is_multiple_of(2) { side.low() } else { side.high() };
+    Ok(if number < 0 { -bound } else { bound })
+}

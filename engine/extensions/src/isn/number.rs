@@ -1,0 +1,181 @@
+//! The values of all types of `isn`, and their texts.
+//!
+//! The key is a big-endian integer of eight bytes: twice the 13-digit number, and one more if it is marked as invalid.
+
+use super::hyphens::hyphenated;
+use crate::calls::damaged;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+use redoubt_functions::{Datum, Env};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    Ean13,
+    Isbn,
+    Ismn,
+    Issn,
+    Upc,
+}
+
+impl Kind {
+    pub(super) fn includes(self, other: Kind) -> bool {
+        self == Kind::Ean13 || self == other
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Kind::Ean13 => "EAN13",
+            Kind::Isbn => "ISBN",
+            Kind::Ismn => "ISMN",
+            Kind::Issn => "ISSN",
+            Kind::Upc => "UPC",
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Number {
+    /// The twelve digits before the check digit.
+    pub body: i64,
+    /// False if it was entered with a wrong check digit, or with `!`.
+    pub is_valid: bool,
+}
+
+impl Number {
+    /// `?` stands for the right check digit.
+    pub(super) fn parse(text: &str, wanted: Kind, env: &dyn Env) -> PgResult<Number> {
+        let name = wanted.name();
+        let unmarked = text.strip_suffix('!').unwrap_or(text);
+        let symbols = unmarked.replace(['-', ' '], "").to_ascii_uppercase();
+        if symbols.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'?').count() > 13 {
+            let message = format!("value \"{text}\" is out of range for {name} type");
+            return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, message));
+        }
+        let (form, body, given) = recognize(&symbols)
+            .ok_or_else(|| invalid(format!("invalid input syntax for {name} number: \"{text}\"")))?;
+        let number = Number { body, is_valid: given == '?' || unmarked == text };
+        let found = if form == Kind::Ean13 && wanted != form { number.kind() } else { form };
+        if found != wanted {
+            return Err(invalid(format!("cannot cast {} to {name} for number: \"{text}\"", found.name())));
+        }
+        let right = number.check_digit(form);
+        if given == right || given == '?' || !number.is_valid {
+            Ok(number)
+        } else if super::is_weak(env)? {
+            Ok(Number { is_valid: false, ..number })
+        } else {
+            Err(invalid(format!("invalid check digit for {name} number: \"{text}\", should be {right}")))
+        }
+    }
+
+    pub(super) fn cast(self, wanted: Kind) -> PgResult<Number> {
+        let found = match self.kind() {
+            kind if wanted.includes(kind) => return Ok(self),
+            Kind::Ean13 => "EAN13".into(),
+            kind => format!("EAN13({})", kind.name()),
+        };
+        Err(invalid(format!(
+            "cannot cast {found} to {} for number: \"{:013}\"",
+            wanted.name(),
+            self.key() / 2
+        )))
+    }
+
+    pub(super) fn long_text(self) -> String {
+        self.finished(self.hyphenated() + "-", Kind::Ean13)
+    }
+
+    /// Books of the prefix 979 have no short form.
+    pub(super) fn short_text(self) -> String {
+        let long = self.hyphenated();
+        let start = match self.kind() {
+            Kind::Isbn if long.starts_with("978") => format!("{}-", &long["978-".len()..]),
+            Kind::Ismn => format!("M{}-", &long["979-0".len()..]),
+            Kind::Issn => long["977-".len().."977-0000-000".len()].into(),
+            Kind::Upc => format!("{:011}", self.body),
+            Kind::Isbn | Kind::Ean13 => return self.long_text(),
+        };
+        self.finished(start, self.kind())
+    }
+
+    pub(super) fn key(self) -> i64 {
+        (self.body * 10 + self.check_value(Kind::Ean13)) * 2 + i64::from(!self.is_valid)
+    }
+
+    fn hyphenated(self) -> String {
+        hyphenated(&format!("{:012}", self.body))
+    }
+
+    fn finished(self, mut text: String, form: Kind) -> String {
+        text.push(self.check_digit(form));
+        text.extend((!self.is_valid).then_some('!'));
+        text
+    }
+
+    /// By the first four digits.
+    fn kind(self) -> Kind {
+        match self.body / 100_000_000 {
+            ..1000 => Kind::Upc,
+            9770..9780 => Kind::Issn,
+            9780..9790 | 9791..9800 => Kind::Isbn,
+            9790 => Kind::Ismn,
+            _ => Kind::Ean13,
+        }
+    }
+
+    /// It brings a weighted sum of the digits that the form shows to a multiple of 10 or 11. Places count from the right.
+    fn check_value(self, form: Kind) -> i64 {
+        let digits =
+            |places: std::ops::Range<u32>| places.map(move |place| self.body / 10_i64.pow(place) % 10);
+        let rising =
+            |places| digits(places).zip(2..).map(|(digit, weight): (i64, i64)| digit * weight).sum::<i64>();
+        let (sum, modulus) = match form {
+            Kind::Isbn => (rising(0..9), 11),
+            Kind::Issn => (rising(2..9), 11),
+            _ => (
+                digits(0..12).zip([3, 1].into_iter().cycle()).map(|(digit, weight)| digit * weight).sum(),
+                10,
+            ),
+        };
+        (-sum).rem_euclid(modulus)
+    }
+
+    fn check_digit(self, form: Kind) -> char {
+        char::from_digit(self.check_value(form) as u32, 10).unwrap_or('X')
+    }
+}
+
+/// The form that a number is written in, which its length tells; its body; and its check digit.
+fn recognize(symbols: &str) -> Option<(Kind, i64, char)> {
+    let mut rest = symbols.chars();
+    let (check, digits) = (rest.next_back()?, rest.as_str());
+    let (form, body) = match (digits.len(), digits.strip_prefix('M')) {
+        (7, _) => (Kind::Issn, format!("977{digits}00")),
+        (9, Some(digits)) => (Kind::Ismn, format!("9790{digits}")),
+        (9, None) => (Kind::Isbn, format!("978{digits}")),
+        (11, _) => (Kind::Upc, digits.into()),
+        (12, _) => (Kind::Ean13, digits.into()),
+        _ => return None,
+    };
+    let is_check = check.is_ascii_digit() || check == '?' || check == 'X' && digits.len() <= 9;
+    (is_check && body.bytes().all(|byte| byte.is_ascii_digit())).then_some((form, body.parse().ok()?, check))
+}
+
+fn invalid(message: String) -> PgError {
+    PgError::new(code::INVALID_TEXT_REPRESENTATION, message)
+}
+
+impl IntoDatum for Number {
+    fn into_datum(self) -> PgResult<Datum> {
+        Datum::extension(&self.key().to_be_bytes(), &[])
+    }
+}
+
+impl FromDatum<'_> for Number {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        match datum.as_extension()?.0.try_into().map(i64::from_be_bytes) {
+            Ok(key @ 0..20_000_000_000_000) => Ok(Number { body: key / 20, is_valid: key % 2 == 0 }),
+            _ => Err(damaged()),
+        }
+    }
+}

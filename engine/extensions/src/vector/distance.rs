@@ -1,0 +1,107 @@
+//! Distances between vectors. Operators and indexes run the same sums, so they agree to the last bit.
+
+use super::half;
+use super::value::invalid;
+use crate::calls::scalar;
+use crate::definition::Definition;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::FromDatum;
+
+/// A vector in one of its representations.
+pub(super) trait Components {
+    /// The sum of a term over all dimensions, in single precision as pgvector does it. The term of two zeros is 0.
+    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64>;
+
+    fn l2_squared(&self, other: &Self) -> PgResult<f64> {
+        self.sum(other, |a, b| (a - b) * (a - b))
+    }
+
+    fn l2(&self, other: &Self) -> PgResult<f64> {
+        self.l2_squared(other).map(f64::sqrt)
+    }
+
+    fn l1(&self, other: &Self) -> PgResult<f64> {
+        self.sum(other, |a, b| (a - b).abs())
+    }
+
+    fn product(&self, other: &Self) -> PgResult<f64> {
+        self.sum(other, |a, b| a * b)
+    }
+
+    fn cosine(&self, other: &Self) -> PgResult<f64> {
+        Ok(1.0
+            - (self.product(other)? / (self.product(self)? * other.product(other)?).sqrt()).clamp(-1.0, 1.0))
+    }
+}
+
+pub(super) fn define<V: Components + for<'a> FromDatum<'a>>(x: &mut Definition, name: &str) {
+    let over = format!("({name}, {name}) float8");
+    x.function(&format!("l2_distance{over}"), scalar!(|a: V, b: V| a.l2(&b))).commuting("<->", "<->");
+    x.function(&format!("{name}_l2_squared_distance{over}"), scalar!(|a: V, b: V| a.l2_squared(&b)));
+    x.function(&format!("inner_product{over}"), scalar!(|a: V, b: V| a.product(&b)));
+    x.function(&format!("{name}_negative_inner_product{over}"), scalar!(|a: V, b: V| -a.product(&b)?))
+        .commuting("<#>", "<#>");
+    x.function(&format!("cosine_distance{over}"), scalar!(|a: V, b: V| a.cosine(&b))).commuting("<=>", "<=>");
+    x.function(&format!("l1_distance{over}"), scalar!(|a: V, b: V| a.l1(&b))).commuting("<+>", "<+>");
+}
+
+pub(super) fn check_alike(name: &str, a: usize, b: usize) -> PgResult<()> {
+    if a == b { Ok(()) } else { Err(invalid(format!("different {name} dimensions {a} and {b}"))) }
+}
+
+/// Adds up in lanes that the compiler can vectorise.
+pub(super) fn dense_sum<T: Copy>(name: &str, a: &[T], b: &[T], term: impl Fn(T, T) -> f32) -> PgResult<f64> {
+    const LANES: usize = 16;
+    check_alike(name, a.len(), b.len())?;
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
+    let add = |lanes: [f32; LANES], (a, b): (&[T; LANES], &[T; LANES])| {
+        std::array::from_fn(|at| lanes[at] + term(a[at], b[at]))
+    };
+    let lanes = a.iter().zip(b).fold([0.0; LANES], add);
+    Ok(lanes.into_iter().chain(a_rest.iter().zip(b_rest).map(|(a, b)| term(*a, *b))).sum::<f32>().into())
+}
+
+/// A `vector` in an index.
+impl Components for [[u8; 4]] {
+    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        dense_sum("vector", self, other, |a, b| term(f32::from_le_bytes(a), f32::from_le_bytes(b)))
+    }
+}
+
+/// A `halfvec` in an index.
+impl Components for [[u8; 2]] {
+    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        let number = |bytes| half::to_f32(u16::from_le_bytes(bytes));
+        dense_sum("halfvec", self, other, |a, b| term(number(a), number(b)))
+    }
+}
+
+/// A bit string: its length and its bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Bits<'a>(pub u32, pub &'a [u8]);
+
+impl<'a> FromDatum<'a> for Bits<'a> {
+    fn from_datum(datum: &'a redoubt_functions::Datum) -> PgResult<Self> {
+        <&redoubt_functions::BitString>::from_datum(datum).map(|bits| Bits(bits.len_bits, &bits.bytes))
+    }
+}
+
+impl Bits<'_> {
+    pub(super) fn hamming(self, other: Self) -> PgResult<f64> {
+        self.count(other, |a, b| a ^ b)
+    }
+
+    pub(super) fn jaccard(self, other: Self) -> PgResult<f64> {
+        Ok(1.0 - self.count(other, |a, b| a & b)? / self.count(other, |a, b| a | b)?.max(1.0))
+    }
+
+    fn count(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> PgResult<f64> {
+        if self.0 != other.0 {
+            return Err(invalid(format!("different bit lengths {} and {}", self.0, other.0)));
+        }
+        let ((a, a_rest), (b, b_rest)) = (self.1.as_chunks(), other.1.as_chunks());
+        let words = a.iter().zip(b).map(|(a, b)| combine(u64::from_ne_bytes(*a), u64::from_ne_bytes(*b)));
+        let rest = a_rest.iter().zip(b_rest).map(|(a, b)| combine((*a).into(), (*b).into()));
+        Ok(words.chain(rest).map(u64::count_ones).sum::<u32>().into())
+    }
+}

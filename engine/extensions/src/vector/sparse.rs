@@ -1,0 +1,216 @@
+//! `sparsevec` values and their formats.
+//!
+//! The key sorts as the vector written in full would. It has an item of eight bytes for each number that is not 0, and one for
+//! the end. An item is a big-endian place, then the number as in a `vector`'s key. The place of a positive number at index `i` is
+//! the complement of `i`, that of a negative one `2i + 1`, that of the end twice the dimensions.
+
+use super::distance::{Components, check_alike};
+use super::value::{
+    Dense, Limit, check_expected, check_finite, from_ordered, invalid, malformed, ordered, out_of_range,
+    parse_number,
+};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
+use redoubt_functions::{Datum, Env, PlainEnv, io, types};
+use std::num::IntErrorKind;
+
+pub(super) const IO: TypeIo = TypeIo { input, output, recv, send };
+pub(super) const LIMIT: Limit = Limit { name: NAME, dimensions: 1_000_000_000 };
+const NAME: &str = "sparsevec";
+const MAX_ELEMENTS: usize = 16000;
+const MAX_INDEXED_ELEMENTS: usize = 1000;
+
+type Item = [u8; 8];
+
+/// The items of its key.
+pub(super) struct Sparse(Vec<Item>);
+
+impl Sparse {
+    /// From elements by ascending index, counted from 0. Zeros are left out.
+    fn new(dimensions: i64, elements: impl IntoIterator<Item = (i64, f32)>) -> PgResult<Sparse> {
+        LIMIT.check(dimensions.max(0) as usize)?;
+        let item = |place: u32, number| ((u64::from(place) << 32) | u64::from(ordered(number))).to_be_bytes();
+        let (mut items, mut last) = (Vec::new(), -1);
+        for (index, number) in elements.into_iter().filter(|(_, number)| *number != 0.0) {
+            check_finite(NAME, number)?;
+            if !(0..dimensions).contains(&index) {
+                return Err(invalid("sparsevec index out of bounds"));
+            }
+            if index <= last {
+                let rule = if index < last { "be in ascending order" } else { "not contain duplicates" };
+                return Err(invalid(format!("sparsevec indices must {rule}")));
+            }
+            last = index;
+            items.push(item(
+                if number > 0.0 { !(index as u32) } else { 2 * index as u32 + 1 },
+                number.to_bits(),
+            ));
+            check_elements(items.len(), MAX_ELEMENTS, "")?;
+        }
+        items.push(item(2 * dimensions as u32, 0));
+        Ok(Sparse(items))
+    }
+
+    pub(super) fn of_dense(numbers: Vec<f32>) -> PgResult<Sparse> {
+        Sparse::new(numbers.len() as i64, (0..).zip(numbers))
+    }
+
+    pub(super) fn to_dense<const HALF: bool>(&self) -> PgResult<Dense<HALF>> {
+        Dense::<HALF>::LIMIT.check(dimensions(&self.0))?;
+        let mut numbers = vec![0.0; dimensions(&self.0)];
+        for (index, number) in self.elements() {
+            *numbers.get_mut(index as usize).ok_or_else(crate::calls::damaged)? = number;
+        }
+        Ok(Dense(numbers))
+    }
+
+    pub(super) fn with_modifier(self, typmod: i32) -> PgResult<Datum> {
+        check_expected(typmod, dimensions(&self.0))?;
+        Datum::extension(self.0.as_flattened(), &[])
+    }
+
+    pub(super) fn norm(&self) -> f64 {
+        self.elements().fold(0.0, |sum, (_, number)| sum + f64::from(number).powi(2)).sqrt()
+    }
+
+    pub(super) fn normalized(&self) -> PgResult<Sparse> {
+        let norm = self.norm();
+        let elements =
+            self.elements().map(|(index, number)| (index.into(), (f64::from(number) / norm) as f32));
+        Sparse::new(dimensions(&self.0) as i64, elements)
+    }
+
+    fn elements(&self) -> impl ExactSizeIterator<Item = (u32, f32)> {
+        self.0[..self.0.len().saturating_sub(1)].iter().map(element)
+    }
+}
+
+/// The end reads as a 0 behind the last dimension.
+fn element(item: &Item) -> (u32, f32) {
+    let item = u64::from_be_bytes(*item);
+    let place = (item >> 32) as u32;
+    (if place >> 31 == 1 { !place } else { place / 2 }, f32::from_bits(from_ordered(item as u32)))
+}
+
+fn dimensions(items: &[Item]) -> usize {
+    items.last().map_or(0, |end| element(end).0 as usize)
+}
+
+impl Components for [Item] {
+    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        check_alike(NAME, dimensions(self), dimensions(other))?;
+        // Both have the same end, so neither runs out before the other.
+        let (mut left, mut right, mut sum) = (0, 0, 0.0_f32);
+        while let (Some((i, a)), Some((j, b))) = (self.get(left).map(element), other.get(right).map(element))
+        {
+            sum += term(if i <= j { a } else { 0.0 }, if j <= i { b } else { 0.0 });
+            left += usize::from(i <= j);
+            right += usize::from(j <= i);
+        }
+        Ok(sum.into())
+    }
+}
+
+impl Components for Sparse {
+    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        self.0[..].sum(&other.0, term)
+    }
+}
+
+impl IntoDatum for Sparse {
+    fn into_datum(self) -> PgResult<Datum> {
+        self.with_modifier(-1)
+    }
+}
+
+impl FromDatum<'_> for Sparse {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        Ok(Sparse(datum.as_extension()?.0.as_chunks().0.to_vec()))
+    }
+}
+
+pub(super) fn check_indexable(key: &[u8]) -> PgResult<()> {
+    check_elements((key.len() / size_of::<Item>()).saturating_sub(1), MAX_INDEXED_ELEMENTS, " for hnsw index")
+}
+
+fn check_elements(count: usize, most: usize, purpose: &str) -> PgResult<()> {
+    if count > most {
+        let message = format!("sparsevec cannot have more than {most} non-zero elements{purpose}");
+        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
+
+/// `{index:number,...}/dimensions`, with indices from 1 in any order.
+fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
+    let malformed = || malformed(NAME, text);
+    // What overflows is refused later, as out of bounds.
+    let integer = |word: &str| match word.trim_ascii().parse::<i32>() {
+        Ok(number) => Ok(i64::from(number)),
+        Err(error) if *error.kind() == IntErrorKind::PosOverflow => Ok(i32::MAX.into()),
+        Err(error) if *error.kind() == IntErrorKind::NegOverflow => Ok(i32::MIN.into()),
+        Err(_) => Err(malformed()),
+    };
+    check_elements(text.split(',').count(), MAX_ELEMENTS, "")?;
+    let inner = text.trim_ascii().strip_prefix('{');
+    let inner = inner.ok_or_else(|| malformed().detail("Vector contents must start with \"{\"."))?;
+    let (list, after) = inner.split_once('}').ok_or_else(malformed)?;
+    let (list, mut elements) = (list.trim_ascii(), Vec::new());
+    for pair in list.split(',').filter(|_| !list.is_empty()) {
+        let (index, word) = pair.split_once(':').ok_or_else(malformed)?;
+        let (index, word) = (integer(index)? - 1, word.trim_ascii());
+        let number = parse_number(NAME, word, f32::INFINITY)?.ok_or_else(malformed)?;
+        let mut mantissa = word.chars().take_while(|c| !c.is_alphabetic());
+        if number == 0.0 && mantissa.any(|c| matches!(c, '1'..='9')) {
+            return Err(out_of_range(NAME, word));
+        }
+        elements.push((index, number));
+    }
+    let after = after.trim_ascii().strip_prefix('/');
+    let after = after.ok_or_else(|| malformed().detail("Unexpected end of input."))?.trim_ascii();
+    let junk = after.trim_start_matches(['+', '-']).trim_start_matches(|c: char| c.is_ascii_digit());
+    let dimensions = integer(&after[..after.len() - junk.len()])?;
+    if !junk.is_empty() {
+        return Err(malformed().detail("Junk after closing."));
+    }
+    elements.sort_by_key(|(index, _)| *index);
+    Sparse::new(dimensions, elements)?.with_modifier(typmod)
+}
+
+fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    let (vector, defaults) = (Sparse::from_datum(value)?, PlainEnv::default());
+    out.push(b'{');
+    for (at, (index, number)) in vector.elements().enumerate() {
+        out.extend(format!("{}{}:", if at == 0 { "" } else { "," }, index + 1).bytes());
+        io::output(&Datum::Float4(number), types::FLOAT4, &defaults, out)?;
+    }
+    out.extend(format!("}}/{}", dimensions(&vector.0)).bytes());
+    Ok(())
+}
+
+fn recv(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
+    let mut reader = BinaryReader::new(bytes);
+    let (dimensions, count, unused) = (reader.i32()?, reader.i32()?, reader.i32()?);
+    let count =
+        usize::try_from(count).map_err(|_| invalid("sparsevec cannot have negative number of elements"))?;
+    check_elements(count, MAX_ELEMENTS, "")?;
+    if unused != 0 {
+        return Err(invalid(format!("expected unused to be 0, not {unused}")));
+    }
+    let indices: Vec<i64> = (0..count).map(|_| reader.i32().map(i64::from)).collect::<PgResult<_>>()?;
+    let numbers: Vec<f32> = (0..count).map(|_| reader.u32().map(f32::from_bits)).collect::<PgResult<_>>()?;
+    if numbers.contains(&0.0) {
+        return Err(invalid("binary representation of sparsevec cannot contain zero values"));
+    }
+    reader.finish()?;
+    Sparse::new(dimensions.into(), indices.into_iter().zip(numbers))?.with_modifier(typmod)
+}
+
+fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    let vector = Sparse::from_datum(value)?;
+    let header = [dimensions(&vector.0) as u32, vector.elements().len() as u32, 0];
+    out.extend(header.into_iter().flat_map(u32::to_be_bytes));
+    out.extend(vector.elements().flat_map(|(index, _)| index.to_be_bytes()));
+    out.extend(vector.elements().flat_map(|(_, number)| number.to_be_bytes()));
+    Ok(())
+}
