@@ -10,6 +10,7 @@ mod cleanup;
 mod descend;
 mod insert;
 mod item;
+mod long_keys;
 mod neighbours;
 mod node;
 mod scan;
@@ -19,6 +20,7 @@ mod vacuum;
 
 pub use build::BulkBuilder;
 pub use insert::Inserted;
+pub use long_keys::LongKey;
 pub use scan::{BTreeScan, IndexEntry, KeyRange, ScanMark};
 pub use unique::Unique;
 pub use vacuum::IndexVacuum;

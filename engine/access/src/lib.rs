@@ -38,8 +38,8 @@ mod workers;
 pub use access_method::{AccessMethod, IndexKind};
 pub use brin::Brin;
 pub use btree::{
-    BTree, BTreeScan, BulkBuilder, IndexEntry, IndexVacuum, Inserted, KeyRange, MAX_ENTRY_BYTES, ScanMark,
-    Unique,
+    BTree, BTreeScan, BulkBuilder, IndexEntry, IndexVacuum, Inserted, KeyRange, LongKey, MAX_ENTRY_BYTES,
+    ScanMark, Unique,
 };
 pub use engine::Engine;
 pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};

@@ -1,9 +1,10 @@
 //! Index entries: values into memory-comparable bytes, as `redoubt_access`'s B-trees want them, and back. A hash index
 //! has hash codes instead, which nothing can be had back from.
 
+use redoubt_access::compression::pglz_compress;
 use redoubt_access::value::{self, Values};
-use redoubt_access::{IndexEntry, Nearest, gin_keys, gist_key};
-use redoubt_error::{PgError, PgResult};
+use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, Nearest, gin_keys, gist_key};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::{ValueOrder, without_nested_padding};
 use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
@@ -119,18 +120,21 @@ pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
 /// back, included ones among them. Nothing if they are too long; such rows are read from the table.
 ///
 /// # Errors
-/// Those of storing the values.
+/// `54000` for a key that PostgreSQL could not store; those of storing the values.
 pub fn encode_payload<'v>(
     index: &IndexFacts,
     values: impl Iterator<Item = &'v Datum>,
-    key_bytes: usize,
+    key: &[u8],
     out: &mut Vec<u8>,
 ) -> PgResult<()> {
     out.clear();
+    if index.is_ordered() && LongKey::new(key).is_some() {
+        return check_compressed_size(index, values);
+    }
     for (_, value) in values.enumerate().skip(columns_in_key(index)).filter(|(at, _)| index.returns(*at)) {
         value::encode(value, out)?;
     }
-    if key_bytes + out.len()
+    if key.len() + out.len()
         > if index.is_ordered() { MAX_PAIR_BYTES } else { redoubt_access::MAX_GIST_ENTRY_BYTES - 16 }
     {
         out.clear();
@@ -138,8 +142,41 @@ pub fn encode_payload<'v>(
     Ok(())
 }
 
+/// The tree takes keys of any length. Those that PostgreSQL surely refuses are refused, so that dumps restore there.
+#[cold]
+fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
+    const ROW_HEADER_BYTES: usize = 8;
+    const MAX_ROW_BYTES: usize = 8191;
+    let (mut bytes, mut stored) = (ROW_HEADER_BYTES, Vec::new());
+    for value in values.take(index.key_columns) {
+        stored.clear();
+        value::encode(value, &mut stored)?;
+        let packed = pglz_compress(&stored).map_or(stored.len(), |packed| packed.len().min(stored.len()));
+        bytes += match value {
+            Datum::Text(_) | Datum::Bytea(_) if packed == stored.len() => packed + usize::from(packed > 128),
+            // PostgreSQL searches longer for matches, and lays out other types in its own way.
+            _ => packed / 2,
+        };
+    }
+    let error = |message| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message);
+    match bytes.next_multiple_of(8) {
+        ..=MAX_ENTRY_BYTES => Ok(()),
+        bytes if bytes > MAX_ROW_BYTES => {
+            Err(error(format!("index row requires {bytes} bytes, maximum size is {MAX_ROW_BYTES}")))
+        }
+        bytes => Err(error(format!(
+            "index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES} for index \"{}\"",
+            index.name
+        ))
+        .hint(
+            "Values larger than 1/3 of a buffer page cannot be indexed.\n\
+             Consider a function index of an MD5 hash of the value, or use full text indexing.",
+        )),
+    }
+}
+
 /// Bytes of a key and what is stored along that fit into an entry, with the row's place.
-const MAX_PAIR_BYTES: usize = redoubt_access::MAX_ENTRY_BYTES - 16;
+const MAX_PAIR_BYTES: usize = MAX_ENTRY_BYTES - 16;
 
 /// Reads an entry's values: those of the first `columns` from the key, then, if there are any, those stored along.
 /// False if the entry has not all that it should have.

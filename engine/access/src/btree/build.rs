@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use redoubt_buffer::{BlockNo, PinnedPage, kinds};
+use redoubt_buffer::{BlockNo, PinnedPage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PAGE_BYTES, PAGE_HEADER_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::insert::Entry;
 use crate::btree::item::{LeafItem, ListBuilder, first_full_key};
-use crate::btree::node::{NONE, SPECIAL_BYTES, inner_item, separator, special_of};
+use crate::btree::node::{CHILD_BYTES, NONE, SPECIAL_BYTES, inner_item, separator, write_node};
 use crate::btree::{AT_ROOT, BTree, encode_root};
 use crate::tuple::Tid;
 
@@ -18,8 +18,6 @@ use crate::tuple::Tid;
 const LEAF_FILL: usize = 90;
 /// Bytes for items, their slots, and the high key.
 const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES - SLOT_BYTES;
-/// The child's number before an inner item's bound.
-const CHILD_BYTES: usize = 4;
 /// How full inner nodes are made.
 const INNER_FILL: usize = 70;
 
@@ -61,6 +59,7 @@ impl BulkBuilder {
     }
 
     /// Adds an entry, which comes behind all that were added before: by key, and by place where keys are equal.
+    /// The caller takes a [`crate::LongKey`] apart before it sorts.
     ///
     /// # Errors
     /// `54000` when the entry is too long, or what the volume says.
@@ -165,12 +164,7 @@ impl BulkBuilder {
         let mut mtr = self.tree.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(&filling.pin);
         let level = u16::try_from(level).expect("a tree has few levels");
-        let special = special_of(right, level, 0);
-        mtr.change(page, &Op::Initialise { kind: kinds::BTREE_NODE, special: &special });
-        mtr.change(page, &Op::InsertItem { slot: 0, bytes: high, shift: false });
-        for (slot, item) in (1..).zip(&filling.items) {
-            mtr.change(page, &Op::InsertItem { slot, bytes: item, shift: false });
-        }
+        write_node(&mut mtr, page, right, level, high, &filling.items);
         mtr.commit();
         Ok(())
     }

@@ -6,6 +6,7 @@ use redoubt_page::{Op, SLOT_BYTES};
 
 use crate::btree::descend::right_of;
 use crate::btree::item::{LeafItem, MAX_LIST_BYTES, first_full_key};
+use crate::btree::long_keys::{HEAD_BYTES, LongKey, identity};
 use crate::btree::node::Node;
 use crate::btree::{BTree, MAX_ENTRY_BYTES, corrupted, full_key};
 use crate::heap::Heap;
@@ -40,12 +41,10 @@ impl Entry {
 
     pub(super) fn check_size(key: &[u8], payload: &[u8]) -> PgResult<()> {
         let bytes = key.len() + crate::btree::TID_BYTES + payload.len();
-        if bytes > MAX_ENTRY_BYTES {
+        // A head takes one byte more. Two entries and a high key still fit on a node.
+        if bytes > MAX_ENTRY_BYTES && (key.len(), payload.len()) != (HEAD_BYTES, 0) {
             let message = format!("index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES}");
-            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).hint(
-                "Values larger than 1/3 of a buffer page cannot be indexed.\n\
-                 Consider a function index of an MD5 hash of the value, or use full text indexing.",
-            ));
+            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         Ok(())
     }
@@ -75,10 +74,10 @@ impl BTree {
     /// `redoubt_functions::key` sees to.
     ///
     /// # Errors
-    /// `54000` when the entry is too long, `XX002` when the index is damaged or has the entry already, or what the
+    /// `54000` when the payload is too long, `XX002` when the index is damaged or has the entry already, or what the
     /// volume says.
     pub fn insert(&self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        self.insert_entry(None, &Entry::new(key, tid, payload)?)
+        self.insert_key(None, key, tid, payload)
     }
 
     /// As [`BTree::insert`], where all entries are for rows of `heap`: a full leaf first gives up those of dead rows.
@@ -86,10 +85,24 @@ impl BTree {
     /// # Errors
     /// As there.
     pub fn insert_row(&self, heap: &Heap, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        self.insert_entry(Some(heap), &Entry::new(key, tid, payload)?)
+        self.insert_key(Some(heap), key, tid, payload)
     }
 
-    fn insert_entry(&self, heap: Option<&Heap>, entry: &Entry) -> PgResult<()> {
+    fn insert_key(&self, heap: Option<&Heap>, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
+        match LongKey::new(key) {
+            Some(long) => self.insert_long(heap, long, tid),
+            None => self.insert_entry(heap, key, tid, payload),
+        }
+    }
+
+    pub(super) fn insert_entry(
+        &self,
+        heap: Option<&Heap>,
+        key: &[u8],
+        tid: Tid,
+        payload: &[u8],
+    ) -> PgResult<()> {
+        let entry = &Entry::new(key, tid, payload)?;
         let mut found = self.find(entry.full(), 0)?;
         loop {
             let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
@@ -124,6 +137,7 @@ impl BTree {
     /// # Errors
     /// `XX002` when the index is damaged, or what the volume says.
     pub fn contains(&self, key: &[u8], tid: Tid) -> PgResult<bool> {
+        let key = &*identity(key);
         let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
         full_key(key, tid, &mut full);
         let mut pin = self.find(&full, 0)?.pin;

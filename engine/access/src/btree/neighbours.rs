@@ -3,15 +3,15 @@
 use redoubt_error::PgResult;
 use redoubt_page::PAGE_BYTES;
 
-use crate::btree::BTree;
 use crate::btree::insert::{Attempt, Entry};
 use crate::btree::node::Node;
 use crate::btree::unique::may_go_on;
+use crate::btree::{BTree, LongKey};
 use crate::tuple::Tid;
 
 impl BTree {
     /// Inserts leading entries (key, place, payload) and says how many, perhaps none. It stops at the first that belongs
-    /// on another leaf, needs a split, or has the key of another entry in a `unique` index. That one is for
+    /// on another leaf, needs a split, is long, or has the key of another entry in a `unique` index. That one is for
     /// [`BTree::insert`] or [`BTree::insert_unique`].
     ///
     /// # Errors
@@ -22,6 +22,7 @@ impl BTree {
         unique: bool,
     ) -> PgResult<usize> {
         let mut entries = entries
+            .take_while(|(key, ..)| LongKey::new(key).is_none())
             .map_while(|(key, tid, payload)| Some((key, Entry::new(key, tid, payload).ok()?)))
             .peekable();
         // A leaf does not know its lower bound, but that is not above what it was found by.

@@ -1,10 +1,10 @@
 //! What lies on a node's page.
 //!
 //! ```text
-//! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 deleting transaction
+//! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 deleting transaction (leaves)
 //! slot 0    high key: the lower bound of the right sibling; empty on the rightmost node of a level
 //! slots 1.. leaf: an entry or a posting list, see `item.rs`
-//!           inner: u32 child, then the lower bound of what is below it; empty on a level's first entry
+//!           inner: u32 child, then the lower bound of what is below it; the first entry's may be empty
 //! ```
 //!
 //! Every key on a node is at or above its lower bound and below its high key. Bounds are cut to as few
@@ -13,7 +13,7 @@
 use std::cmp::Ordering;
 
 use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
-use redoubt_buffer::{BlockNo, kinds};
+use redoubt_buffer::{BlockNo, Latched, Mtr, kinds};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::Xid;
@@ -22,6 +22,11 @@ use crate::btree::corrupted;
 use crate::btree::item::{LeafItem, first_full_key};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
+/// Inner nodes are never deleted. Without that field and their first bound they hold three children with the longest
+/// bounds; with only two, every split could reach the root. Those of format 3 have both.
+const INNER_SPECIAL_BYTES: usize = 8;
+/// The child's number before an inner item's bound.
+pub(super) const CHILD_BYTES: usize = 4;
 /// No sibling: block 0 is the meta page.
 pub(super) const NONE: BlockNo = 0;
 
@@ -46,6 +51,25 @@ pub(super) fn special_of(right: BlockNo, level: u16, flags: u16) -> [u8; SPECIAL
     special
 }
 
+/// Makes a page a node with this high key and these items.
+pub(super) fn write_node(
+    mtr: &mut Mtr<'_>,
+    page: Latched,
+    right: BlockNo,
+    level: u16,
+    high: &[u8],
+    items: &[Vec<u8>],
+) {
+    let special =
+        &special_of(right, level, 0)[..if level == 0 { SPECIAL_BYTES } else { INNER_SPECIAL_BYTES }];
+    mtr.change(page, &Op::Initialise { kind: kinds::BTREE_NODE, special });
+    mtr.change(page, &Op::InsertItem { slot: 0, bytes: high, shift: false });
+    for (slot, item) in (FIRST..).zip(items) {
+        let bytes = item.get(..CHILD_BYTES).filter(|_| level > 0 && slot == FIRST).unwrap_or(item);
+        mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
+    }
+}
+
 /// The special area of a block that is not in use; `since` is the number given out next.
 pub(super) fn special_of_free(since: Xid) -> [u8; SPECIAL_BYTES] {
     let mut special = special_of(NONE, 0, FREE);
@@ -62,10 +86,13 @@ pub(super) struct Node<'a> {
 impl<'a> Node<'a> {
     #[inline]
     pub(super) fn new(page: &'a Page) -> PgResult<Self> {
-        if page.kind() != kinds::BTREE_NODE || page.special().len() != SPECIAL_BYTES {
+        let (node, bytes) = (Self { page }, page.special().len());
+        let is_inner =
+            || bytes == INNER_SPECIAL_BYTES && node.level() > 0 && node.flags() & (DELETED | FREE) == 0;
+        if page.kind() != kinds::BTREE_NODE || bytes != SPECIAL_BYTES && !is_inner() {
             return Err(corrupted(page, "it is not a B-tree node"));
         }
-        Ok(Self { page })
+        Ok(node)
     }
 
     /// The right sibling, or [`NONE`].

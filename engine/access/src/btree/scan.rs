@@ -4,6 +4,8 @@
 //! next leaf is the right sibling; going backward, it is looked for from the root, as the leaf with the last entry
 //! below this one's lower bound. So nodes need no left siblings, and a scan may stop, or turn round, anywhere.
 
+mod long;
+
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -14,8 +16,9 @@ use redoubt_txn::Keys;
 use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
 use crate::btree::descend::{Found, right_of};
 use crate::btree::item::LeafItem;
+use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, head_of};
 use crate::btree::node::{FIRST, NONE, Node};
-use crate::btree::{BTree, full_key, tid_bytes};
+use crate::btree::{BTree, MAX_ENTRY_BYTES, full_key, tid_bytes};
 use crate::heap::{Direction, Heap};
 use crate::tuple::Tid;
 
@@ -28,6 +31,8 @@ pub struct KeyRange {
     low: Option<Vec<u8>>,
     high: Option<Vec<u8>>,
     is_empty: bool,
+    /// The range that was asked for, if this one is wider because of long bounds.
+    exact: Option<Box<KeyRange>>,
 }
 
 impl KeyRange {
@@ -61,12 +66,12 @@ impl KeyRange {
         if let (Some(low), Some(high)) = (&range.low, &range.high) {
             range.is_empty |= low >= high;
         }
-        range
+        range.widened()
     }
 
     /// The range for a predicate lock.
     pub fn keys(&self) -> Keys<'_> {
-        Keys::Range(self.low.as_deref().unwrap_or_default(), self.high.as_deref())
+        Keys::Range(self.exact().low.as_deref().unwrap_or_default(), self.exact().high.as_deref())
     }
 
     /// Whether no key can lie in it.
@@ -108,13 +113,15 @@ pub struct BTreeScan {
     unjudged: usize,
     /// Looks in a row that found too few.
     vain_looks: u32,
+    /// The head of the last long keys since the scan began to go forward.
+    last_head: Vec<u8>,
 }
 
 #[derive(Default)]
 struct Batch {
     bytes: Vec<u8>,
     /// Where each entry's key begins, where it ends, and where the payload ends; and its place.
-    entries: Vec<(u16, u16, u16, Tid)>,
+    entries: Vec<(usize, usize, usize, Tid)>,
     /// How often it has been filled.
     fills: u64,
     /// Rows that the reader did not find, and that have not been judged.
@@ -142,6 +149,8 @@ enum Next {
     From(Vec<u8>),
     /// Before this bound, if any.
     Backward(Option<Vec<u8>>),
+    /// With the long keys that have this head.
+    Long(Vec<u8>, Direction),
 }
 
 impl Next {
@@ -149,6 +158,7 @@ impl Next {
         match self {
             Next::Forward(_) | Next::From(_) => Direction::Forward,
             Next::Backward(_) => Direction::Backward,
+            Next::Long(_, direction) => *direction,
         }
     }
 }
@@ -166,12 +176,11 @@ impl Batch {
     #[inline]
     fn push(&mut self, item: &[u8], low: &[u8], high: Option<&[u8]>) {
         let Some(item) = LeafItem::parse(item) else { return };
-        // A leaf's items are shorter than a page; the casts are exact.
-        let start = self.bytes.len() as u16;
+        let start = self.bytes.len();
         self.bytes.extend_from_slice(item.key);
-        let key_end = self.bytes.len() as u16;
+        let key_end = self.bytes.len();
         self.bytes.extend_from_slice(item.payload);
-        let end = self.bytes.len() as u16;
+        let end = self.bytes.len();
         if item.is_list() {
             let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_below(high)));
             self.entries.extend(below_high.skip(item.count_below(low)).map(|tid| (start, key_end, end, tid)));
@@ -188,7 +197,6 @@ impl Batch {
     #[inline]
     fn entry(&self, at: usize) -> IndexEntry<'_> {
         let (start, key_end, end, tid) = self.entries[at];
-        let [start, key_end, end] = [start, key_end, end].map(usize::from);
         IndexEntry { tid, key: &self.bytes[start..key_end], payload: &self.bytes[key_end..end] }
     }
 }
@@ -196,7 +204,16 @@ impl Batch {
 impl BTreeScan {
     /// A scan over `range`, before its first and behind its last entry.
     pub fn new(tree: Arc<BTree>, range: KeyRange) -> Self {
-        Self { tree, range, batch: Batch::default(), at: 0, state: State::Fresh, unjudged: 0, vain_looks: 0 }
+        Self {
+            tree,
+            range,
+            batch: Batch::default(),
+            at: 0,
+            state: State::Fresh,
+            unjudged: 0,
+            vain_looks: 0,
+            last_head: Vec::new(),
+        }
     }
 
     /// A number that changes whenever entries of another leaf, or of the same one at another time, are handed out.
@@ -284,7 +301,9 @@ impl BTreeScan {
         if batch.missing.len() >= batch.judged.max(WORTH_JUDGING) || is_whole_leaf {
             let rows = std::mem::take(&mut batch.missing);
             batch.judged += rows.len();
-            if self.tree.delete_dead(heap, &batch.full_key(self.at - 1), rows, batch.cycle)? {
+            let entry = batch.entry(self.at - 1);
+            let stored = [head_of(entry.key), &tid_bytes(entry.tid)].concat();
+            if self.tree.delete_dead(heap, &stored, rows, batch.cycle)? {
                 self.vain_looks = 0;
             } else {
                 self.vain_looks = (self.vain_looks + 1).min(8);
@@ -333,6 +352,7 @@ impl BTreeScan {
                 }
                 Next::From(from) => self.load_forward(self.tree.find(&from, 0)?, Some(&from))?,
                 Next::Backward(Some(bound)) => self.load_backward(Some(&bound))?,
+                Next::Long(head, _) => self.load_long(&head, direction, None)?,
                 Next::Forward(_) | Next::Backward(None) => {
                     self.state = State::End(direction);
                     return Ok(false);
@@ -353,7 +373,11 @@ impl BTreeScan {
             State::At(key) => Some(key),
             State::Going(_) | State::Fresh | State::End(_) => None,
         };
+        self.last_head.clear();
         match (direction, position) {
+            (_, Some(long)) if long.len() > MAX_ENTRY_BYTES => {
+                self.load_long(head_of(&long), direction, Some(&long))
+            }
             (Direction::Forward, Some(mut after)) => {
                 // The least bytes above the entry.
                 after.push(0);
@@ -366,7 +390,7 @@ impl BTreeScan {
             (Direction::Backward, Some(before)) => self.load_backward(Some(&before)),
             (Direction::Backward, None) => {
                 let high = self.range.high.clone();
-                self.load_backward(high.as_deref())
+                self.load_backward(high.as_deref().or(Some(AUXILIARY)))
             }
         }
     }
@@ -384,19 +408,23 @@ impl BTreeScan {
             page = found.pin.read();
         }
         let node = Node::new(&page)?;
-        let (low, high) = (from.or(self.range.low.as_deref()).unwrap_or(&[]), self.range.high.as_deref());
+        let low = from.or(self.range.low.as_deref()).unwrap_or(&[]);
+        // Nothing further right is in the range if what is there starts above it.
+        let high = Some(self.range.end()).filter(|end| node.high().is_none_or(|bound| bound >= *end));
         for slot in node.seek(low)..node.end() {
-            if high.is_some_and(|high| node.leaf_key(slot) >= high) {
+            let full = node.leaf_key(slot);
+            if high.is_some_and(|high| full >= high) {
                 return Ok(Next::Forward(NONE));
             }
+            if full.len() > MAX_ENTRY_BYTES {
+                return Ok(Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Forward));
+            }
             if self.batch.entries.len() >= BATCH_ENTRIES {
-                return Ok(Next::From(node.leaf_key(slot).to_vec()));
+                return Ok(Next::From(full.to_vec()));
             }
             self.batch.push(node.item(slot), low, high);
         }
-        // Nothing further right is in the range if what is there starts above it.
-        let ends = node.high().is_none_or(|bound| high.is_some_and(|high| bound >= high));
-        Ok(Next::Forward(if ends { NONE } else { node.right() }))
+        Ok(Next::Forward(if high.is_some() { NONE } else { node.right() }))
     }
 
     /// Copies what the leaf with the last entry below `before` has in the range, last first.
@@ -420,7 +448,10 @@ impl BTreeScan {
         };
         let first = low.map_or(FIRST, |low| node.seek(low));
         for slot in (first..end).rev() {
-            let count = self.batch.entries.len();
+            let (count, full) = (self.batch.entries.len(), node.leaf_key(slot));
+            if full.len() > MAX_ENTRY_BYTES {
+                return Ok(Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Backward));
+            }
             if count >= BATCH_ENTRIES {
                 return Ok(Next::Backward(Some(self.batch.full_key(count - 1))));
             }

@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::node::{
-    FIRST, INCOMPLETE_SPLIT, Node, inner_item, patch_flags, patch_links, separator, special_of,
+    FIRST, INCOMPLETE_SPLIT, NONE, Node, inner_item, patch_flags, patch_links, separator, write_node,
 };
 use crate::btree::unique::may_go_on;
 use crate::btree::{AT_ROOT, BTree, encode_root, root_of};
@@ -47,17 +47,7 @@ impl BTree {
         let moved: Vec<Vec<u8>> = (at..node.end()).map(|slot| node.item(slot).to_vec()).collect();
 
         let new = mtr.latch(&new_pin);
-        mtr.change(
-            new,
-            &Op::Initialise {
-                kind: redoubt_buffer::kinds::BTREE_NODE,
-                special: &special_of(right, level, 0),
-            },
-        );
-        for (slot, item) in std::iter::once(&high).chain(&moved).enumerate() {
-            // A node has fewer items than a page has bytes; the cast is exact.
-            mtr.change(new, &Op::InsertItem { slot: slot as u16, bytes: item, shift: false });
-        }
+        write_node(&mut mtr, new, right, level, &high, &moved);
         mtr.change(left, &Op::TruncateItems { from_slot: at });
         mtr.change(left, &Op::ReplaceItem { slot: 0, bytes: &bound });
         patch_links(new_block, level, INCOMPLETE_SPLIT, |op| mtr.change(left, op));
@@ -142,13 +132,8 @@ impl BTree {
             return Ok(());
         }
         let level = node.level() + 1;
-        let items =
-            [Vec::new(), inner_item(old, &[]), inner_item(node.right(), node.high().unwrap_or_default())];
-        let special = special_of(crate::btree::node::NONE, level, 0);
-        mtr.change(new, &Op::Initialise { kind: redoubt_buffer::kinds::BTREE_NODE, special: &special });
-        for (slot, item) in items.iter().enumerate() {
-            mtr.change(new, &Op::InsertItem { slot: slot as u16, bytes: item, shift: false });
-        }
+        let items = [inner_item(old, &[]), inner_item(node.right(), node.high().unwrap_or_default())];
+        write_node(&mut mtr, new, NONE, level, &[], &items);
         let bytes = encode_root(new_block, level);
         let target = PatchTarget::Special;
         mtr.change(meta, &Op::PatchBytes { target, offset: AT_ROOT as u16, bytes: &bytes });
@@ -168,6 +153,10 @@ fn clear_flag(mtr: &mut Mtr<'_>, page: redoubt_buffer::Latched) {
 /// with the new item, unless entries come in ascending order.
 fn split_point(node: Node<'_>, key: &[u8], item_len: usize) -> u16 {
     let new_at = node.lower_bound(key);
+    if node.level() > 0 && node.len() == 3 {
+        // Two children on either side, as far as possible, keep the tree's height logarithmic.
+        return new_at.clamp(FIRST + 1, FIRST + 2);
+    }
     let size = |slot| node.item(slot).len() + SLOT_BYTES;
     let total: usize = (FIRST..node.end()).map(size).sum();
     let new = item_len + SLOT_BYTES;

@@ -14,6 +14,7 @@ use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
 use crate::btree::descend::{Found, right_of};
 use crate::btree::insert::{Attempt, Entry, Inserted};
 use crate::btree::item::LeafItem;
+use crate::btree::long_keys::{LongKey, identity};
 use crate::btree::node::Node;
 use crate::heap::{Heap, Liveness};
 use crate::tuple::Tid;
@@ -72,6 +73,9 @@ impl BTree {
         payload: &[u8],
         unique: Unique,
     ) -> PgResult<Inserted> {
+        if let Some(long) = LongKey::new(key) {
+            return self.insert_long_unique(txn, heap, long, tid, unique);
+        }
         let entry = Entry::new(key, tid, payload)?;
         let mut judged = Judged::new(self);
         loop {
@@ -114,6 +118,7 @@ impl BTree {
     /// # Errors
     /// Deadlock, `lock_timeout` or an interrupt while waiting; what the volume says.
     pub fn find_conflict(&self, txn: &Txn, heap: &Heap, key: &[u8], except: Tid) -> PgResult<Option<Tid>> {
+        let key = &*identity(key);
         let mut judged = Judged::new(self);
         loop {
             let Some(new) = judged.unknown(self, self.places(key)?, except) else { continue };
@@ -138,6 +143,7 @@ impl BTree {
         key: &[u8],
         except: Tid,
     ) -> PgResult<Option<(Tid, Option<Xid>)>> {
+        let key = &*identity(key);
         for tid in self.places(key)? {
             match heap.liveness(txn, tid)? {
                 _ if tid == except => {}
@@ -190,17 +196,23 @@ impl BTree {
     }
 
     /// The places of all rows with this key.
-    fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
-        let mut found = self.find(key, 0)?;
+    pub(super) fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
         let mut places = Vec::new();
+        self.visit_prefix(key, |item| places.extend(item.tids()))?;
+        Ok(places)
+    }
+
+    /// Shows all items whose keys begin with `key`, under their leaves' latches.
+    pub(super) fn visit_prefix(&self, key: &[u8], mut visit: impl FnMut(LeafItem<'_>)) -> PgResult<()> {
+        let mut found = self.find(key, 0)?;
         loop {
             let page = found.pin.read();
             let node = Node::new(&page)?;
             if !node.is_left_of(key) {
-                collect(node, key, &mut places);
+                with_prefix(node, key).for_each(&mut visit);
             }
             if !node.is_left_of(key) && !may_go_on(node, key) {
-                return Ok(places);
+                return Ok(());
             }
             let right = right_of(node, &page)?;
             drop(page);
@@ -266,7 +278,7 @@ impl Run<'_> {
     fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
         let mut places = Vec::new();
         for &page in &self.pages {
-            collect(Node::new(self.mtr.page(page))?, key, &mut places);
+            places.extend(with_prefix(Node::new(self.mtr.page(page))?, key).flat_map(LeafItem::tids));
         }
         Ok(places)
     }
@@ -282,9 +294,9 @@ impl Run<'_> {
     }
 }
 
-fn collect(node: Node<'_>, key: &[u8], places: &mut Vec<Tid>) {
-    let equal = node.leaf_items(node.lower_bound(key)).take_while(|item| item.key == key);
-    places.extend(equal.flat_map(LeafItem::tids));
+/// No key begins with another, so a whole key finds only its own items.
+fn with_prefix<'a>(node: Node<'a>, key: &[u8]) -> impl Iterator<Item = LeafItem<'a>> {
+    node.leaf_items(node.lower_bound(key)).take_while(move |item| item.key.starts_with(key))
 }
 
 /// Whether the right sibling may have entries with this key, too.

@@ -15,6 +15,7 @@ use crate::btree::BTree;
 use crate::btree::cleanup::{Edits, without};
 use crate::btree::descend::Found;
 use crate::btree::item::LeafItem;
+use crate::btree::long_keys::AUXILIARY;
 use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
 use crate::heap::most_ahead;
 use crate::tuple::Tid;
@@ -117,28 +118,38 @@ impl BTree {
         is_dead: &mut dyn FnMut(Tid) -> bool,
         stats: &mut IndexVacuum,
     ) -> PgResult<BlockNo> {
-        let (clean_entries, mut right) = {
+        let (clean_entries, mut right, mut auxiliary) = {
             let page = leaf.pin.read();
             let node = Node::new(&page)?;
             if node.is_deleted() {
                 return Ok(node.right());
             }
             let mut tids = node.leaf_items(FIRST).flat_map(LeafItem::tids);
-            (tids.try_fold(0, |count, tid| (!is_dead(tid)).then_some(count + 1)), node.right())
+            (
+                tids.try_fold(0, |count, tid| (!is_dead(tid)).then_some(count + 1)),
+                node.right(),
+                auxiliary_places(node).count() as u64,
+            )
         };
         let mut left = clean_entries.unwrap_or(0);
         if clean_entries.is_none() {
             self.edit(leaf, |node| {
                 right = node.right();
+                // Entries are asked about in order, the auxiliary ones last.
+                let mut keys =
+                    node.leaf_items(FIRST).flat_map(LeafItem::tids).count() - auxiliary_places(node).count();
+                auxiliary = 0;
                 without(node, &mut |tid| {
                     let goes = is_dead(tid);
-                    stats.entries_removed += u64::from(goes);
+                    stats.entries_removed += u64::from(goes && keys > 0);
+                    auxiliary += u64::from(!goes && keys == 0);
+                    keys = keys.saturating_sub(1);
                     left += u64::from(!goes);
                     goes
                 })
             })?;
         }
-        stats.entries_left += left;
+        stats.entries_left += left - auxiliary;
         if left == 0 && right != NONE && self.delete_leaf(leaf, &self.leaf_deletion.lock())? {
             stats.pages_deleted += 1;
         }
@@ -220,4 +231,9 @@ impl BTree {
         }
         Ok(())
     }
+}
+
+/// The places in a leaf's digests and chunks of long keys.
+fn auxiliary_places(node: Node<'_>) -> impl Iterator<Item = Tid> {
+    node.leaf_items(node.lower_bound(AUXILIARY)).flat_map(LeafItem::tids)
 }

@@ -14,7 +14,7 @@ use redoubt_txn::Xid;
 
 const NODE: RelNode = RelNode(30_000);
 
-fn index() -> (Arc<Engine>, MemVolume, Arc<BTree>) {
+pub(crate) fn index() -> (Arc<Engine>, MemVolume, Arc<BTree>) {
     let (engine, volume) = Engine::in_memory().unwrap();
     let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
     (engine, volume, tree)
@@ -28,11 +28,11 @@ fn key(number: u64, len: usize) -> Vec<u8> {
     key
 }
 
-fn tid(number: u64) -> Tid {
+pub(crate) fn tid(number: u64) -> Tid {
     Tid::new((number / 100) as u32, (number % 100) as u16 + 1)
 }
 
-fn entries(tree: &Arc<BTree>, range: KeyRange, direction: Direction) -> Vec<(Vec<u8>, Tid)> {
+pub(crate) fn entries(tree: &Arc<BTree>, range: KeyRange, direction: Direction) -> Vec<(Vec<u8>, Tid)> {
     let mut scan = BTreeScan::new(tree.clone(), range);
     let mut found = Vec::new();
     while let Some(entry) = scan.next(direction).unwrap() {
@@ -50,7 +50,11 @@ fn check_against(tree: &Arc<BTree>, model: &BTreeSet<(Vec<u8>, Tid)>) {
     assert_eq!(backward, model);
 }
 
-fn vacuum(engine: &Engine, tree: &BTree, is_dead: impl Fn(Tid) -> bool) -> redoubt_access::IndexVacuum {
+pub(crate) fn vacuum(
+    engine: &Engine,
+    tree: &BTree,
+    is_dead: impl Fn(Tid) -> bool,
+) -> redoubt_access::IndexVacuum {
     tree.vacuum(&engine.txns().horizon(), &mut |tid| is_dead(tid)).unwrap()
 }
 

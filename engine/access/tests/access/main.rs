@@ -9,6 +9,7 @@ mod heap_insert;
 mod heap_modify;
 mod hnsw;
 mod index_reads;
+mod long_keys;
 mod overflow;
 mod posting_lists;
 mod unique;

@@ -10,8 +10,8 @@ use super::index_postings::Postings;
 use crate::maintenance::{memory_for, workers_for};
 use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, Heap, Inserted, Liveness, Nearest,
-    RowChain, RowVersions, Tid, TupleRef, Unique, deform,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, Heap, Inserted, Liveness, LongKey,
+    Nearest, RowChain, RowVersions, Tid, TupleRef, Unique, deform,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -111,7 +111,7 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
         catalog_index.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
     };
     let fillfactor = option("fillfactor").and_then(|text| text.parse().ok());
-    with_sorted_keys(&scope, &relation, index, rows, true, |ctx, keys| {
+    with_sorted_keys(&scope, &relation, index, rows, Some(fill), |ctx, keys| {
         let (pages, entries) = match &keys.facts.clone().form {
             IndexForm::Searched(columns) => {
                 let tree = scope.engine().gist(catalog_index.node)?;
@@ -154,7 +154,8 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
     })
 }
 
-/// Makes the keys that an index has for rows, and hands them over in the index's order.
+/// Makes the keys that an index has for rows, and hands them over in the index's order. Equal keys come by place
+/// if they are to `fill` the index.
 ///
 /// # Errors
 /// Those of the index's expressions, and of `with`.
@@ -163,7 +164,7 @@ pub(crate) fn with_sorted_keys<R>(
     relation: &Relation,
     index: Oid,
     rows: RowVersions<'_>,
-    ties_by_place: bool,
+    fill: Option<Fill>,
     with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
 ) -> PgResult<R> {
     let env = scope.env();
@@ -180,11 +181,11 @@ pub(crate) fn with_sorted_keys<R>(
     let ctx = ExecContext { env: &env, storage: &storage };
     let (mut pairs, workers) =
         (ExternalSort::new(&storage.work, memory_for(scope.tx)), workers_for(scope.tx));
-    if ties_by_place {
+    if fill.is_some() {
         pairs.sort_runs_by(Box::new(move |run: &mut [Pair]| workers.sort(run, Pair::total_order)));
     }
-    let counted = collect_keys(scope, &ctx, rows, &mut maker, &mut pairs)?;
-    if ties_by_place {
+    let counted = collect_keys(scope, &ctx, rows, fill, &mut maker, &mut pairs)?;
+    if fill.is_some() {
         pairs.finish(&mut Pair::order)?;
     } else {
         pairs.finish(&mut Pair::key_order)?;
@@ -230,7 +231,9 @@ fn fill_tree(
         }
         for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
             builder.add(pair.key(), tid, payload)?;
-            count_entry(tx, &mut entries)?;
+            if !LongKey::is_auxiliary(pair.key()) {
+                count_entry(tx, &mut entries)?;
+            }
         }
     }
     builder.finish()?;
@@ -339,6 +342,7 @@ fn collect_keys(
     scope: &StatementScope<'_>,
     ctx: &ExecContext<'_>,
     mut rows: RowVersions<'_>,
+    fill: Option<Fill>,
     maker: &mut KeyMaker,
     keys: &mut ExternalSort<Pair>,
 ) -> PgResult<Counted> {
@@ -366,7 +370,7 @@ fn collect_keys(
         let needs_key = postings.is_none() || !before.is_empty();
         let made = if needs_key { maker.key(ctx, tuple_of(last)?, &mut newest)? } else { None };
         if postings.is_none() {
-            maker.payload(newest.len(), &mut payload)?;
+            maker.payload(&newest, &mut payload)?;
         }
         for version in before {
             let other = maker.key(ctx, tuple_of(version)?, &mut older)?;
@@ -393,7 +397,8 @@ fn collect_keys(
             }
             _ => {
                 progress.add(Param::INDEX_TUPLES_TOTAL, 1);
-                keys.push(Pair::new(&newest, &payload, row.root, (row.live, has_null)), &mut Pair::order)?;
+                let pair = Pair::new(&newest, &payload, row.root, (row.live, has_null));
+                pair.sort_into(keys, fill == Some(Fill::Whole) && maker.index.is_ordered())?;
             }
         }
     }
@@ -404,7 +409,7 @@ fn collect_keys(
 
 /// What there is in the index before.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fill {
+pub(crate) enum Fill {
     /// Nothing; and nobody writes.
     Whole,
     /// What writers have made since the index was there for them.
@@ -464,9 +469,9 @@ impl KeyMaker {
     }
 
     /// Makes what is stored along with the key that was made last.
-    fn payload(&self, key_bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
+    fn payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
         let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
-        encode_payload(&self.index, values, key_bytes, out)
+        encode_payload(&self.index, values, key, out)
     }
 
     /// Reads a row and computes what the index is over; false if the index leaves it out.

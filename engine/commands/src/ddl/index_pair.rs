@@ -1,8 +1,8 @@
 //! Index entries on their way from the table to a new index: sorted in files where memory does not hold them.
 
-use redoubt_access::Tid;
+use redoubt_access::{LongKey, Tid};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Sortable;
+use redoubt_exec::{ExternalSort, Sortable};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 
@@ -29,6 +29,17 @@ impl Pair {
         Self::of(bytes, key.len(), tid, (live, has_null))
     }
 
+    /// Hands it to a sort, with `as_stored` a long key as its several entries. Only the digest can be a duplicate then.
+    pub(super) fn sort_into(self, sort: &mut ExternalSort<Pair>, as_stored: bool) -> PgResult<()> {
+        let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
+            return sort.push(self, &mut Pair::order);
+        };
+        for (key, payload) in long.parts(self.tid) {
+            sort.push(Pair::new(&key, &payload, self.tid, (false, false)), &mut Pair::order)?;
+        }
+        sort.push(Pair::new(&long.digest(), &[], self.tid, (self.live, self.has_null)), &mut Pair::order)
+    }
+
     /// Rows with one key of an inverted index. Those behind the first take the place of a payload.
     pub(super) fn list(key: &[u8], first: Tid, further: &[Tid]) -> Self {
         let mut places = Vec::with_capacity(6 * further.len());
@@ -52,7 +63,7 @@ impl Pair {
         let mut first = [0; 8];
         let shared = key_bytes.min(8);
         first[..shared].copy_from_slice(&bytes[..shared]);
-        // A key is shorter than a page.
+        // Longer keys have been refused.
         Pair { prefix: u64::from_be_bytes(first), bytes, key_bytes: key_bytes as u32, tid, live, has_null }
     }
 

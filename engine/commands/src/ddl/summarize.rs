@@ -1,6 +1,6 @@
 //! Summarizing the ranges of a BRIN index anew, beside writers.
 
-use super::index_build::with_sorted_keys;
+use super::index_build::{Fill, with_sorted_keys};
 use super::index_pair::Pair;
 use redoubt_access::{Brin, RowVersions};
 use redoubt_buffer::RelNode;
@@ -28,7 +28,7 @@ pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) 
             tx.facts.backend.check_for_interrupts()?;
             brin.forget(blocks)?;
             let rows = RowVersions::new(heap.clone(), tx.txn()).within(blocks);
-            with_sorted_keys(&scope, &table, index.oid, rows, true, |_, keys| {
+            with_sorted_keys(&scope, &table, index.oid, rows, Some(Fill::Missing), |_, keys| {
                 let mut all = brin.layout.empty();
                 while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
                     all = brin.layout.unite(&all, pair.payload(), false)?;

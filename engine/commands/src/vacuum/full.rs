@@ -122,7 +122,7 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
         }
         Some(index) => {
             let all = RowVersions::new(old.heap.clone(), scope.tx.txn());
-            with_sorted_keys(scope, relation, index, all, false, |_, keys| {
+            with_sorted_keys(scope, relation, index, all, None, |_, keys| {
                 progress.set(Param::CLUSTER_PHASE, WRITING_NEW_HEAP);
                 while let Some(root) = keys.next_row()? {
                     rows.row_at(root)?.map_or(Ok(()), &mut take)?;

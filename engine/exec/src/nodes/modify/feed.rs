@@ -183,7 +183,7 @@ impl Batch {
                 self.keys.push(None);
                 continue;
             };
-            index_entries::make_payload(x, index, key.len(), payload)?;
+            index_entries::make_payload(x, index, key, payload)?;
             let start = self.key_bytes.len();
             let end = start + key.len();
             self.key_bytes.extend_from_slice(key);

@@ -31,7 +31,7 @@ pub(super) fn insert_all<'a>(
     for (at, index) in node.indexes.iter().enumerate() {
         let Some(has_null) = make_key(x, index, &mut target.key)? else { continue };
         let (key, mut payload) = (std::mem::take(&mut target.key), std::mem::take(&mut target.payload));
-        make_payload(x, index, key.len(), &mut payload)?;
+        make_payload(x, index, &key, &mut payload)?;
         let waits = !arbitrates(at);
         let entered = enter(x, index, target, at, (&key, &payload), has_null, tid, waits);
         (target.key, target.payload) = (key, payload);
@@ -140,11 +140,11 @@ pub(super) fn make_key<'a>(
 pub(super) fn make_payload(
     x: &Exec<'_>,
     index: &IndexMaintenance,
-    key_bytes: usize,
+    key: &[u8],
     payload: &mut Vec<u8>,
 ) -> PgResult<()> {
     let values = index.columns.iter().map(|slot| &x.frame[slot.index()]);
-    encode_payload(&index.index, values, key_bytes, payload)
+    encode_payload(&index.index, values, key, payload)
 }
 
 /// The new row's values in an index's columns, once [`make_key`] has computed them.

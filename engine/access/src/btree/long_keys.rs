@@ -1,0 +1,137 @@
+//! Keys that are too long for one entry. Each becomes several entries, all with its row's place:
+//!
+//! ```text
+//! head     the key's first HEAD_BYTES, one more than any whole key has
+//! digest   AUXILIARY, 'd', the key's SHA-256
+//! chunks   AUXILIARY, 'k', place, u32 number; their payloads together are the SHA-256 and the compressed key
+//! ```
+//!
+//! A head sorts as its key does among all keys but those with the same head. Scans put these in order by their chunks.
+//! Unique checks look for the digest. Whatever removes the entries of a dead row removes these too, in any order.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use redoubt_error::PgResult;
+use redoubt_functions::{interrupts, memory};
+use redoubt_txn::Txn;
+use sha2::{Digest, Sha256};
+
+use crate::btree::{BTree, Inserted, MAX_ENTRY_BYTES, TID_BYTES, Unique, tid_bytes};
+use crate::compression::{compress, expand};
+use crate::heap::Heap;
+use crate::tuple::Tid;
+
+/// A key of this length or more is long.
+pub(super) const HEAD_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
+/// Digests and chunks begin so. It is above every key of every index method.
+pub(super) const AUXILIARY: &[u8] = &[0xff; 12];
+const CHUNK_BYTES: usize = 2000;
+const DIGEST_BYTES: usize = 32;
+
+/// A key that takes several entries. It has no payload.
+#[derive(Clone, Copy)]
+pub struct LongKey<'a>(&'a [u8]);
+
+impl<'a> LongKey<'a> {
+    /// Nothing if the key fits into one entry.
+    #[inline]
+    pub fn new(key: &'a [u8]) -> Option<Self> {
+        (key.len() >= HEAD_BYTES).then_some(Self(key))
+    }
+
+    /// Whether an entry with this key is a digest or a chunk, which does not count as a row of the index.
+    #[inline]
+    pub fn is_auxiliary(key: &[u8]) -> bool {
+        key.starts_with(AUXILIARY)
+    }
+
+    /// The key of the entry that only equal keys share.
+    pub fn digest(self) -> Vec<u8> {
+        [AUXILIARY, b"d", &Sha256::digest(self.0)].concat()
+    }
+
+    /// Keys and payloads of its other entries. The head is last, so that a scan finds it only when the key is whole.
+    pub fn parts(self, tid: Tid) -> Vec<(Vec<u8>, Vec<u8>)> {
+        // The leading zero keeps a key that is not compressed from looking as if it were.
+        let plain = [&[0], self.0].concat();
+        let stored = [&Sha256::digest(self.0), &compress(&plain, 'l').unwrap_or(plain)[..]].concat();
+        let chunks = (0_u32..).zip(stored.chunks(CHUNK_BYTES));
+        chunks
+            .map(|(number, chunk)| ([&chunks_of(tid), &number.to_be_bytes()[..]].concat(), chunk.to_vec()))
+            .chain([(head_of(self.0).to_vec(), Vec::new())])
+            .collect()
+    }
+}
+
+/// The key of the entry by which a key's rows are looked up.
+#[inline]
+pub(super) fn identity(key: &[u8]) -> Cow<'_, [u8]> {
+    LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest()))
+}
+
+/// All of a short key, or the head of a long one.
+#[inline]
+pub(super) fn head_of(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(HEAD_BYTES)]
+}
+
+fn chunks_of(tid: Tid) -> Vec<u8> {
+    [AUXILIARY, b"k", &tid_bytes(tid)].concat()
+}
+
+impl BTree {
+    #[cold]
+    pub(super) fn insert_long(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
+        self.insert_entry(heap, &key.digest(), tid, &[])?;
+        self.insert_parts(heap, key, tid)
+    }
+
+    #[cold]
+    pub(super) fn insert_long_unique(
+        &self,
+        txn: &Txn,
+        heap: &Heap,
+        key: LongKey<'_>,
+        tid: Tid,
+        unique: Unique,
+    ) -> PgResult<Inserted> {
+        let inserted = self.insert_unique(txn, heap, &key.digest(), tid, &[], unique)?;
+        if !matches!(inserted, Inserted::Conflict(_)) {
+            self.insert_parts(Some(heap), key, tid)?;
+        }
+        Ok(inserted)
+    }
+
+    fn insert_parts(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
+        key.parts(tid).iter().try_for_each(|(key, payload)| self.insert_entry(heap, key, tid, payload))
+    }
+
+    /// The keys with one head, each with the ascending places that are `wanted`.
+    pub(super) fn long_keys(
+        &self,
+        head: &[u8],
+        wanted: impl Fn(&[u8], Tid) -> bool,
+    ) -> PgResult<BTreeMap<Vec<u8>, Vec<Tid>>> {
+        let mut keys = BTreeMap::<_, Vec<Tid>>::new();
+        for tid in self.places(head)? {
+            interrupts::check()?;
+            // The place may be another row's by now.
+            if let Some(key) = self.long_key_of(tid)?.filter(|key| key.starts_with(head) && wanted(key, tid))
+            {
+                memory::keep(key.len())?;
+                keys.entry(key).or_default().push(tid);
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Nothing if chunks are missing, which they are only for a dead row.
+    fn long_key_of(&self, tid: Tid) -> PgResult<Option<Vec<u8>>> {
+        let mut stored = Vec::new();
+        self.visit_prefix(&chunks_of(tid), |item| stored.extend_from_slice(item.payload))?;
+        let Some((digest, rest)) = stored.split_at_checked(DIGEST_BYTES) else { return Ok(None) };
+        let plain = expand(rest.to_vec()).unwrap_or_default();
+        Ok(plain.get(1..).filter(|key| Sha256::digest(key)[..] == *digest).map(<[u8]>::to_vec))
+    }
+}

@@ -1,0 +1,81 @@
+//! Batches of long keys: all entries with one head, on however many leaves, in the order of their whole keys.
+
+use redoubt_error::PgResult;
+use redoubt_functions::memory;
+
+use super::{BTreeScan, KeyRange, Next, behind};
+use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, head_of};
+use crate::btree::tid_bytes;
+use crate::heap::Direction;
+use crate::tuple::Tid;
+
+impl KeyRange {
+    /// Widens long bounds to whole heads, and keeps them for the keys with those heads.
+    #[inline]
+    pub(super) fn widened(self) -> Self {
+        let is_long = |bound: &Option<Vec<u8>>| bound.as_ref().is_some_and(|bound| bound.len() > HEAD_BYTES);
+        if !is_long(&self.low) && !is_long(&self.high) {
+            return self;
+        }
+        let high = match &self.high {
+            Some(high) if high.len() > HEAD_BYTES => behind(head_of(high)),
+            short => short.clone(),
+        };
+        let low = self.low.as_deref().map(|low| head_of(low).to_vec());
+        Self { low, high, is_empty: self.is_empty, exact: Some(Box::new(self)) }
+    }
+
+    pub(super) fn exact(&self) -> &Self {
+        self.exact.as_deref().unwrap_or(self)
+    }
+
+    /// Where scans end: never behind the last key.
+    #[inline]
+    pub(super) fn end(&self) -> &[u8] {
+        self.high.as_deref().unwrap_or(AUXILIARY)
+    }
+}
+
+impl BTreeScan {
+    /// Fills the batch with the range's entries that have this head and lie beyond `position`, a whole key and a place.
+    #[cold]
+    pub(super) fn load_long(
+        &mut self,
+        head: &[u8],
+        direction: Direction,
+        position: Option<&[u8]>,
+    ) -> PgResult<Next> {
+        self.batch.clear();
+        self.batch.cycle = self.tree.vacuum_cycle();
+        let (range, is_forward) = (self.range.exact(), direction == Direction::Forward);
+        if is_forward {
+            // A new entry with an earlier head lies ahead if its leaf has taken over a deleted one's range.
+            if *head <= *self.last_head {
+                return Ok(self.behind_last_head());
+            }
+            head.clone_into(&mut self.last_head);
+        }
+        let wanted = |key: &[u8], tid: Tid| {
+            let full = &[key, &tid_bytes(tid)].concat()[..];
+            range.low.as_deref().is_none_or(|low| full >= low)
+                && full < range.end()
+                && position.is_none_or(|position| if is_forward { full > position } else { full < position })
+        };
+        for (key, tids) in self.tree.long_keys(head, wanted)? {
+            memory::keep(key.len())?;
+            let start = self.batch.bytes.len();
+            self.batch.bytes.extend(key);
+            let end = self.batch.bytes.len();
+            self.batch.entries.extend(tids.into_iter().map(|tid| (start, end, end, tid)));
+        }
+        if is_forward {
+            return Ok(self.behind_last_head());
+        }
+        self.batch.entries.reverse();
+        Ok(Next::Backward(Some(head.to_vec())))
+    }
+
+    fn behind_last_head(&self) -> Next {
+        Next::From(behind(&self.last_head).unwrap_or_else(|| AUXILIARY.to_vec()))
+    }
+}

@@ -1,0 +1,77 @@
+//! Keys longer than an entry, among short ones, against a model.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use crate::btree::{entries, index, tid, vacuum};
+use crate::common::Dice;
+use redoubt_access::{BTreeScan, Direction, KeyRange, MAX_ENTRY_BYTES};
+
+/// Many share their heads, end just around the longest whole key, or take several chunks.
+fn key(dice: &mut Dice) -> Vec<u8> {
+    let lengths = [1, MAX_ENTRY_BYTES - 11 + dice.roll(14) as usize, 4000];
+    let mut key = vec![b'a' + dice.roll(3) as u8; lengths[dice.roll(3) as usize]];
+    let (more, letters) = if dice.roll(8) == 0 { (5000, 150) } else { (2, 3) };
+    key.extend((0..more).map(|_| b'a' + dice.roll(letters) as u8));
+    key.push(0);
+    key
+}
+
+#[test]
+fn scans_agree_with_a_model() {
+    let ((engine, volume, tree), mut dice, mut model) = (index(), Dice(5), BTreeSet::new());
+    for round in 0..3 {
+        // Later rounds use the places again that vacuum has freed.
+        for place in (0..240).map(|n| tid(n * 7 % 240)).filter(|place| round == 0 || place.slot % 2 == 0) {
+            let key = key(&mut dice);
+            tree.insert(&key, place, &[]).unwrap();
+            assert!(tree.contains(&key, place).unwrap());
+            model.insert((key, place));
+        }
+        for _ in 0..20 {
+            let (low, high) = (key(&mut dice), key(&mut dice));
+            let between = KeyRange::new(Bound::Excluded(&low), Bound::Included(&high));
+            for (range, is_point) in [(between, false), (KeyRange::prefix(&low), true)] {
+                let mut expect = Vec::from_iter(model.clone());
+                expect.retain(|(key, _)| if is_point { *key == low } else { low < *key && *key <= high });
+                assert!(entries(&tree, range.clone(), Direction::Forward) == expect);
+                expect.reverse();
+                assert!(entries(&tree, range, Direction::Backward) == expect);
+            }
+        }
+        let all = Vec::from_iter(&model);
+        let (mut scan, mut at) = (BTreeScan::new(tree.clone(), KeyRange::all()), 0);
+        while at < all.len() {
+            let is_back = at > 1 && dice.roll(10) == 0;
+            at = if is_back { at - 1 } else { at + 1 };
+            let entry =
+                scan.next(if is_back { Direction::Backward } else { Direction::Forward }).unwrap().unwrap();
+            assert!((entry.key, entry.tid) == (&all[at - 1].0[..], all[at - 1].1));
+            if dice.roll(20) == 0 {
+                scan.restore(&scan.mark());
+            }
+        }
+        assert!(scan.next(Direction::Forward).unwrap().is_none());
+        let stats = vacuum(&engine, &tree, |place| place.slot % 2 == 0);
+        assert_eq!((stats.entries_left, stats.entries_removed), (120, 120));
+        model.retain(|(_, place)| place.slot % 2 == 1);
+        tree.check().unwrap();
+    }
+    vacuum(&engine, &tree, |_| true);
+    assert!(tree.check().unwrap().is_empty());
+    volume.assert_pool_matches(engine.pool());
+}
+
+#[test]
+fn the_longest_bounds_leave_the_height_logarithmic() {
+    for (length, step) in
+        [MAX_ENTRY_BYTES - 6, 5000].into_iter().flat_map(|length| [1, 255, 77].map(|step| (length, step)))
+    {
+        let (_engine, _volume, tree) = index();
+        for n in 1..256 {
+            tree.insert(&vec![b'k'; length], tid(n * step % 256), &[]).unwrap();
+            assert!(tree.height() <= 12, "{n} keys of {length} bytes in steps of {step}");
+        }
+        tree.check().unwrap();
+    }
+}
