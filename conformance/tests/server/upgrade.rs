@@ -128,6 +128,27 @@ fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
 }
 
 #[test]
+fn keys_of_format_3_lose_their_padding_and_admit_long_neighbours() {
+    let dir = unpack("format-3-padded");
+    let is_duplicate = |server: &Server, rows: &str| {
+        server.try_psql(&format!("INSERT INTO {rows}")).is_err_and(|error| error.contains("duplicate key"))
+    };
+    let server = Server::start(&dir);
+    for rows in ["padded (a) VALUES ('{x}')", "padded (p) VALUES ('(x,1)')", "padded TABLE padded"] {
+        assert!(is_duplicate(&server, rows), "{rows}");
+    }
+    server.psql(
+        "INSERT INTO widest SELECT repeat('k', 2693) || n || 'long' FROM generate_series(130, 100, -1) n",
+    );
+    let in_order = "SET enable_sort = off; SELECT count(*), array_agg(k) = array_agg(k ORDER BY k) FROM (TABLE widest ORDER BY k) w";
+    assert_eq!(server.psql(in_order), "42|t");
+    // An index with duplicates is tried again at the next start.
+    assert_eq!(server.psql("DELETE FROM twins WHERE id = 2 RETURNING id"), "2");
+    assert_eq!(server.stop(), Some(0));
+    assert!(is_duplicate(&Server::start(&dir), "twins VALUES (3, '{x}')"));
+}
+
+#[test]
 fn a_standby_of_format_3_is_marked_and_reads_definitions_that_are_not_bound() {
     let dir = unpack("format-3-definitions");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
