@@ -82,6 +82,24 @@ fn a_dependent_transaction_waits_for_changes_of_the_catalogs() {
     }
 }
 
+#[test]
+fn copy_to_a_file_waits_for_the_commits_that_its_query_meets() {
+    let home = scratch_dir("dependent-copy");
+    let (mut machine, file) = (Machine::create(&home), home.join("rows"));
+    ask(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
+    let copy = format!("COPY ({DEPEND} RETURNING n) TO '{}'", file.display());
+    let mut peers = [DEPEND, &copy].map(|request| (machine.connect(Protocol::Simple, &[]), request));
+    machine.storage.hold_flushes();
+    for (peer, request) in &mut peers {
+        peer.send(&statements(request, 1));
+        wait_until("it waits for the flush", || machine.waits(peer.pid));
+    }
+    assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "");
+    machine.storage.release_flushes();
+    wait_until("the rows are copied", || peers[1].0.is_answered());
+    assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "2\n");
+}
+
 fn run(home: &Path, seed: u64) -> Vec<String> {
     let (mut dice, mut machine, mut publisher) =
         (Dice::new(seed), Machine::create(home), Machine::create(home));

@@ -44,7 +44,7 @@ pub(super) fn copy_to(
     let encoder = Encoder { options, columns: &planned.columns, force_quote };
     match file {
         Some(file) => {
-            let mut sink = Sink::File(BufWriter::new(file));
+            let mut sink = Sink::File(BufWriter::new(file), tx);
             let rows = copy_rows(tx, &planned, &encoder, &mut sink)?;
             sink.flush()?;
             Ok(rows)
@@ -64,7 +64,7 @@ fn copy_rows(
     tx: Transaction<'_>,
     planned: &Planned,
     encoder: &Encoder<'_>,
-    sink: &mut Sink<'_>,
+    sink: &mut Sink<'_, '_>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
@@ -103,23 +103,27 @@ fn copy_rows(
 }
 
 /// Where the data go.
-enum Sink<'a> {
+enum Sink<'a, 's> {
     Client(&'a mut dyn Client),
-    File(BufWriter<File>),
+    File(BufWriter<File>, Transaction<'s>),
 }
 
-impl Sink<'_> {
+impl Sink<'_, '_> {
     fn put(&mut self, data: &[u8]) -> PgResult<()> {
         match self {
             Sink::Client(client) => client.copy_data(data),
-            Sink::File(file) => file.write_all(data).map_err(|error| could_not_write(&error)),
+            Sink::File(file, tx) => {
+                // The query may have met a commit that is not durable yet. The buffer is written even after an error.
+                tx.txn().wait_for_observed()?;
+                file.write_all(data).map_err(|error| could_not_write(&error))
+            }
         }
     }
 
     fn flush(&mut self) -> PgResult<()> {
         match self {
             Sink::Client(_) => Ok(()),
-            Sink::File(file) => file.flush().map_err(|error| could_not_write(&error)),
+            Sink::File(file, _) => file.flush().map_err(|error| could_not_write(&error)),
         }
     }
 }
