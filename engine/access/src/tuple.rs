@@ -151,11 +151,15 @@ impl<'a> TupleRef<'a> {
 /// for each column of `desc`; dropped ones are stored as NULL.
 ///
 /// # Errors
-/// `54011` for too many columns; see also [`value::encode`].
+/// `54011` for too many columns, `42804` for a value of another type than its column; see also [`value::encode`].
 pub fn form_tuple(desc: &TupleDesc, values: &[Datum], out: &mut Vec<u8>) -> PgResult<()> {
     assert_eq!(desc.len(), values.len(), "a row has a value for each column");
     begin_tuple(values.len(), out)?;
     for (attr, value) in desc.attrs.iter().zip(values) {
+        if !value.may_be_of(attr.type_oid) && !attr.dropped {
+            let message = format!("column \"{}\" cannot store a value of kind {}", attr.name, value.kind());
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
         value::encode(if attr.dropped { &Datum::Null } else { value }, out)?;
     }
     Ok(())

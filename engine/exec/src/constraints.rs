@@ -19,6 +19,7 @@ impl<'a> Exec<'a> {
     pub(crate) fn check_row(&mut self, node: &'a ModifyTable, table: &OpenTable) -> PgResult<()> {
         let first = node.new_row.index();
         for (at, attr) in node.rules.desc.attrs.iter().enumerate() {
+            self.frame[first + at].conform(self.ctx.env)?;
             if attr.not_null && !attr.dropped && self.frame[first + at].is_null() {
                 return Err(self.not_null_violation(node, table, at));
             }

@@ -171,14 +171,16 @@ impl<'a> Exec<'a> {
                 self.ctx.env.check_domain(*domain, &value)?;
                 (*out, value)
             }
-            Step::Field { arg, field, out } => (*out, row::field(&self.frame[arg.index()], *field)?),
+            Step::Field { arg, field, ty, out } => {
+                (*out, row::field(&self.frame[arg.index()], *field, *ty, self.ctx.env)?)
+            }
             Step::MakeRow(make) => (make.out, row::make(make, &self.frame)),
             Step::MakeArray { args, count, element_type, multidim, out } => {
                 let elements = &self.frame[args.index()..args.index() + *count as usize];
                 (*out, array::make(elements, *element_type, *multidim)?)
             }
             Step::Subscript(op) => (op.out, array::subscript(op, |slot| &self.frame[slot.index()])?),
-            Step::Store(op) => (op.out, store::store(op, &self.frame)?),
+            Step::Store(op) => (op.out, store::store(op, &self.frame, self.ctx.env)?),
             Step::ArrayOp(op) => (op.out, self.array_op(op)?),
             Step::ArrayCast(cast) => (cast.out, self.array_cast(cast)?),
             Step::SubPlan { id, out } => {

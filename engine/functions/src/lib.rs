@@ -17,6 +17,7 @@ mod catalog_types;
 pub mod collation;
 pub mod compare;
 mod composite;
+mod conform;
 mod datetime;
 mod datum;
 mod descriptor;

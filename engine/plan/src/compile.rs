@@ -137,9 +137,9 @@ impl<'b, 'a> Compiler<'b, 'a> {
             }
             Expr::Case { .. } => self.case(expr, target),
             Expr::Coalesce { args, .. } => self.coalesce(args, target),
-            Expr::FieldSelect { arg, field, .. } => {
+            Expr::FieldSelect { arg, field, ty, .. } => {
                 let (arg, field) = (self.value(arg, None)?, *field);
-                self.unary(target, |out| Step::Field { arg, field, out })
+                self.unary(target, |out| Step::Field { arg, field, ty: (ty.type_oid, ty.typmod), out })
             }
             Expr::SubLink(link) => self.sublink(link, target),
             _ => self.uncommon(expr, target),

@@ -306,6 +306,8 @@ pub enum Step {
         arg: Slot,
         /// Attribute number, 1-based.
         field: i16,
+        /// The type and modifier that the plan takes it for.
+        ty: (Oid, i32),
         /// Result.
         out: Slot,
     },

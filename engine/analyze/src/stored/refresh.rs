@@ -6,36 +6,7 @@ use crate::assign::column_type;
 use crate::coerce::{Coercion, constant};
 use crate::query::{Call, CallForm, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Env, RecordValue, io, types};
-use std::sync::Arc;
-
-/// Gives the composite values within a value the fields that their types have now.
-fn conform_value(value: &mut Datum, env: &dyn Env) -> PgResult<()> {
-    match value {
-        Datum::Array(array)
-            if array.elems.iter().any(|one| matches!(one, Datum::Record(_) | Datum::Array(_))) =>
-        {
-            Arc::make_mut(array).elems.iter_mut().try_for_each(|element| conform_value(element, env))
-        }
-        Datum::Record(row) if row.type_oid != types::RECORD => {
-            let (desc, mut fields) = (env.composite_desc(row.type_oid)?, Vec::new());
-            for (at, column) in desc.attrs.iter().enumerate() {
-                let mut field =
-                    row.fields.get(at).filter(|_| !column.dropped).cloned().unwrap_or(Datum::Null);
-                conform_value(&mut field, env)?;
-                if !field.is_null() && row.desc.attrs[at].type_oid != column.type_oid {
-                    let text = io::output_string(&field, row.desc.attrs[at].type_oid, env)?;
-                    field = io::input(column.type_oid, column.typmod, &text, env)?;
-                }
-                fields.push(field);
-            }
-            *row =
-                Arc::new(RecordValue { type_oid: row.type_oid, desc, fields: fields.into_iter().collect() });
-            Ok(())
-        }
-        _ => Ok(()),
-    }
-}
+use redoubt_functions::{Datum, types};
 
 impl Call {
     /// The places of the arguments that defaults have supplied.
@@ -110,7 +81,7 @@ impl Analyzer<'_> {
             *expr = self.as_parent_row(row.clone(), expr.ty().type_oid)?;
         }
         match expr {
-            Expr::Const { value, .. } => conform_value(value, self.env)?,
+            Expr::Const { value, .. } => value.conform(self.env)?,
             Expr::Param { number, .. } => {
                 self.params.refer(*number, 0)?;
             }

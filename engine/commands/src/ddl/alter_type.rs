@@ -139,6 +139,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     if !values.is_empty() {
         rebuild_indexes(tx, relation.oid)?;
     }
+    super::reshape::rebuild_row_indexes(tx, relation.oid)?;
     super::statistics::retype_expressions(tx, relation.oid, &columns)
 }
 

@@ -57,13 +57,15 @@ pub fn create_table_as(
         }
         CreateTableAsSource::Execute(execute) => bind(execute)?,
     };
+    // A query of the catalogs does not find the table that it fills.
+    let before = Some(StatementScope::current(tx)?.snapshot.clone()).filter(|_| planned.plan.read_only);
     let table = make_table_for(tx, into, &planned)?;
     if !create.with_data {
         return Ok(
             if matches!(create.source, CreateTableAsSource::Execute(_)) { "SELECT 0" } else { TAG }.into()
         );
     }
-    Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values, explained)?))
+    Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values, before, explained)?))
 }
 
 /// Whether IF NOT EXISTS leaves nothing to do; the client is told. Without it, the name must be free.
@@ -112,13 +114,17 @@ pub(super) fn fill_from(
     table: Oid,
     planned: &Planned,
     params: &[Datum],
+    snapshot: Option<redoubt_txn::Snapshot>,
     explained: Option<&mut Explained>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let datafusion = tx.datafusion_for(&planned.plan);
-    let storage =
-        Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
+    let storage = Storage {
+        offload: datafusion.as_ref().map(|datafusion| datafusion as _),
+        snapshot: snapshot.unwrap_or_else(|| scope.snapshot.clone()),
+        ..scope.storage()
+    };
     let context = ExecContext { env: &env, storage: &storage };
     let desc = scope.relation(table)?.desc.clone();
     let target = scope.open(table)?;
@@ -129,13 +135,15 @@ pub(super) fn fill_from(
         }
         None => &mut Execution::new(planned.plan.clone(), params),
     };
-    let mut tuple = Vec::new();
+    let (mut row, mut tuple) = (Vec::new(), Vec::new());
     let mut rows = 0;
     redoubt_buffer::blocking(|| {
         while execution.next(&context)? {
-            form_tuple(&desc, execution.row(), &mut tuple)?;
+            execution.row().clone_into(&mut row);
+            row.iter_mut().try_for_each(|value| value.conform(&env))?;
+            form_tuple(&desc, &row, &mut tuple)?;
             target.heap.insert(tx.txn(), &mut tuple, options)?;
-            scope.log_row(table, None, Some(execution.row()))?;
+            scope.log_row(table, None, Some(&row))?;
             rows += 1;
         }
         tx.count_changes(table, redoubt_exec::Changes::inserted(rows));

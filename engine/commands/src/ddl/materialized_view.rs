@@ -116,7 +116,7 @@ fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> 
         let planned = plan_of_view(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).replace_storage(view)?;
-        let rows = fill_from(tx, view, &planned, &[], explained)?;
+        let rows = fill_from(tx, view, &planned, &[], None, explained)?;
         rebuild_indexes(tx, view)?;
         Ok(rows)
     })
@@ -156,7 +156,7 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         heap.delete(txn, tid, LockWait::Block)?;
         deleted += 1;
     }
-    fill_from(tx, view.oid, &planned, &[], None)?;
+    fill_from(tx, view.oid, &planned, &[], None, None)?;
     txn.advance_command()?;
     tx.count_changes(view.oid, Changes::deleted(deleted));
     // The query may have dropped it.

@@ -2,8 +2,8 @@
 //! when it was written, and is brought up to date.
 
 use super::alter_table::current;
-use super::rewrite::{rebuild_indexes, rewrite_rows};
-use super::row_type::stored_columns;
+use super::rewrite::{rebuild_index, rebuild_indexes, rewrite_rows};
+use super::row_type::{indexes_of_rows, stored_columns};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_error::PgResult;
@@ -42,6 +42,20 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
             Ok(())
         })?;
         rebuild_indexes(tx, table)?;
+    }
+    rebuild_row_indexes(tx, before.oid)
+}
+
+/// Builds the indexes again whose keys are rows of a relation that has other columns now.
+pub(super) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    for index in indexes_of_rows(&scope, &*scope.relation(relation)?)? {
+        let table = scope.relation(index.table)?;
+        if table.kind != 'p' && index.row.indisready {
+            tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
+            super::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
+            rebuild_index(tx, table.oid, index.oid)?;
+        }
     }
     Ok(())
 }

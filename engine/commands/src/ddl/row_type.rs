@@ -1,11 +1,12 @@
 //! What hangs on the row type of a table: columns of other tables, whose values are whole rows of it
 //! (PostgreSQL's `find_composite_type_dependencies` and `CheckAttributeType`).
 
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
+use std::collections::BTreeSet;
 
 /// Refuses to change the rows of a table that are stored in columns of other tables, too.
 ///
@@ -30,9 +31,35 @@ pub(super) fn stored_columns(
     scope: &StatementScope<'_>,
     table: &Relation,
 ) -> PgResult<Vec<(std::sync::Arc<Relation>, i16)>> {
+    Ok(users_of(scope, table)?.columns)
+}
+
+/// The indexes with an expression whose values are, or contain, rows of `table`.
+pub(super) fn indexes_of_rows(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+) -> PgResult<Vec<std::sync::Arc<Index>>> {
+    let (users, mut found) = (users_of(scope, table)?, Vec::new());
+    for oid in users.relations {
+        found.extend(scope.catalog().index_by_oid(oid)?.filter(|index| {
+            index.columns.iter().any(|column| column.attnum == 0 && users.types.contains(&column.type_oid))
+        }));
+    }
+    Ok(found)
+}
+
+/// What depends on a row type, directly or through other types and functions.
+struct Users {
+    columns: Vec<(std::sync::Arc<Relation>, i16)>,
+    relations: BTreeSet<Oid>,
+    types: BTreeSet<Oid>,
+}
+
+fn users_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Users> {
+    let mut relations = BTreeSet::from_iter(table.indexes.iter().copied());
     let (ddl, mut open) =
         (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(table.class.reltype)]);
-    let (mut seen, mut found) = (std::collections::HashSet::from([0]), Vec::new());
+    let (mut seen, mut found) = (BTreeSet::from([0]), Vec::new());
     while let Some(object) = open.pop() {
         match object.class {
             class::TYPE if seen.insert(object.object) => {
@@ -47,10 +74,17 @@ pub(super) fn stored_columns(
                 open.push(ObjectAddress::type_(other.class.reltype));
                 found.extend(matches!(other.kind, 'r' | 'm' | 'p').then_some((other, object.sub as i16)));
             }
+            class::RELATION => relations.extend([object.object]),
+            class::PROC => relations.extend(
+                ddl.dependents_of(object)?
+                    .iter()
+                    .filter(|row| row.classid == class::RELATION)
+                    .map(|row| row.objid),
+            ),
             _ => {}
         }
     }
-    Ok(found)
+    Ok(Users { columns: found, relations, types: seen })
 }
 
 /// Refuses a column whose type holds rows of its own table.

@@ -1,7 +1,7 @@
 //! Composite values.
 
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, RecordValue};
+use redoubt_functions::{Datum, Env, Oid, RecordValue, types};
 use redoubt_plan::program::MakeRow;
 use std::sync::Arc;
 
@@ -20,15 +20,16 @@ pub(super) fn is_null(value: &Datum, negated: bool) -> bool {
 }
 
 /// A field by attribute number.
-pub(super) fn field(value: &Datum, field: i16) -> PgResult<Datum> {
+pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
     match value {
         Datum::Null => Ok(Datum::Null),
-        Datum::Record(record) => record.fields.get(field as usize - 1).cloned().ok_or_else(|| {
-            PgError::new(
+        Datum::Record(record) if record.type_oid == types::RECORD && field as usize > record.fields.len() => {
+            Err(PgError::new(
                 code::DATATYPE_MISMATCH,
                 format!("attribute {field} of type record has been dropped or does not exist"),
-            )
-        }),
+            ))
+        }
+        Datum::Record(record) => record.field_as(field as usize - 1, ty, env),
         other => Err(other.mismatch("record")),
     }
 }

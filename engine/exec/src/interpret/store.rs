@@ -2,7 +2,8 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{
-    ArrayValue, Datum, Jsonb, RecordValue, assign_element, assign_fixed_element, assign_jsonb, assign_slice,
+    ArrayValue, Datum, Env, Jsonb, RecordValue, assign_element, assign_fixed_element, assign_jsonb,
+    assign_slice,
 };
 use redoubt_plan::Slot;
 use redoubt_plan::program::{Container, StoreOp, StoredPart};
@@ -12,17 +13,15 @@ use std::sync::Arc;
 type Indexes = [(Option<Slot>, Option<Slot>)];
 
 /// The value with its part replaced. A NULL becomes a row of NULLs, an empty array or an empty `jsonb` first.
-pub(super) fn store(op: &StoreOp, frame: &[Datum]) -> PgResult<Datum> {
+pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Datum> {
     let (old, new) = (&frame[op.old.index()], &frame[op.new.index()]);
     match &op.part {
         StoredPart::Field { field, type_oid, desc } => {
             let mut fields = match old {
                 Datum::Null => vec![Datum::Null; desc.len()],
-                Datum::Record(record) => record.fields.to_vec(),
+                Datum::Record(record) => record.converted(desc, env)?.fields.into_vec(),
                 other => return Err(other.mismatch("record")),
             };
-            // A row stored before the column was added has fewer.
-            fields.resize(desc.len(), Datum::Null);
             fields[*field as usize - 1] = new.clone();
             let record = RecordValue { type_oid: *type_oid, desc: desc.clone(), fields: fields.into() };
             Ok(Datum::Record(Arc::new(record)))

@@ -100,7 +100,13 @@ impl CallState {
 }
 
 /// Writes a function's value into its columns.
-fn deliver(x: &mut Exec<'_>, function: &ScanFunction, value: Option<Datum>) -> PgResult<()> {
+fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) -> PgResult<()> {
+    if function.composite
+        && function.expected.is_empty()
+        && let Some(row) = &mut value
+    {
+        row.conform(x.ctx.env)?;
+    }
     match value {
         Some(Datum::Record(record)) if function.composite => {
             check_row(x, function, &record)?;

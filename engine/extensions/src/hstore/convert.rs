@@ -69,17 +69,17 @@ fn to_matrix(hstore: &Hstore) -> PgResult<ArrayValue> {
 /// The first argument with its type's present columns; NULL becomes a row of NULLs.
 fn first_row(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<RecordValue> {
     let not_a_row = || PgError::new(code::DATATYPE_MISMATCH, "first argument must be a rowtype");
-    let (mut type_oid, mut fields) = match arg::<&Datum>(args, 0)? {
+    let mut type_oid = match arg::<&Datum>(args, 0)? {
         Datum::Record(row) if row.type_oid == types::RECORD => return Ok(RecordValue::clone(row)),
-        Datum::Record(row) => (row.type_oid, row.fields.to_vec()),
-        Datum::Null => (ctx.arg_type(0)?, Vec::new()),
+        Datum::Record(row) => return row.converted(&ctx.env.composite_desc(row.type_oid)?, ctx.env),
+        Datum::Null => ctx.arg_type(0)?,
         _ => return Err(not_a_row()),
     };
     while let Some(domain) = ctx.env.type_info(type_oid)?.filter(|info| info.basetype != 0) {
         type_oid = domain.basetype;
     }
     let desc = ctx.env.composite_desc(type_oid)?;
-    fields.resize(desc.len(), Datum::Null);
+    let fields = vec![Datum::Null; desc.len()];
     Ok(RecordValue { type_oid, desc, fields: fields.into() })
 }
 

@@ -178,6 +178,7 @@ fn write_array(
 
 fn write_row(record: &RecordValue, env: &dyn Env, lines: bool, out: &mut String) -> PgResult<()> {
     let desc = columns(record, env)?;
+    let record = if record.is_described_by(&desc) { record } else { &record.converted(&desc, env)? };
     out.push('{');
     let mut is_first = true;
     for (attr, field) in desc.attrs.iter().zip(&record.fields) {

@@ -220,9 +220,10 @@ fn record(
         Shape::Array(_) => return Err(invalid("cannot call populate_composite on an array")),
         _ => return Err(invalid("cannot call populate_composite on a scalar")),
     }
+    let former = former.map(|former| former.converted(desc, env)).transpose()?;
     let mut fields = Vec::with_capacity(desc.len());
     for (at, attr) in desc.attrs.iter().enumerate() {
-        let before = former.and_then(|former| former.fields.get(at)).cloned().unwrap_or(Datum::Null);
+        let before = former.as_ref().and_then(|former| former.fields.get(at)).cloned().unwrap_or(Datum::Null);
         let found = source.member(&attr.name);
         if attr.dropped {
             fields.push(Datum::Null);

@@ -124,7 +124,15 @@ impl Compiler<'_, '_> {
                 // The part as it was, which the inner store starts from.
                 let was = self.builder.new_slot();
                 self.steps.push(match &part {
-                    StoredPart::Field { field, .. } => Step::Field { arg: old, field: *field, out: was },
+                    StoredPart::Field { field, desc, .. } => {
+                        let column = &desc.attrs[*field as usize - 1];
+                        Step::Field {
+                            arg: old,
+                            field: *field,
+                            ty: (column.type_oid, column.typmod),
+                            out: was,
+                        }
+                    }
                     StoredPart::Subscript { indexes, slice, .. } => Step::Subscript(Box::new(SubscriptOp {
                         extension: None,
                         container: old,

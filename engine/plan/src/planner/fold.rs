@@ -501,5 +501,5 @@ fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
 /// A field of a constant row.
 fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
-    record.fields.get(at).map(|value| Expr::Const { value: value.clone(), ty })
+    record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
 }

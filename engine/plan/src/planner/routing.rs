@@ -91,7 +91,10 @@ impl Builder<'_> {
             let varies =
                 |node: &Expr| matches!(node, Expr::Var(_) | Expr::SubLink(_) | Expr::FieldSelect { .. });
             match value {
-                Expr::Const { value, .. } => key.push(value.clone()),
+                Expr::Const { value, .. } => {
+                    key.push(value.clone());
+                    key.last_mut()?.conform(self.ctx.env).ok()?;
+                }
                 _ if super::pruning::has_parameter(value)
                     && redoubt_analyze::is_immutable(value)
                     && !redoubt_analyze::visit::any(value, &mut |node, _| varies(node)) => {}

@@ -284,6 +284,9 @@ impl Machine<'_> {
             },
             other => return Err((not_a_row(), other)),
         };
+        if let Err(error) = self.refresh_row(&mut record) {
+            return Err((error, Datum::Record(record)));
+        }
         let Some(at) = record.desc.position(field) else {
             let message = format!("record \"{name}\" has no field \"{field}\"");
             let error = PgError::new(code::UNDEFINED_COLUMN, message);
@@ -305,6 +308,20 @@ impl Machine<'_> {
             }
             Err((error, _)) => Err((error, Datum::Record(record))),
         }
+    }
+
+    /// Gives a row the columns that its type has now. One that was read from a column lacks their names.
+    fn refresh_row(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
+        if row.type_oid != types::RECORD {
+            let scope = self.kept_access()?;
+            // A variable may outlive its type.
+            if let Ok(desc) = scope.catalog().composite_desc(row.type_oid)
+                && !crate::routine::same_columns(&row.desc, &desc)
+            {
+                *row = Arc::new(row.converted(&desc, &scope.env())?);
+            }
+        }
+        Ok(())
     }
 
     /// A row of a composite type without values.

@@ -140,6 +140,7 @@ fn compile_body(
     for variable in &mut compiler.variables {
         if let VariableType::Value(ty) = &mut variable.ty
             && ty.collation == redoubt_functions::collation::DEFAULT
+            && source.collation != redoubt_functions::collation::INDETERMINATE
         {
             *ty = ty.under(source.collation);
         }

@@ -29,7 +29,7 @@ pub(super) enum Direct {
     /// OR or AND, by the value that decides it.
     Connective(bool, Vec<Direct>),
     Element(Slot, Box<Direct>),
-    Field(Slot, usize),
+    Field(Slot, usize, (Oid, i32)),
     Cardinality(Slot),
 }
 
@@ -67,8 +67,8 @@ impl Direct {
             Expr::Subscript { arg, indexes, slice: false, .. } if indexes.len() == 1 => {
                 Direct::Element(variable(arg)?, Box::new(part(indexes[0].1.as_ref()?)?))
             }
-            Expr::FieldSelect { arg, field, .. } => {
-                Direct::Field(variable(arg)?, usize::try_from(field - 1).ok()?)
+            Expr::FieldSelect { arg, field, ty, .. } => {
+                Direct::Field(variable(arg)?, usize::try_from(field - 1).ok()?, (ty.type_oid, ty.typmod))
             }
             Expr::And(args) => Direct::Connective(false, parts(args)?),
             Expr::Or(args) => Direct::Connective(true, parts(args)?),
@@ -146,8 +146,8 @@ impl Direct {
                 (Datum::Array(array), Datum::Int4(index)) => found(array.get(&[*index])),
                 _ => found(None),
             },
-            Direct::Field(slot, at) => match &variables[*slot] {
-                Datum::Record(record) => found(record.fields.get(*at)),
+            Direct::Field(slot, at, ty) => match &variables[*slot] {
+                Datum::Record(record) => found(record.field_of_type(*at, *ty)),
                 _ => found(None),
             },
             Direct::Cardinality(slot) => match &variables[*slot] {

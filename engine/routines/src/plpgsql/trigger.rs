@@ -125,7 +125,9 @@ impl Machine<'_> {
                 return Err(PgError::new(code::DATATYPE_MISMATCH, message));
             }
         };
-        if occasion.event == TriggerEvent::Delete || record.type_oid == occasion.table.class.reltype {
+        if occasion.event == TriggerEvent::Delete
+            || record.type_oid == occasion.table.class.reltype && record.is_described_by(&occasion.table.desc)
+        {
             return Ok(Datum::Record(record));
         }
         let message = "returned row structure does not match the structure of the triggering table";

@@ -186,7 +186,9 @@ impl SqlFunction {
         let outputs = output_types(row, &call.arguments, context)?;
         let mut names = argument_names(row);
         names.names.resize(call.arguments.len(), VariableName::default());
-        names.names.iter_mut().for_each(|name| name.collation = call.collation);
+        if call.collation != redoubt_functions::collation::INDETERMINATE {
+            names.names.iter_mut().for_each(|name| name.collation = call.collation);
+        }
         Ok(SqlFunction {
             statements: statements_of(env.tx, row)?,
             expected: None,

@@ -81,7 +81,8 @@ pub(super) fn place_row<'a>(
 fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
     loop {
         x.run(&router.program)?;
-        let key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();
+        let mut key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();
+        key.iter_mut().try_for_each(|value| value.conform(x.ctx.env))?;
         let hash = hash_of(x, router, &key)?;
         match router.table.find(&key, hash).map(|place| &router.places[place]) {
             Some(RouterPlace::Leaf(at)) => return Ok(*at),

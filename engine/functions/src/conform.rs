@@ -1,0 +1,124 @@
+//! A composite value has the fields that its type had when the value was made. In a variable, a cursor or a stored
+//! definition it may outlive ALTER TYPE, so whoever reads or stores its fields as those of the type converts them first.
+
+use crate::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
+use redoubt_error::PgResult;
+use std::sync::Arc;
+
+impl Datum {
+    /// Gives the composite values within it the fields that their types have now.
+    ///
+    /// # Errors
+    /// Those of converting a field.
+    #[inline]
+    pub fn conform(&mut self, env: &dyn Env) -> PgResult<()> {
+        if matches!(self, Datum::Record(_) | Datum::Array(_)) && self.is_outdated(env)? {
+            self.convert_parts(env)?;
+        }
+        Ok(())
+    }
+
+    fn is_outdated(&self, env: &dyn Env) -> PgResult<bool> {
+        let parts = match self {
+            Datum::Array(array) if crate::builtin_type(array.elem_type).is_none() => &array.elems[..],
+            Datum::Record(row) if !matches!(row.type_oid, 0 | types::RECORD) => {
+                if !row.is_described_by(&env.composite_desc(row.type_oid)?) {
+                    return Ok(true);
+                }
+                &row.fields[..]
+            }
+            _ => &[],
+        };
+        parts.iter().try_fold(false, |found, part| Ok(found || part.is_outdated(env)?))
+    }
+
+    #[cold]
+    fn convert_parts(&mut self, env: &dyn Env) -> PgResult<()> {
+        let parts = match self {
+            Datum::Array(array) => &mut Arc::make_mut(array).elems[..],
+            Datum::Record(row) => {
+                let row = Arc::make_mut(row);
+                *row = row.converted(&env.composite_desc(row.type_oid)?, env)?;
+                &mut row.fields[..]
+            }
+            _ => &mut [],
+        };
+        parts.iter_mut().try_for_each(|part| part.conform(env))
+    }
+
+    /// False if it cannot be a value of this type. It knows the common built-in types.
+    #[inline]
+    pub fn may_be_of(&self, type_oid: Oid) -> bool {
+        let fits = match type_oid {
+            types::BOOL => matches!(self, Datum::Bool(_)),
+            types::INT2 => matches!(self, Datum::Int2(_)),
+            types::INT4 => matches!(self, Datum::Int4(_)),
+            types::INT8 => matches!(self, Datum::Int8(_)),
+            types::OID | types::REGCLASS => matches!(self, Datum::Oid(_)),
+            types::FLOAT4 => matches!(self, Datum::Float4(_)),
+            types::FLOAT8 => matches!(self, Datum::Float8(_)),
+            types::NUMERIC => matches!(self, Datum::Numeric(_)),
+            types::TEXT | types::VARCHAR | types::BPCHAR | types::JSON => matches!(self, Datum::Text(_)),
+            types::BYTEA => matches!(self, Datum::Bytea(_)),
+            types::DATE => matches!(self, Datum::Date(_)),
+            types::TIME => matches!(self, Datum::Time(_)),
+            types::TIMESTAMP => matches!(self, Datum::Timestamp(_)),
+            types::TIMESTAMPTZ => matches!(self, Datum::TimestampTz(_)),
+            types::INTERVAL => matches!(self, Datum::Interval(_)),
+            types::UUID => matches!(self, Datum::Uuid(_)),
+            types::JSONB => matches!(self, Datum::Jsonb(_)),
+            _ => true,
+        };
+        fits || self.is_null()
+    }
+}
+
+impl RecordValue {
+    /// A field, if it is there and of this type and modifier.
+    #[inline]
+    pub fn field_of_type(&self, at: usize, (type_oid, typmod): (Oid, i32)) -> Option<&Datum> {
+        let own = self.desc.attrs.get(at)?;
+        let has_typmod = typmod < 0 || own.typmod == typmod || self.type_oid == types::RECORD;
+        self.fields.get(at).filter(|_| own.type_oid == type_oid && has_typmod)
+    }
+
+    /// A field as a value of this type and modifier, converted through text if need be. One that was added later is NULL.
+    ///
+    /// # Errors
+    /// Those of the type's input function.
+    #[inline]
+    pub fn field_as(&self, at: usize, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
+        if let Some(field) = self.field_of_type(at, ty) {
+            return Ok(field.clone());
+        }
+        match self.fields.get(at).zip(self.desc.attrs.get(at)) {
+            Some((field, own)) if !field.is_null() && !own.dropped => {
+                io::input(ty.0, ty.1, &io::output_string(field, own.type_oid, env)?, env)
+            }
+            _ => Ok(Datum::Null),
+        }
+    }
+
+    /// Whether its fields have the types of these columns.
+    pub fn is_described_by(&self, desc: &TupleDesc) -> bool {
+        let ty = |column: &Attribute| (!column.dropped).then_some((column.type_oid, column.typmod));
+        Arc::ptr_eq(&self.desc.attrs, &desc.attrs)
+            || self.desc.attrs.iter().map(ty).eq(desc.attrs.iter().map(ty))
+    }
+
+    /// The same row under another version of its type's columns.
+    ///
+    /// # Errors
+    /// As [`RecordValue::field_as`].
+    pub fn converted(&self, desc: &TupleDesc, env: &dyn Env) -> PgResult<RecordValue> {
+        let fields = desc.attrs.iter().enumerate().map(|(at, column)| match column.dropped {
+            true => Ok(Datum::Null),
+            false => self.field_as(at, (column.type_oid, column.typmod), env),
+        });
+        Ok(RecordValue {
+            type_oid: self.type_oid,
+            desc: desc.clone(),
+            fields: fields.collect::<PgResult<_>>()?,
+        })
+    }
+}
