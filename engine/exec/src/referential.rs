@@ -69,12 +69,9 @@ pub(crate) struct Firing<'a> {
 impl Firing<'_> {
     fn finish(mut self) -> PgResult<()> {
         let storage = self.ctx.storage;
-        // What the actions of foreign keys add behind `own_end` comes before the last AFTER STATEMENT triggers.
-        let (mut position, own_end) = (0, self.events.end());
+        let mut position = 0;
         loop {
-            if position < own_end {
-                self.after_statement(position)?;
-            }
+            self.after_statement(position)?;
             let Some(event) = self.events.take(&mut position)? else { break };
             self.ctx.check_for_interrupts()?;
             let due = storage.relations.deferred().borrow_mut().keep_if_deferred(&storage.work, event)?;

@@ -91,6 +91,8 @@ pub(crate) struct Touched {
     done: Vec<Done>,
     /// The end of the event queue when its part of the statement ended: where its AFTER STATEMENT triggers belong.
     ended_at: u64,
+    /// Those have fired. It stays so that a later action does not repeat the BEFORE STATEMENT triggers.
+    has_fired: bool,
 }
 
 /// One event of a statement in a table.
@@ -369,7 +371,10 @@ impl Firing<'_> {
             for earlier in &mut self.touched {
                 let is_repeated = |done: &Done| touched.done.iter().any(|later| later.event == done.event);
                 if earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated) {
-                    earlier.ended_at = earlier.ended_at.max(touched.ended_at);
+                    match earlier.has_fired {
+                        true => earlier.done.retain(|done| !is_repeated(done)),
+                        false => earlier.ended_at = earlier.ended_at.max(touched.ended_at),
+                    }
                 }
             }
             touched.done.retain_mut(|done| {
@@ -407,9 +412,11 @@ impl Firing<'_> {
     /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
     /// They fire for the parts that had ended when the queue reached `position`.
     pub(crate) fn after_statement(&mut self, position: u64) -> PgResult<()> {
-        let mut ended = Vec::from_iter(self.touched.extract_if(.., |touched| touched.ended_at <= position));
+        let mut ended = Vec::from_iter(
+            self.touched.extract_if(.., |touched| !touched.has_fired && touched.ended_at <= position),
+        );
         ended.sort_by_key(|touched| touched.ended_at);
-        for touched in ended.iter().filter(|touched| touched.is_named) {
+        for mut touched in ended.into_iter().filter(|touched| touched.is_named) {
             self.ctx.storage.txn.advance_command()?;
             // What an INSERT has updated comes before what it has inserted.
             for Done { event, assigned, changed } in touched.done.iter().rev() {
@@ -423,6 +430,13 @@ impl Firing<'_> {
                     }
                 }
             }
+            // Once a trigger has seen transition tables, further changes count as a new statement.
+            let saw_rows =
+                |trigger: &&Arc<PgTrigger>| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
+            touched.done.retain(|done| {
+                !touched.rules.triggers.iter().filter(saw_rows).any(|trigger| trigger.is_for(done.event))
+            });
+            self.touched.insert(0, Touched { has_fired: true, ..touched });
         }
         Ok(())
     }
@@ -435,6 +449,7 @@ impl Touched {
             rules: node.rules.clone(),
             is_named,
             ended_at: u64::MAX,
+            has_fired: false,
             done: events_of(node).into_iter().map(done).collect(),
         }
     }

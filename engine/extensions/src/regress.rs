@@ -13,6 +13,8 @@ pub(crate) fn code(symbol: &str) -> Option<Code> {
         "int44in" => Code::Input(input, &BUDGET),
         "widget_out" | "int44out" => Code::Scalar(output),
         "pt_in_widget" => Code::Scalar(|ctx, args| crate::calls::call(ctx, "pt_contained_circle", args)),
+        // Values in memory are shared by reference already.
+        "make_tuple_indirect" => Code::Scalar(|_, args| Ok(args[0].clone())),
         _ => return None,
     })
 }

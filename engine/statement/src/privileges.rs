@@ -133,9 +133,7 @@ impl Transaction<'_> {
         {
             return Ok(());
         }
-        if !self.txn().is_bound_to_read_only()
-            && changes_only_temporary(&StatementScope::current(self)?, plan)?
-        {
+        if changes_only_temporary(&StatementScope::current(self)?, plan)? {
             return Ok(());
         }
         let verb = match plan.command {

@@ -183,6 +183,9 @@ pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult
     let row = row.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
     let (table, referenced) = (scope.relation(row.conrelid)?, scope.relation(row.confrelid)?);
     tx.lock_relation(&scope, referenced.oid, LockMode::RowShare)?;
+    for index in [scope.catalog().indexes_of(&table)?, scope.catalog().indexes_of(&referenced)?].concat() {
+        tx.lock_relation(&scope, index.oid, LockMode::AccessShare)?;
+    }
     let text = key_query(&scope, &row, false)?;
     let found = query_latest(tx, &text, 1)?;
     let Some(values) = found.first() else { return Ok(()) };

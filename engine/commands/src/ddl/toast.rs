@@ -9,6 +9,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::DefElem;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
 
 const PG_TOAST: Oid = 99;
 /// PostgreSQL gives a TOAST table to a table whose rows can be longer.
@@ -20,6 +21,9 @@ pub(super) fn settle(tx: Transaction<'_>, table: Oid, options: &[DefElem], reset
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let (persistence, method) = (table.persistence, table.class.relam);
     if table.class.reltoastrelid != 0 {
+        if !options.is_empty() {
+            tx.lock_relation(&scope, table.class.reltoastrelid, LockMode::ShareUpdateExclusive)?;
+        }
         let old = scope.relation(table.class.reltoastrelid)?;
         let new = (persistence, method, toast_options(old.class.reloptions.as_deref(), options, reset));
         if new == (old.persistence, old.class.relam, old.class.reloptions.clone()) {

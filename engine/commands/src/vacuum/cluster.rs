@@ -110,6 +110,7 @@ pub(crate) fn set_clustered(tx: Transaction<'_>, table: Oid, index: Option<&Iden
         Some(name) => {
             let index = named_index(&scope, &relation, name)?;
             check_clusterable(&index)?;
+            tx.lock_relation(&scope, index.oid, LockMode::ShareUpdateExclusive)?;
             Some(index.oid)
         }
         None => None,

@@ -41,13 +41,6 @@ impl LevelPlanner<'_, '_> {
         if !srfs_first && self.query.has_target_srfs {
             paths = self.plan_target_sets(paths)?;
         }
-        if self.query.limit_offset.is_some() && self.query.row_marks.is_empty() {
-            // The rows that OFFSET skips have their effects too.
-            let targets = &self.query.target_list;
-            let volatile =
-                Vec::from_iter((0..targets.len()).filter(|at| inspect::is_volatile(&targets[*at].expr)));
-            paths = self.compute_at(paths, &volatile)?;
-        }
         self.plan_end(paths)
     }
 
@@ -65,6 +58,13 @@ impl LevelPlanner<'_, '_> {
                     over(&sub, startup, total, sub.rows, Vec::new(), |sub| PathKind::LockRows { sub })
                 })
                 .collect();
+        }
+        if self.query.limit_offset.is_some() {
+            // The rows that OFFSET skips have their effects too.
+            let targets = &self.query.target_list;
+            let volatile =
+                Vec::from_iter((0..targets.len()).filter(|at| inspect::is_volatile(&targets[*at].expr)));
+            paths = self.compute_at(paths, &volatile)?;
         }
         if self.query.limit_count.is_some() || self.query.limit_offset.is_some() {
             paths = paths.into_iter().map(|sub| self.limit(sub)).collect::<PgResult<_>>()?;
