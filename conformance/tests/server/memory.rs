@@ -126,7 +126,7 @@ fn a_large_sort_takes_little_memory() {
     let before = peak_kib(&server);
     // 150 MB of rows.
     server.psql(&sort(400_000));
-    let grown = peak_kib(&server) - before;
+    let grown = peak_kib(&server).saturating_sub(before);
     assert!(grown < 48 << 10, "sorting took {grown} kB more");
 }
 
