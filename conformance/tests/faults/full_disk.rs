@@ -127,3 +127,9 @@ fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
 fn drop_works_in_one_process() {
     Disk::of_size("2G").inspect(|disk| freeing_ends_it(disk, &[], "DROP TABLE ballast;"));
 }
+
+#[test]
+fn truncate_works_as_processes() {
+    Disk::of_size("3G")
+        .inspect(|disk| freeing_ends_it(disk, &["--processes"], "BEGIN; TRUNCATE ballast; COMMIT;"));
+}

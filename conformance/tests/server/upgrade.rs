@@ -69,6 +69,21 @@ fn format_3() {
 }
 
 #[test]
+fn a_migration_that_is_killed_again_and_again_loses_nothing() {
+    for name in ["format-2-embedded", "format-3-embedded"] {
+        let dir = unpack(name);
+        // Page files are converted in the background, from the first second on.
+        for life_ms in [10, 20, 35, 60, 100, 170, 300, 550, 1050, 1200] {
+            let mut server = Server::command(&dir, unused_port(), &[]).spawn().expect("the binary starts");
+            std::thread::park_timeout(std::time::Duration::from_millis(life_ms));
+            server.kill().and_then(|()| server.wait()).expect("it ends");
+        }
+        let expected = fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed");
+        assert_eq!(dump(&Server::start(&dir)), expected);
+    }
+}
+
+#[test]
 fn format_2_is_archived_and_restored() {
     for (name, mode) in [("format-2-embedded", &[][..]), ("format-2-processes", &["--processes"])] {
         let dir = unpack(name);

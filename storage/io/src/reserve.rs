@@ -26,6 +26,12 @@ impl DiskReserve {
         statvfs(&self.0).is_ok_and(|space| has_less(&space, LOW_BYTES))
     }
 
+    /// The free space of the file system, if it has a size.
+    pub fn free_bytes(&self) -> Option<u64> {
+        let space = statvfs(&self.0).ok().filter(|space| space.f_blocks > 0)?;
+        Some(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
     /// Lets files grow into it for some time.
     pub fn open_for(&self, time: Duration) {
         let mut until = OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);

@@ -84,6 +84,10 @@ pub enum Planted {
     TrailersLeftOut,
     /// A tail sheds what one full segment holds.
     ShedForOne,
+    /// A node stores a discard while the page may still be read as it was, or the record be voided.
+    DiscardedEarly,
+    /// A node stores a discard that a recovery has voided.
+    VoidDiscardStored,
     /// A tail goes on using its images after it has shed records.
     ImagesUsedAfterShedding,
     /// The new segments of a repair vote before they hold anything.

@@ -18,6 +18,9 @@ impl World {
                 self.places[host].host.deliver(Party::Gossip(host).origin(), ask);
             }
             self.places[host].host.gossip();
+            if self.plan.has_discards && self.rng.permille(if self.is_healing { 50 } else { 500 }) {
+                self.places[host].host.nudge();
+            }
             self.run_host(host);
         }
         let delay_us = self.rng.between(8_000, 25_000);

@@ -15,6 +15,8 @@ use crate::truth::Truth;
 
 /// Requests of reads have this bit in their numbers; the writer's machine counts from one.
 const READ_REQUEST: u64 = 1 << 63;
+/// Of so many records, one discards its page.
+const DISCARD_ONE_IN: u64 = 7;
 
 /// A read that was asked for.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +80,8 @@ pub struct Compute {
     pub started_us: u64,
     /// The store has gone back, so that a decision means nothing until the sealing is over.
     pub may_be_misled: bool,
+    /// Whether some of its records discard their page.
+    pub has_discards: bool,
     next_value: u64,
 }
 
@@ -125,6 +129,7 @@ impl Compute {
             members,
             started_us: 0,
             may_be_misled: false,
+            has_discards: false,
             next_value: 0,
         }
     }
@@ -252,17 +257,18 @@ impl Compute {
     }
 
     /// Appends one mini-transaction that changes these pages, when there is room for it. Each page gets an item that
-    /// names the writer, the mini-transaction and the page.
+    /// names the writer, the mini-transaction and the page, unless it is discarded.
     pub fn append(&mut self, pages: &[PageId], padding: usize, truth: &mut Truth) -> bool {
         let Some(writer) = &mut self.writer else { return false };
         let mut records = Vec::new();
         self.next_value += 1;
         for page in pages {
             let mut image = self.pages.get(page).cloned().unwrap_or_else(|| Page::absent(*page));
-            let prev_page_lsn = image.lsn();
+            let is_freed = self.has_discards && (self.next_value + page.get()).is_multiple_of(DISCARD_ONE_IN);
+            let prev_page_lsn = if is_freed || image.is_blank() { Lsn::ZERO } else { image.lsn() };
             let mut text = format!("e{} m{} p{page} ", self.epoch, self.next_value).into_bytes();
             text.resize(text.len() + padding, b'.');
-            let ops = put_first(&mut image, &text);
+            let ops = change(&mut image, (!is_freed).then_some(&text[..]));
             records.push((*page, prev_page_lsn, ops, image));
         }
         let bytes: usize = records.iter().map(|(_, _, ops, _)| ops.len_bytes()).sum();
@@ -329,14 +335,19 @@ impl Compute {
     }
 }
 
-/// Puts an item first on a page, which is begun anew when it is full.
-fn put_first(image: &mut Page, text: &[u8]) -> OpsBuf {
+/// Puts an item first on a page, which is begun anew when it is full. Without one, discards the page.
+fn change(image: &mut Page, text: Option<&[u8]>) -> OpsBuf {
     let mut ops = OpsBuf::new();
     let mut push = |op: Op<'_>, image: &mut Page| {
         apply_op(image, &op).expect("the operation fits");
         ops.push(&op);
     };
-    if !image.is_initialised() || !image.fits(text.len()) {
+    // The engine does not read a free page either when it uses it again.
+    if text.is_none() || image.is_blank() {
+        push(Op::Discard, image);
+    }
+    let Some(text) = text else { return ops };
+    if image.is_blank() || !image.is_initialised() || !image.fits(text.len()) {
         push(Op::Initialise { kind: PageKind::new(7), special: b"special" }, image);
     }
     push(Op::InsertItem { slot: 0, bytes: text, shift: true }, image);

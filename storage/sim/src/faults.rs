@@ -89,6 +89,8 @@ pub struct FaultPlan {
     pub has_tails: bool,
     /// Whether there are six more hosts, which begin without segments.
     pub has_spares: bool,
+    /// Whether writers discard pages, and nodes are nudged to give space back.
+    pub has_discards: bool,
 }
 
 /// The faults of seeds with small logs.
@@ -127,7 +129,15 @@ impl FaultPlan {
                 strength.insert(*fault, how);
             }
         }
-        FaultPlan { strength, is_tight, is_together, is_scripted: false, has_tails: false, has_spares: false }
+        FaultPlan {
+            strength,
+            is_tight,
+            is_together,
+            is_scripted: false,
+            has_tails: false,
+            has_spares: false,
+            has_discards: false,
+        }
     }
 
     /// No faults by chance. Every other seed has small logs.
@@ -140,6 +150,7 @@ impl FaultPlan {
             is_scripted: true,
             has_tails: false,
             has_spares: false,
+            has_discards: false,
         }
     }
 

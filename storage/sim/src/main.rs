@@ -8,7 +8,8 @@ use std::time::Instant;
 
 use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails]";
+const USAGE: &str =
+    "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails] [--discards]";
 
 enum Wanted {
     One(u64),
@@ -31,6 +32,10 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
     while let Some(name) = arguments.next() {
         if name == "--tails" {
             options.has_tails = true;
+            continue;
+        }
+        if name == "--discards" {
+            options.has_discards = true;
             continue;
         }
         let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;

@@ -28,6 +28,8 @@ pub struct Wrong {
 pub struct Options {
     /// Faults that are left out.
     pub without: Vec<Fault>,
+    /// Whether writers discard pages.
+    pub has_discards: bool,
     /// What is wrong on purpose.
     pub wrong: Wrong,
     /// What happens, when it is told by a script.
@@ -87,6 +89,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     if options.script.is_some_and(|script| Script::WITH_SPARES.contains(&script)) {
         (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
     }
+    plan.has_discards = options.has_discards;
     let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);
     #[cfg(feature = "planted-bugs")]
     world.plant(options.wrong.planted);

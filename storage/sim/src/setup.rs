@@ -97,6 +97,7 @@ impl World {
         };
         let members = MembershipCore::new(epoch, new, PATIENCE_MS);
         let mut compute = Compute::start(epoch, tick_us, limit, self.geometry, memberships, members);
+        compute.has_discards = self.plan.has_discards;
         (compute.started_us, compute.may_be_misled) = (self.now_us, self.metadata.store.rollbacks() > 0);
         #[cfg(feature = "planted-bugs")]
         compute.plant(self.planted);

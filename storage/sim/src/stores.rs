@@ -166,7 +166,7 @@ impl Run {
         self.strike(if step < 4 { 400 } else { 50 }).await?;
         let (mut next, was_migrating) = (self.model.clone(), self.store.is_migrating());
         let (done, killed) = match self.rng.below(10) {
-            0 | 1 => (self.store.sweep_some().await.map(drop), "killed while cleaning"),
+            0 | 1 => (self.store.sweep_some(u64::MAX).await.map(drop), "killed while cleaning"),
             2 => (self.store.punch_holes().await, "killed while punching"),
             _ => (self.change(&mut next).await, "killed while merging"),
         };
@@ -295,7 +295,7 @@ impl Run {
         self.machine.kill_after.set(None);
         storage.set_capacity_bytes(None);
         self.end_slow_read().await?;
-        self.store.sweep_some().await?;
+        self.store.sweep_some(u64::MAX).await?;
         self.check_space().await?;
         self.check_pages().await?;
         let ids: Vec<PageId> = self.model.pages.keys().copied().collect();
@@ -308,7 +308,7 @@ impl Run {
         self.switch(&updates, self.model.applied).await.map_err(|error| format!("discarding: {error}"))?;
         for _ in 0..8 {
             if self.store.is_sweeping() || self.store.wants_sweep(true) {
-                self.store.sweep_some().await?;
+                self.store.sweep_some(u64::MAX).await?;
             }
             self.store.punch_holes().await?;
         }
@@ -330,7 +330,7 @@ impl Run {
             Err(StoreError::Lost(_)) => self.coverage.hit("index rotted"),
             store => {
                 self.store = store?.into();
-                self.store.sweep_some().await?;
+                self.store.sweep_some(u64::MAX).await?;
                 self.check_pages().await?;
             }
         }

@@ -49,6 +49,19 @@ fn tail_segments_lose_nothing() {
 }
 
 #[test]
+fn discards_lose_nothing_else() {
+    let mut total = Coverage::default();
+    for (seed, has_tails) in (0..60).map(|seed| (seed, seed >= 50)) {
+        let outcome = run(seed, &Options { has_discards: true, has_tails, ..Options::default() }, Trace::Off);
+        assert_eq!(outcome.failure, None, "redoubt-sim --discards --seed {seed}, tails: {has_tails}");
+        total.merge(&outcome.coverage);
+    }
+    for event in ["disk full", "damage repaired", "log recycled", "flush failed"] {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}
+
+#[test]
 fn growth_and_surveys_survive_a_failing_store() {
     // In 598 the store offers a repair the numbers of a new group.
     for seed in (0..400).chain([598]) {

@@ -32,6 +32,17 @@ fn wrong_page_stores_are_caught() {
 }
 
 #[test]
+fn wrong_discards_are_caught() {
+    for planted in [Planted::DiscardedEarly, Planted::VoidDiscardStored] {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        let options = Options { wrong, has_discards: true, ..Options::default() };
+        let found = SEEDS.into_iter().find_map(|seed| Some((seed, run(seed, &options, Trace::Off).failure?)));
+        println!("{planted:?}: {found:?}");
+        assert!(found.is_some(), "{planted:?} is not caught");
+    }
+}
+
+#[test]
 fn wrong_machines_are_caught() {
     let by_chance = [
         Planted::SclOverGaps,

@@ -25,14 +25,14 @@ const STEP_EXTENTS: u64 = 16;
 const HOLES_AT_ONCE: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {
-    /// Whether a sweep is worth its writes: when garbage is half of what is live, an eighth if there is time, any if no room.
-    pub fn wants_sweep(&self, is_idle: bool) -> bool {
+    /// Whether a sweep is worth its writes: when garbage is half of what is live, an eighth if eager, any if no room.
+    pub fn wants_sweep(&self, is_eager: bool) -> bool {
         self.release_retired();
         let extents = self.file.extents.borrow();
         let least = 4 * extents.extent_bytes;
         let tolerated = match self.file.is_full.get() {
             true => least,
-            false => least.max(extents.live_bytes / if is_idle { 8 } else { 2 }),
+            false => least.max(extents.live_bytes / if is_eager { 8 } else { 2 }),
         };
         // What the last sweep found no way to free does not count, until there is more.
         let is_news = self.fruitless_at.get() != Some(self.sequence());
@@ -50,16 +50,17 @@ impl<D: PageDevice> PageStore<D> {
         self.is_sweeping() && (self.file.is_full.get() || extents.garbage_bytes() > extents.live_bytes)
     }
 
-    /// Takes a step of a sweep, beginning one if none is under way. Returns the damaged pages that it met, which stay where they are.
+    /// Takes a step of a sweep, beginning one that copies about `room_bytes` at most if none is under way.
+    /// Returns the damaged pages that it met, which stay where they are.
     ///
     /// # Errors
     /// As [`PageStore::switch`]. The sweep ends then.
-    pub async fn sweep_some(&self) -> Result<Vec<PageId>, StoreError> {
+    pub async fn sweep_some(&self, room_bytes: u64) -> Result<Vec<PageId>, StoreError> {
         self.file.keep_spares().await?;
         self.migrate_index().await?;
         let mut sweep = match self.sweep.take() {
             Some(sweep) => sweep,
-            None => self.begin_sweep().await?,
+            None => self.begin_sweep(room_bytes).await?,
         };
         let mut staged = Staged::default();
         let stepped = match self.copy_some(&mut sweep, &mut staged).await {
@@ -116,9 +117,10 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     /// A victim may be empty only at the end of the sweep. So a sweep takes on no more than it has got room for.
-    async fn begin_sweep(&self) -> Result<Sweep, StoreError> {
+    async fn begin_sweep(&self, room_bytes: u64) -> Result<Sweep, StoreError> {
         let extents = &self.file.extents;
-        let budget_bytes = (self.live_bytes() / 8).max(4 * STEP_EXTENTS * self.extent_bytes());
+        let budget_bytes =
+            (self.live_bytes() / 8).min(room_bytes).max(4 * STEP_EXTENTS * self.extent_bytes());
         let mut moving_bytes = extents.borrow_mut().choose_victims(budget_bytes);
         let wanted = (moving_bytes / self.extent_bytes()) as usize + SPARE_EXTENTS;
         self.file.is_full.set(false);

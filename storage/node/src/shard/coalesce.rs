@@ -118,6 +118,10 @@ impl<S: Storage> Shard<S> {
         if full > lazy || full > 0 && self.starved.get() {
             return Some(Urge::Room);
         }
+        // Others on this disk may need the space. A tail does not stand in for that, which would take more.
+        if full > 0 && self.reclaim.is_disk_low.get() {
+            return Some(Urge::Leisure(usize::MAX));
+        }
         // With nothing else to do, reads and the next start are spared the records.
         match self.nodes.len() {
             _ if full <= 1 || !self.handle.is_quiet() => None,

@@ -12,10 +12,11 @@ impl<S: Storage> Shard<S> {
     /// Says it at once, and again after every nudge for as long as it is so.
     pub(super) fn report_disk_full(&self) {
         let nudges = self.handle.nudges();
-        if self.disk_checked_at.replace(Some(nudges)) != Some(nudges)
-            && self.storage.reserve().is_some_and(|reserve| reserve.is_near())
-        {
-            self.tell_writers(DISK_LOW_NOTICE);
+        if self.disk_checked_at.replace(Some(nudges)) != Some(nudges) {
+            self.reclaim.is_disk_low.set(self.storage.reserve().is_some_and(|reserve| reserve.is_near()));
+            if self.reclaim.is_disk_low.get() {
+                self.tell_writers(DISK_LOW_NOTICE);
+            }
         }
         let is_full = self.log.is_device_full() || self.is_store_full.get();
         if !is_full && self.disk_full_told_at.take().is_some() {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId};
+#[cfg(feature = "planted-bugs")]
+use redoubt_protocol::Planted;
 use redoubt_protocol::SegmentId;
 
 use super::materialise::MakeError;
@@ -24,11 +26,15 @@ const PAGES_PER_SWITCH: usize = 16 << 10;
 const PAGES_PER_TURN: usize = 256;
 /// Discards beyond so many wait for their chunk to be coalesced, like any record.
 const MAX_DISCARDS: usize = 4 << 20;
-/// How long discards may use a full disk's reserve.
+/// How long a switch that frees space may use a full disk's reserve.
 const RESERVE_TIME: Duration = Duration::from_secs(1);
+/// A sweep takes at most this part of the free space for its copies. Other stores may share the disk.
+const FREE_PER_SWEEP: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct Reclaim {
+    /// The disk was nearly full at the last nudge. Then no space is kept to save writes.
+    pub(super) is_disk_low: Cell<bool>,
     /// Discard records in the log that the stores may not have yet.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// Retired segments whose pages are gone.
@@ -49,10 +55,9 @@ impl<S: Storage> Shard<S> {
         self.collect_discards();
         !self.reclaim.discards.borrow().is_empty()
             || self.has_surplus_log()
+            || self.reclaim.is_disk_low.get() && !self.log.full_chunks().is_empty()
             || self.next_retired().is_some()
-            || self
-                .whole_stores()
-                .any(|(_, store)| store.has_surplus() || store.wants_sweep(self.handle.is_quiet()))
+            || self.whole_stores().any(|(_, store)| store.has_surplus() || self.wants_sweep(&store))
     }
 
     /// Takes a step of all of it.
@@ -70,10 +75,11 @@ impl<S: Storage> Shard<S> {
             if now.0 != before.0 {
                 self.unless_failed(slot, store.punch_holes().await)?;
             }
-            let mut is_due =
-                store.is_sweeping() || now != before && store.wants_sweep(self.handle.is_quiet());
+            let mut is_due = store.is_sweeping() || now != before && self.wants_sweep(&store);
             while is_due && !self.closed.get() {
-                for page in self.unless_failed(slot, store.sweep_some().await)?.unwrap_or_default() {
+                let free_bytes = self.storage.reserve().and_then(|reserve| reserve.free_bytes());
+                let swept = store.sweep_some(free_bytes.unwrap_or(u64::MAX) / FREE_PER_SWEEP).await;
+                for page in self.unless_failed(slot, swept)?.unwrap_or_default() {
                     let note = |pg| self.note_damage(slot, pg, page, MakeError::DamagedImage);
                     self.pg_of(page).into_iter().for_each(note);
                 }
@@ -118,11 +124,7 @@ impl<S: Storage> Shard<S> {
             left = left.saturating_sub(pages.len());
             let mut is_stored = true;
             for (slot, store) in self.whole_stores() {
-                let mut stored = self.discard_in(&store, pg, &pages).await;
-                if let (Err(StoreError::Full), Some(reserve)) = (&stored, self.storage.reserve()) {
-                    reserve.open_for(RESERVE_TIME);
-                    stored = self.discard_in(&store, pg, &pages).await;
-                }
+                let stored = self.with_reserve(async || self.discard_in(&store, pg, &pages).await).await;
                 is_stored &= self.unless_failed(slot, stored)?.is_some();
             }
             if !is_stored {
@@ -138,13 +140,15 @@ impl<S: Storage> Shard<S> {
     fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
         let mut discards = self.reclaim.discards.borrow_mut();
         discards.retain(|pg, queue| {
-            while queue.front().is_some_and(|(_, lsn)| self.is_voided_anywhere(*pg, *lsn)) {
+            while queue.front().is_some_and(|(_, lsn)| self.is_discard_void(*pg, *lsn)) {
                 queue.pop_front();
             }
             !queue.is_empty() && self.present_limit(*pg).is_some()
         });
         discards.iter().find_map(|(pg, queue)| {
             let limit = self.present_limit(*pg)?;
+            #[cfg(feature = "planted-bugs")]
+            let limit = if self.planted.get() == Planted::DiscardedEarly { Lsn::MAX } else { limit };
             let ready = queue.iter().take(PAGES_PER_SWITCH).take_while(|(_, lsn)| *lsn <= limit);
             let ready: Vec<_> = ready.copied().collect();
             if ready.is_empty() {
@@ -152,6 +156,14 @@ impl<S: Storage> Shard<S> {
             }
             (!ready.is_empty()).then_some((*pg, ready))
         })
+    }
+
+    fn is_discard_void(&self, pg: PgId, lsn: Lsn) -> bool {
+        #[cfg(feature = "planted-bugs")]
+        if self.planted.get() == Planted::VoidDiscardStored {
+            return false;
+        }
+        self.is_voided_anywhere(pg, lsn)
     }
 
     async fn discard_in(
@@ -163,7 +175,7 @@ impl<S: Storage> Shard<S> {
         // Discards have no blobs, so there is nothing to abandon after an error.
         let mut staged = Staged::default();
         for some in pages.chunks(PAGES_PER_TURN) {
-            for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_voided_anywhere(pg, *lsn)) {
+            for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_discard_void(pg, *lsn)) {
                 let stored = match store.entry(page).await?.map_or(Some(Lsn::ZERO), |entry| entry.lsn()) {
                     Some(stored) => stored,
                     None => match store.read(page).await {
@@ -193,8 +205,8 @@ impl<S: Storage> Shard<S> {
         while self.handle.nudges() == begun
             && let Some((segment, range)) = self.next_retired()
         {
-            let remove = async {
-                let pages = store.page_ids_in(range, PAGES_PER_SWITCH).await?;
+            let remove = async || {
+                let pages = store.page_ids_in(range.clone(), PAGES_PER_SWITCH).await?;
                 if pages.is_empty() {
                     self.reclaim.emptied.borrow_mut().insert(segment);
                     return Ok(());
@@ -207,7 +219,7 @@ impl<S: Storage> Shard<S> {
                 self.count(|counters| counters.pages_removed += pages.len() as u64);
                 Ok(())
             };
-            if self.unless_failed(0, remove.await)?.is_none() {
+            if self.unless_failed(0, self.with_reserve(remove).await)?.is_none() {
                 break;
             }
         }
@@ -217,7 +229,7 @@ impl<S: Storage> Shard<S> {
     /// Making a file again costs as much as writing it once more. So an idle log keeps as many as its pages would fill, up to
     /// its window, and a busy one twice the window.
     fn has_surplus_log(&self) -> bool {
-        let kept = if self.is_store_full.get() {
+        let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
             0
         } else if self.handle.is_quiet() {
             let images = self.whole_stores().map(|(_, store)| store.counts().images).max().unwrap_or(0);
@@ -226,6 +238,21 @@ impl<S: Storage> Shard<S> {
             2 * self.options.lazy_chunks + RESERVED_CHUNKS
         };
         self.log.free_chunks() > RESERVED_CHUNKS + 1 + kept.saturating_sub(self.log.full_chunks().len())
+    }
+
+    fn wants_sweep(&self, store: &PageStore<S::Pages>) -> bool {
+        store.wants_sweep(self.handle.is_quiet() || self.reclaim.is_disk_low.get())
+    }
+
+    /// Makes a change that frees space, on a full disk out of its reserve.
+    async fn with_reserve(&self, change: impl AsyncFn() -> Result<(), StoreError>) -> Result<(), StoreError> {
+        match (change().await, self.storage.reserve()) {
+            (Err(StoreError::Full), Some(reserve)) => {
+                reserve.open_for(RESERVE_TIME);
+                change().await
+            }
+            (done, _) => done,
+        }
     }
 
     /// Nothing when the store is full or lost.
