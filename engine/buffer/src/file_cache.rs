@@ -6,23 +6,22 @@
 //!
 //! Entries that an earlier process saved are *unverified*, and are not read until the pages that changed since are known.
 
-use std::fs::File;
-use std::io::IoSliceMut;
-use std::os::unix::fs::FileExt;
+mod files;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use redoubt_crypto::ScratchFile;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
-use rustix::io::{ReadWriteFlags, preadv2};
 
-use crate::blocking::blocking;
+pub use files::CacheFiles;
 
 /// Prime, so that pages at any regular distance spread over all of them.
 const SHARDS: usize = 31;
 /// A smaller cache has one shard.
 const MIN_SHARDED_PAGES: usize = 2048;
+/// A version that was read so often through its patch is written whole.
+const PATCHED_READS: u8 = 4;
 
 /// A version of a page, and the block of the file cache that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub struct CachedPage {
 
 /// Pages and blocks are dealt out to the shards by their numbers.
 pub(crate) struct FileCache {
-    file: ScratchFile,
+    files: CacheFiles,
     shards: Box<[Shard]>,
 }
 
@@ -63,6 +62,7 @@ struct Slot {
     page: Option<(PageId, Lsn)>,
     is_unverified: bool,
     was_read: bool,
+    patched_reads: u8,
     /// The slot is free, and its block may still take space.
     is_garbage: bool,
 }
@@ -71,11 +71,13 @@ struct Slot {
 pub(crate) struct Unwritten {
     place: usize,
     page: Page,
+    /// The slot has held an older version.
+    may_patch: bool,
 }
 
 impl FileCache {
     /// Of `saved`, what does not fit is left out.
-    pub(crate) fn new(file: ScratchFile, capacity_pages: usize, saved: &[CachedPage]) -> Self {
+    pub(crate) fn new(files: CacheFiles, capacity_pages: usize, saved: &[CachedPage]) -> Self {
         let count = if capacity_pages < MIN_SHARDED_PAGES { 1 } else { SHARDS };
         let empty = |_| Index { capacity_pages: capacity_pages / count, ..Index::default() };
         let mut indexes: Vec<_> = (0..count).map(empty).collect();
@@ -86,7 +88,7 @@ impl FileCache {
             index.free = (0..index.slots.len()).filter(|place| index.slots[*place].page.is_none()).collect();
             Shard { index: Mutex::new(index), hits: AtomicU64::new(0) }
         };
-        Self { file, shards: indexes.into_iter().map(shard).collect() }
+        Self { files, shards: indexes.into_iter().map(shard).collect() }
     }
 
     /// Notes the version in which a page leaves the pool. Called before anybody can miss it there: from then on no older
@@ -96,17 +98,19 @@ impl FileCache {
         let mut index = self.shard(page.page_id()).index.lock();
         let place = index.place_for(page.page_id())?;
         let slot = &mut index.slots[place];
-        let is_news = slot.page != version;
-        *slot = Slot { page: version, was_read: slot.was_read, ..Slot::default() };
+        let may_patch = slot.page.is_some() && slot.page != version;
+        let is_due = slot.page != version || slot.patched_reads >= PATCHED_READS;
+        let patched_reads = if is_due { 0 } else { slot.patched_reads };
+        *slot = Slot { page: version, was_read: slot.was_read, patched_reads, ..Slot::default() };
         drop(index);
-        is_news.then_some(Unwritten { place, page })
+        is_due.then_some(Unwritten { place, page, may_patch })
     }
 
     /// Writes a page. A disk that fails or is full gets its space back, and the cache starts again at half its size.
-    pub(crate) fn write(&self, Unwritten { place, mut page }: Unwritten) {
+    pub(crate) fn write(&self, Unwritten { place, mut page, may_patch }: Unwritten) {
         page.seal(page.page_id());
         let id = page.page_id();
-        if self.file.write(self.block(id.get(), place), page.bytes()).is_ok()
+        if self.files.write(self.block(id.get(), place), &page, may_patch).is_ok()
             || place >= self.shard(id).index.lock().slots.len()
         {
             return;
@@ -118,7 +122,7 @@ impl FileCache {
                 *index = Index { capacity_pages: index.slots.len() / 2, ..Index::default() };
             }
         }
-        let _in_vain = self.file.clear();
+        let _in_vain = self.files.clear();
     }
 
     /// The page as it left the pool. The caller keeps others from bringing it into the pool meanwhile.
@@ -129,24 +133,17 @@ impl FileCache {
             index.slots[place].was_read = true;
             (place, lsn)
         };
-        let mut bytes = Page::absent(id).into_box();
-        let read = |file: &File, bytes: &mut [u8], offset| match preadv2(
-            file,
-            &mut [IoSliceMut::new(bytes)],
-            offset,
-            ReadWriteFlags::NOWAIT,
-        ) {
-            Ok(count) if count == bytes.len() => Ok(()),
-            _ => blocking(|| file.read_exact_at(bytes, offset)),
+        let Some((page, is_patched)) =
+            self.files.read(CachedPage { block: self.block(id.get(), place), id, lsn })
+        else {
+            self.forget(id);
+            return None;
         };
-        let is_read = self.file.read_by(self.block(id.get(), place), &mut *bytes, read).is_ok();
-        let mut page = Page::from_box(bytes);
-        if is_read && page.unseal(id).is_ok() && page.lsn() == lsn {
-            self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
-            return Some(page);
+        if is_patched && let Some(slot) = self.shard(id).index.lock().slots.get_mut(place) {
+            slot.patched_reads = slot.patched_reads.saturating_add(1);
         }
-        self.forget(id);
-        None
+        self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
+        Some(page)
     }
 
     /// The page has changed outside the pool.

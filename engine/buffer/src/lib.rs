@@ -33,7 +33,7 @@ mod wait;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
 pub use client::report as report_volume_error;
-pub use file_cache::CachedPage;
+pub use file_cache::{CacheFiles, CachedPage};
 pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;

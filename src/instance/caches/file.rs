@@ -5,10 +5,10 @@
 
 use super::saved_index::SavedIndex;
 use crate::error::Result;
-use redoubt_buffer::BufferPool;
+use redoubt_buffer::{BufferPool, CacheFiles};
 use redoubt_client::{Follower, Volume};
-use redoubt_crypto::{Cipher, KEY_BYTES, ScratchFile, TRAILER_BYTES};
-use redoubt_page::{Lsn, PAGE_BYTES, PageId, records};
+use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
+use redoubt_page::{Lsn, PageId, records};
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::fs::FallocateFlags;
 use std::collections::HashMap;
@@ -54,52 +54,60 @@ pub(super) fn start(
     let (folder, size_kb) = (directory.join(FOLDER), settings.int(Parameter::FileCacheSize));
     let (mut token, mut key) = ([0; 8], [0; KEY_BYTES]);
     getrandom::fill(&mut token).and(getrandom::fill(&mut key)).map_err(|error| error.to_string())?;
-    let (token, path) = (u64::from_le_bytes(token), |token: u64| folder.join(format!("pages-{token:016x}")));
+    let token = u64::from_le_bytes(token);
+    let paths_of = |token: u64| ["pages", "patches"].map(|name| folder.join(format!("{name}-{token:016x}")));
+    let paths = paths_of(token);
     let saved = written
         .get()
         .filter(|_| size_kb != 0)
         .and_then(|volume| SavedIndex::read(&folder).filter(|saved| is_predecessor(saved, volume)))
-        .filter(|saved| fs::rename(path(saved.token), path(token)).is_ok());
+        .filter(|saved| {
+            paths_of(saved.token).iter().zip(&paths).all(|(old, new)| fs::rename(old, new).is_ok())
+        });
     for entry in
-        fs::read_dir(&folder).into_iter().flatten().flatten().filter(|entry| entry.path() != path(token))
+        fs::read_dir(&folder).into_iter().flatten().flatten().filter(|entry| !paths.contains(&entry.path()))
     {
         let _tried_at_the_next_start = fs::remove_file(entry.path());
     }
-    let capacity_pages =
-        capacity_bytes(size_kb.try_into().ok(), directory, &path(token))? as usize / PAGE_BYTES;
+    let capacity_pages = capacity_bytes(size_kb.try_into().ok(), directory, &paths)? as usize
+        / CacheFiles::BLOCK_BYTES.iter().sum::<usize>();
     if size_kb == 0 {
         return Ok(None);
     }
     fs::create_dir_all(&folder)?;
-    let file =
-        File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path(token))?;
+    let open =
+        |path| File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
+    let files = [open(&paths[0])?, open(&paths[1])?];
     let (key, since, pages) =
         saved.map_or((key, None, Vec::new()), |saved| (saved.key, Some(saved.lsn), saved.pages));
     let blocks = pages.iter().map(|page| page.block.saturating_add(1)).max().unwrap_or(0);
-    file.set_len(blocks.min(capacity_pages as u64) * block_bytes())?;
+    for (file, bytes) in files.iter().zip(block_bytes()) {
+        file.set_len(blocks.min(capacity_pages as u64) * bytes)?;
+    }
     let cipher = redoubt_crypto::is_on().then(|| Cipher::new(key));
     pool.set_file_cache(
-        ScratchFile::with_cipher(file.try_clone()?, PAGE_BYTES, cipher),
+        CacheFiles::new([files[0].try_clone()?, files[1].try_clone()?], cipher),
         capacity_pages,
         &pages,
     );
     let (saver, (stop, stopped)) = (
-        Saver { pool: pool.clone(), written, folder, file, key, token, is_token_stored: false },
+        Saver { pool: pool.clone(), written, folder, files, key, token, is_token_stored: false },
         mpsc::channel(),
     );
     std::thread::Builder::new().name("redoubt-cache".into()).spawn(move || saver.run(since, &stopped))?;
     Ok(Some(Saving { capacity_pages, stop }))
 }
 
-fn capacity_bytes(size_kb: Option<u64>, directory: &Path, pages: &Path) -> io::Result<u64> {
-    let (disk, own_bytes) =
-        (rustix::fs::statvfs(directory)?, pages.metadata().map_or(0, |file| file.blocks() * 512));
+fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(directory)?;
+    let own_bytes: u64 = own.iter().flat_map(fs::metadata).map(|file| file.blocks() * 512).sum();
     let tenth = disk.f_bavail.saturating_mul(disk.f_frsize) / 10 + own_bytes / 10;
     Ok(size_kb.map_or(tenth.min(MAX_DEFAULT_BYTES), |size_kb| size_kb * 1024))
 }
 
-fn block_bytes() -> u64 {
-    (PAGE_BYTES + if redoubt_crypto::is_on() { TRAILER_BYTES } else { 0 }) as u64
+fn block_bytes() -> [u64; 2] {
+    CacheFiles::BLOCK_BYTES
+        .map(|bytes| (bytes + if redoubt_crypto::is_on() { TRAILER_BYTES } else { 0 }) as u64)
 }
 
 /// Whether the writer before this one saved it, and the volume has not gone back since, as a snapshot of its disk does.
@@ -135,7 +143,7 @@ struct Saver {
     pool: BufferPool,
     written: Arc<OnceLock<Volume>>,
     folder: PathBuf,
-    file: File,
+    files: [File; 2],
     key: [u8; KEY_BYTES],
     token: u64,
     is_token_stored: bool,
@@ -185,9 +193,11 @@ impl Saver {
         let mut blocks = self.pool.take_free_file_blocks();
         blocks.sort_unstable();
         for run in blocks.chunk_by(|a, b| a + 1 == *b) {
-            let (flags, bytes) = (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, block_bytes());
-            let _unsupported =
-                rustix::fs::fallocate(&self.file, flags, run[0] * bytes, run.len() as u64 * bytes);
+            let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            for (file, bytes) in self.files.iter().zip(block_bytes()) {
+                let _unsupported =
+                    rustix::fs::fallocate(file, flags, run[0] * bytes, run.len() as u64 * bytes);
+            }
         }
     }
 }

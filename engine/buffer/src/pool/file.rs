@@ -1,10 +1,9 @@
 //! Giving the pool its file cache, and carrying that over to the next process.
 
-use redoubt_crypto::ScratchFile;
 use redoubt_page::{Lsn, PageId};
 
 use super::BufferPool;
-use crate::file_cache::{CachedPage, FileCache};
+use crate::file_cache::{CacheFiles, CachedPage, FileCache};
 
 impl BufferPool {
     /// Keeps up to so many of the pages that are dropped from now on in a file. That holds only pages of this volume's
@@ -12,8 +11,8 @@ impl BufferPool {
     ///
     /// # Panics
     /// When it has a file cache already.
-    pub fn set_file_cache(&self, file: ScratchFile, capacity_pages: usize, saved: &[CachedPage]) {
-        let cache = FileCache::new(file, capacity_pages, saved);
+    pub fn set_file_cache(&self, files: CacheFiles, capacity_pages: usize, saved: &[CachedPage]) {
+        let cache = FileCache::new(files, capacity_pages, saved);
         assert!(self.inner.file_cache.set(cache).is_ok(), "a pool has one file cache");
     }
 

@@ -238,13 +238,10 @@ fn add_one(pool: &BufferPool, id: PageId) {
 }
 
 /// A small pool of counters over a file cache.
-fn pool_with_file(file: &File, file_pages: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
+fn pool_with_file(files: [&File; 2], file_pages: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
     let pool = pool_of(&MemVolume::new(), 8);
-    pool.set_file_cache(
-        redoubt_crypto::ScratchFile::new(file.try_clone().expect("a descriptor"), 8192),
-        file_pages,
-        &[],
-    );
+    let files = files.map(|file| file.try_clone().expect("a descriptor"));
+    pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None), file_pages, &[]);
     let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
     ids.iter().for_each(|id| make_counter(&pool, *id));
     pool.drop_unpinned();
@@ -253,8 +250,8 @@ fn pool_with_file(file: &File, file_pages: usize, counters: u64) -> (BufferPool,
 
 #[test]
 fn the_file_cache_spares_storage_and_is_never_believed() {
-    let file = tempfile::tempfile().expect("a file");
-    let (pool, ids) = pool_with_file(&file, 100, 50);
+    let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
+    let (pool, ids) = pool_with_file([&file, &patches], 100, 50);
     let check = |value: u64, fetched: u64, why: &str| {
         let before = pool.stats().pages_fetched;
         ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
@@ -267,6 +264,14 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
     ids.iter().for_each(|id| add_one(&pool, *id));
     pool.drop_unpinned();
     check(1, 0, "changed since");
+    let mut now = old.clone();
+    file.read_exact_at(&mut now, 0).expect("all are there");
+    assert!(now == old, "small changes are patches");
+    patches.write_all_at(&[0x55; 20], 2).expect("written");
+    check(1, 1, "a patch has rotted");
+    (0..2).for_each(|_| check(1, 0, "patched"));
+    patches.set_len(0).expect("cut");
+    check(1, 0, "written whole after some reads");
     file.write_all_at(&old, 0).expect("written");
     check(1, 50, "older versions with good checksums");
     check(1, 0, "written anew");
@@ -274,13 +279,21 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
     check(1, 1, "a byte has rotted");
     file.set_len(0).expect("cut");
     check(1, 50, "the file has lost everything");
+    let mut older = vec![0; 50 * 1024];
+    for _ in 0..2 {
+        patches.read_at(&mut older, 0).expect("read");
+        ids.iter().for_each(|id| add_one(&pool, *id));
+        pool.drop_unpinned();
+    }
+    patches.write_all_at(&older, 0).expect("written");
+    check(3, 50, "older patches");
 }
 
 #[test]
 fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
     for file in [tempfile::tempfile(), File::open("/dev/null")] {
         let file = file.expect("a file");
-        let (pool, ids) = pool_with_file(&file, 24, 40);
+        let (pool, ids) = pool_with_file([&file, &tempfile::tempfile().expect("a file")], 24, 40);
         thread::scope(|scope| {
             for seed in 1..=4 {
                 let (pool, ids, mut dice) = (&pool, &ids, Dice(seed));
