@@ -29,7 +29,7 @@ help:
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
-	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers or serverless measures that feature)"
+	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless or storage measures that feature)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"

@@ -52,7 +52,7 @@ struct Arguments {
     /// Only cells and peers with one of these words in their names, separated by commas: `tpcb/simple/8`,
     /// `select`, `redoubt-embedded`; or the sets of cells `headline` and `contended`.
     /// Peers that are not named take part if no peer is. The scenarios `archive`,
-    /// `costs`, `readers` and `serverless` run only if they are named here.
+    /// `costs`, `readers`, `serverless` and `storage` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Seconds of one round of one cell on one peer.
@@ -148,7 +148,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         measure_repair(&suite, &home.0.join("repair"), mib, &mut results)?;
     }
     for (scenario, size) in scenarios(arguments) {
-        results.note_scenario(scenario.run(&suite, &home.0, size)?)?;
+        results.note_scenario(scenario.run(&suite, &home.0, size, &names)?)?;
     }
     if !has_rounds {
         return Ok(0);

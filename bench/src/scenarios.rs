@@ -1,9 +1,10 @@
-//! Measurements of Redoubt's own features, for which PostgreSQL is no peer. Each runs when `--only` names it.
+//! Measurements of Redoubt's own features. Each runs when `--only` names it.
 
 mod archive;
 mod costs;
 mod readers;
 mod serverless;
+mod storage;
 
 use crate::figures::percentile;
 use crate::peer::{Peer, PeerName, output_of};
@@ -17,8 +18,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 4] =
-    [archive::SCENARIO, costs::SCENARIO, readers::SCENARIO, serverless::SCENARIO];
+pub const SCENARIOS: [Scenario; 5] =
+    [archive::SCENARIO, costs::SCENARIO, readers::SCENARIO, serverless::SCENARIO, storage::SCENARIO];
 
 const TPCB: &str = "--builtin=tpcb-like";
 const SELECT_ONLY: &str = "--builtin=select-only";
@@ -56,9 +57,9 @@ pub struct Figures {
 
 impl Scenario {
     /// Runs it with its servers below `home`, and prints each figure as it comes.
-    pub fn run(&self, suite: &Suite, home: &Path, size: Size) -> Result<Figures, String> {
+    pub fn run(&self, suite: &Suite, home: &Path, size: Size, peers: &[PeerName]) -> Result<Figures, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
-        let mut run = Run { suite, home: &home.join(self.name), size, figures: Vec::new() };
+        let mut run = Run { suite, home: &home.join(self.name), size, peers, figures: Vec::new() };
         create(run.home)?;
         (self.measure)(&mut run)?;
         remove(run.home)?;
@@ -69,6 +70,8 @@ impl Scenario {
 struct Run<'a> {
     suite: &'a Suite,
     home: &'a Path,
+    /// Those that the command line has chosen, for a scenario that compares them.
+    peers: &'a [PeerName],
     size: Size,
     figures: Vec<(String, Vec<f64>)>,
 }
@@ -130,8 +133,12 @@ impl Run<'_> {
     }
 
     fn tps(&self, port: u16, options: &[&str]) -> Result<f64, String> {
+        self.load(port, options).map(|run| run.tps)
+    }
+
+    fn load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::Run, String> {
         let run = pgbench::parse(&output_of(&mut self.pgbench(port, options))?)?;
-        if run.failed == 0 { Ok(run.tps) } else { Err(format!("{} transactions failed", run.failed)) }
+        if run.failed == 0 { Ok(run) } else { Err(format!("{} transactions failed", run.failed)) }
     }
 
     /// TPC-B until the result is dropped.

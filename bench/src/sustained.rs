@@ -14,7 +14,7 @@ use std::time::Instant;
 const CLIENTS: u32 = 8;
 /// `shared_buffers` for each unit of pgbench's scale: for all of the data, and for a tenth of it.
 const AMPLE_KB: u32 = 512 * 1024 / 20;
-const SCARCE_KB: u32 = 32 * 1024 / 20;
+pub const SCARCE_KB: u32 = 32 * 1024 / 20;
 const SCANS: usize = 5;
 const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
 /// The scan is to read pages.
