@@ -8,7 +8,7 @@ use crate::cluster::Recipient;
 use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use crate::progress;
-use redoubt_archive::{Archive, Kind, Moment, Name, Position, Request, Window};
+use redoubt_archive::{Archive, Kind, Moment, Name, Position, Request, Time, Window};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -26,6 +26,8 @@ pub(crate) struct Listing {
     pub(crate) base_backups: Vec<BaseBackup>,
     pub(crate) restore_points: Vec<RestorePoint>,
     pub(crate) snapshots: Vec<Snapshot>,
+    #[serde(default)]
+    pub(crate) holds: Vec<Hold>,
     pub(crate) archiver: Option<ArchiverStatus>,
     /// Why the archive lacks commits of its cluster, if that is known.
     pub(crate) warning: Option<String>,
@@ -66,6 +68,14 @@ pub(crate) struct Snapshot {
     pub(crate) at: Option<ArchivedMoment>,
     pub(crate) name: String,
     pub(crate) bytes: u64,
+}
+
+/// What a clone on demand keeps from expiring. `clone` is its host and directory, once it is made.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Hold {
+    pub(crate) id: i64,
+    pub(crate) since: String,
+    pub(crate) clone: Option<String>,
 }
 
 /// The archive is sound if there are no problems.
@@ -111,6 +121,16 @@ pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
     Ok(archiving::open(place)?.drop_snapshot(name)?)
 }
 
+/// Releases a hold on the archive or on one of its snapshots.
+pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
+    let archive = archiving::open(place)?;
+    let mut is_released = archive.release_hold(Time(id))?;
+    for snapshot in archive.snapshots()?.iter().flat_map(|name| archive.snapshot(name)) {
+        is_released |= snapshot.release_hold(Time(id))?;
+    }
+    if is_released { Ok(()) } else { Err(format!("hold {id} does not exist").into()) }
+}
+
 pub(crate) fn verify(place: &str) -> Result<Verified> {
     let check = |archive: &Archive| {
         progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
@@ -143,9 +163,16 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
         incremental: base.parent.is_some(),
     };
     let point = |point: &Name| RestorePoint { at: moment(point.end()), name: archive.point_name(point).ok() };
-    let mut snapshots = Vec::new();
+    let hold = |hold: redoubt_archive::Hold| Hold {
+        id: hold.time.0,
+        since: hold.time.to_string(),
+        clone: hold.clone,
+    };
+    let (mut snapshots, mut holds) = (Vec::new(), archive.holds()?);
     for name in archive.snapshots()? {
-        let kept = archive.snapshot(&name).map(|snapshot| snapshot.catalog).unwrap_or_default();
+        let snapshot = archive.snapshot(&name);
+        holds.extend(snapshot.as_ref().map_or(Ok(Vec::new()), Archive::holds)?);
+        let kept = snapshot.map(|snapshot| snapshot.catalog).unwrap_or_default();
         let at = kept.of(Kind::Point).next().map(|end| moment(end.end()));
         snapshots.push(Snapshot { at, name, bytes: kept.bytes() });
     }
@@ -157,6 +184,7 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
         base_backups: catalog.of(Kind::Base).map(base).collect(),
         restore_points: catalog.of(Kind::Point).map(point).collect(),
         snapshots,
+        holds: holds.into_iter().map(hold).collect(),
         archiver,
         warning: archiving::shortfall(place, &archive),
     })

@@ -96,6 +96,11 @@ pub(crate) fn run(
             Some(machine) => machines::make_volume(archive, is_snapshot, &origin, dir, &machine)?,
             None => make_volume(&origin, dir, mode, &Settings::default())?,
         }
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        origin.confirm_hold(
+            archive,
+            &format!("{}:{}", host.trim(), std::path::absolute(directory)?.display()),
+        )?;
         Ok(describe(&origin))
     })
 }

@@ -21,6 +21,13 @@ pub(crate) enum Arguments {
     },
     /// Declares a running cluster the primary after a copy of it has claimed its archive too, so that standbys follow again.
     Claim(Which),
+    /// Releases the hold of a clone on demand that was deleted. A clone that still needs it loses its data.
+    Release {
+        /// The hold's number, as `list` shows it.
+        id: i64,
+        #[command(flatten)]
+        which: Which,
+    },
     /// Reads every object, and restores every base backup with its log into a temporary file.
     Verify(Which),
 }
@@ -69,6 +76,10 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
                 &json!({ "lsn": lsn }),
                 &format!("base backup done; archived up to LSN {lsn}\n"),
             )
+        }
+        Arguments::Release { id, which } => {
+            backups::release_hold(&which.place, id)?;
+            output::either(which.json, &json!({ "id": id }), &format!("hold {id} is released\n"))
         }
         Arguments::Verify(Which { place, json }) => {
             let report = backups::verify(&place)?;
@@ -130,6 +141,10 @@ fn table(list: &Listing) -> String {
     for kept in &list.snapshots {
         let at = kept.at.as_ref().map_or(DAMAGED.into(), moment);
         lines.push(("snapshot", format!("{at}  {}, {}", kept.name, size(kept.bytes))));
+    }
+    for hold in &list.holds {
+        let clone = hold.clone.as_deref().unwrap_or("(unfinished)");
+        lines.push(("hold", format!("{}  {}  {clone}", hold.since, hold.id)));
     }
     lines.iter().map(|(label, value)| format!("{label:<17}{}\n", value.trim_end())).collect()
 }

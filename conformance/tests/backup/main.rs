@@ -4,6 +4,7 @@ mod backtrack;
 mod bases;
 mod clones;
 mod faults;
+mod holds;
 mod merging;
 mod moments;
 mod operating;

@@ -2,6 +2,7 @@
 
 use crate::regions::{catch_up, standby_of};
 use crate::{Home, ask_cloned, ask_restored, count, folder, redoubt, start, verify, wait_until};
+use redoubt_conformance::Server;
 use std::fs;
 
 #[test]
@@ -28,4 +29,45 @@ fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
     let standby = start(&there.0, &[]);
     catch_up(&server, &standby);
     assert_eq!(standby.psql(rows), "220|t");
+}
+
+#[test]
+fn a_start_believes_the_saved_listing_until_the_store_differs() {
+    let (home, settings) = (Home::new("listing"), ["archive_timeout=1h", "autovacuum=off"]);
+    let restart = |server: Server| {
+        let server = start(&server.kill(), &settings);
+        wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
+        server
+    };
+    let fill = |server: &Server| {
+        let large = "INSERT INTO t SELECT string_agg(sha512(random()::text::bytea), '') FROM generate_series(1, 9000);";
+        server.psql(&format!("{large} COMMIT; SELECT pg_switch_wal();").repeat(4));
+        let last = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
+        server.psql(&"SELECT pg_switch_wal();".repeat(64));
+        folder(&home.0).join(last)
+    };
+    let listings =
+        || Vec::from_iter(fs::read_dir(folder(&home.0).join("listings")).expect("a folder").flatten());
+    let was_misled = || Server::log(&home.0).contains("is listed again");
+    let server = start(&home.0, &settings);
+    server.psql("SELECT pg_switch_wal(); CREATE TABLE t (bytes bytea)");
+    fill(&server);
+    let server = restart(server);
+    fs::write(listings()[0].path(), "torn").expect("written");
+    let server = restart(restart(server));
+
+    // What expires leaves the listing.
+    redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    let server = start(&server.kill(), &[settings[0], settings[1], "redoubt.archive_retention=1s"]);
+    wait_until("the listed log expires", || listings().is_empty());
+    let server = restart(server);
+    let object = fill(&server);
+    let server = restart(restart(server));
+    assert!(!was_misled());
+    verify(&home.0).expect("a sound archive");
+
+    fs::remove_file(object).expect("removed");
+    let _server = restart(server);
+    assert!(was_misled());
+    assert_eq!(ask_restored(&home.0, &[], "SELECT count(*) FROM t"), "8");
 }

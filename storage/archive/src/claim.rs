@@ -1,5 +1,7 @@
 //! Taking a folder of the archive and keeping it: the driver of [`OwnershipCore`].
 
+mod listing;
+
 use redoubt_client::{Follower, MetadataError, MetadataStore, VolumeError};
 use redoubt_page::{RecordRef, VolumeEpoch, records};
 use redoubt_protocol::{
@@ -41,6 +43,8 @@ pub(crate) struct OwnedFolder {
     pub(crate) garbage: Vec<Name>,
     /// The object that was written last.
     previous: Option<Name>,
+    /// The saved listing that the next writer may believe.
+    listing: Option<Name>,
     core: OwnershipCore,
 }
 
@@ -55,7 +59,7 @@ impl OwnedFolder {
         let mut core = OwnershipCore::new(writer, getrandom::u64().map_err(|error| location.failed(error))?);
         let place = |folder| location.join(&folder_name(folder));
         let (mut revision, mut owner) = (None, Owner::default());
-        let (mut catalog, mut garbage) = (Catalog::default(), Vec::new());
+        let (mut catalog, mut garbage, mut listing) = (Catalog::default(), Vec::new(), None);
         loop {
             match core.next_step() {
                 OwnershipStep::ReadClaim => {
@@ -86,7 +90,8 @@ impl OwnedFolder {
                 }
                 OwnershipStep::List { folder, wants_proof } => {
                     let store = Store::existing(place(folder))?;
-                    catalog = store.as_ref().map(Store::list_by_manifests).transpose()?.unwrap_or_default();
+                    let listed = store.as_ref().map(|store| listing::list(store, owner.listing));
+                    (catalog, listing) = listed.transpose()?.unwrap_or_default();
                     garbage = owner.remove_void(&mut catalog);
                     let (newest_epoch, end) = (catalog.names().map(|name| name.epoch).max(), catalog.end());
                     let lineage = match store.filter(|_| newest_epoch.is_some()) {
@@ -103,10 +108,13 @@ impl OwnedFolder {
                     });
                 }
                 OwnershipStep::Owned(folder) => {
+                    // One that could not be read now must not be believed later.
+                    garbage.extend(owner.listing.filter(|_| listing.is_none()));
                     garbage.extend(catalog.remove_merged());
                     let (store, previous) =
                         (Store::open(place(folder))?, catalog.of(Kind::Log).next_back().copied());
-                    return Ok(Self { name: folder_name(folder), store, catalog, garbage, previous, core });
+                    let name = folder_name(folder);
+                    return Ok(Self { name, store, catalog, garbage, previous, listing, core });
                 }
                 OwnershipStep::Deposed(by) => return Err(VolumeError::Fenced { by }.into()),
             }
@@ -115,6 +123,7 @@ impl OwnedFolder {
 
     /// Adds an object. Every later owner will find it.
     pub(crate) fn put(&mut self, name: Name, content: &[u8]) -> Result<()> {
+        self.invalidate_listing(&[name])?;
         let bytes = self.store.put(&name, content)?;
         if self.confirm()?.record.departure == Some(Departure::Moved) {
             self.update(|_| ())?;
@@ -142,6 +151,7 @@ impl OwnedFolder {
     pub(crate) fn delete(&mut self, names: &[Name]) -> Result<()> {
         if !names.is_empty() {
             self.confirm()?;
+            self.invalidate_listing(names)?;
             self.previous.take_if(|previous| names.contains(previous));
             self.store.delete(names)?;
             names.iter().for_each(|name| self.catalog.remove(name));

@@ -50,6 +50,12 @@ pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option
     })
 }
 
+/// The end of the last old object that is never merged. No run spans it.
+pub(crate) fn settled_end(catalog: &Catalog) -> Option<Lsn> {
+    let is_settled = |log: &&Name| log.level() >= LEVELS || catalog.bytes_of(log) >= LARGE_BYTES;
+    catalog.of(Kind::Log).rev().skip(KEPT_OBJECTS).find(is_settled).map(|log| log.upto)
+}
+
 /// A new object of the log.
 pub(crate) struct Merged {
     pub(crate) name: Name,

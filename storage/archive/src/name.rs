@@ -31,6 +31,10 @@ pub enum Kind {
     Times,
     /// Nothing: a clone still reads from the base backup with the same name but for `time`, and from its head.
     Hold,
+    /// Where the clone is that has the hold of the same name, once it is made.
+    Clone,
+    /// The names and sizes of the log's objects that begin below `after`.
+    Listing,
 }
 
 impl Kind {
@@ -39,7 +43,7 @@ impl Kind {
     }
 }
 
-const FOLDERS: [(Kind, &str); 10] = [
+const FOLDERS: [(Kind, &str); 12] = [
     (Kind::Base, "bases"),
     (Kind::Images, "images"),
     (Kind::Point, "points"),
@@ -50,6 +54,8 @@ const FOLDERS: [(Kind, &str); 10] = [
     (Kind::Index, "index"),
     (Kind::Times, "times"),
     (Kind::Hold, "holds"),
+    (Kind::Clone, "clones"),
+    (Kind::Listing, "listings"),
 ];
 
 /// An object's name. Within a kind, names are in the order of the log.

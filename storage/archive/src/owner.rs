@@ -16,6 +16,8 @@ const OBJECT: &str = "owner";
 pub(crate) struct Owner {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
+    /// The saved listing that counts. A deposed writer cannot name one here.
+    pub(crate) listing: Option<Name>,
     /// A damaged object reads as none, so that it bars no restore. The next writer replaces it.
     pub(crate) is_damaged: bool,
     version: Option<Version>,
@@ -41,6 +43,7 @@ struct Stored {
     fences: Vec<(u64, u64)>,
     departure: Option<StoredDeparture>,
     heartbeat: Heartbeat,
+    listing: Option<Name>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -75,7 +78,7 @@ impl Owner {
                 .collect(),
             departure: stored.departure.map(|departure| departure.0),
         };
-        Ok(Self { record, heartbeat: stored.heartbeat, is_damaged: false, version })
+        Ok(Self { record, heartbeat: stored.heartbeat, listing: stored.listing, is_damaged: false, version })
     }
 
     /// Fails with `Conflict` if the object has changed since it was read.
@@ -90,6 +93,7 @@ impl Owner {
             fences: record.fences.iter().map(|(epoch, end)| (epoch.get(), end.get())).collect(),
             departure: record.departure.map(StoredDeparture),
             heartbeat: self.heartbeat,
+            listing: self.listing,
         };
         let json = serde_json::to_vec(&stored).expect("numbers are JSON");
         let object = [checksum_line(&json).into_bytes(), json].concat();

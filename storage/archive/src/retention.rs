@@ -61,7 +61,7 @@ impl Limits {
             Kind::Point => name.upto < next.upto,
             Kind::Log | Kind::Times | Kind::Gap => name.upto < next.after,
             Kind::Files => files.is_some_and(|files| *name < files),
-            Kind::Images | Kind::Changes | Kind::Index | Kind::Hold => false,
+            Kind::Images | Kind::Changes | Kind::Index | Kind::Hold | Kind::Clone | Kind::Listing => false,
         };
         catalog.names().filter(goes).copied().collect()
     }

@@ -5,6 +5,7 @@ use redoubt_page::Lsn;
 
 use crate::base::Contents;
 use crate::error::{ArchiveError, Result};
+use crate::holds;
 use crate::location::Location;
 use crate::name::{Kind, Name};
 use crate::parallel::ahead;
@@ -83,9 +84,10 @@ impl Archive {
     /// When there is none of this name, or the store fails.
     pub fn drop_snapshot(&self, name: &str) -> Result<()> {
         let store = Store::open(self.existing(name)?)?;
-        if let Some(hold) = store.list_kinds(&[Kind::Hold])?.names().next() {
+        if let Some(hold) = holds::expire(&store)?.first() {
             return Err(ArchiveError::Refused(format!(
-                "a clone still reads from snapshot \"{name}\"; start that, or delete it and the snapshot's object \"{hold}\""
+                "a clone still reads from snapshot \"{name}\"; start that, or delete it and run: redoubt ctl backup release {}",
+                hold.time.0
             )));
         }
         store.destroy()

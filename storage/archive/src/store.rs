@@ -139,10 +139,10 @@ impl Store {
         ])
     }
 
-    /// The same for a writer. Manifests name their images, so only newer ones are listed, and older orphans are missing.
+    /// The same for a writer, without the log. Manifests name their images, so only newer ones are listed, and older orphans
+    /// are missing.
     pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
-        let mut catalog =
-            self.list_kinds(&[Kind::Base, Kind::Point, Kind::Log, Kind::Times, Kind::Gap, Kind::Files])?;
+        let mut catalog = self.list_kinds(&[Kind::Base, Kind::Point, Kind::Gap, Kind::Files])?;
         let (bases, folder): (Vec<_>, _) = (catalog.of(Kind::Base).copied().collect(), Kind::Images.folder());
         let named: Option<Vec<_>> = ahead(&bases, |base| self.get_json::<Contents>(base))
             .map(|contents| contents.ok()?.objects)
@@ -166,8 +166,13 @@ impl Store {
 
     /// The objects of one kind that begin at `after` or later.
     pub(crate) fn list_from(&self, kind: Kind, after: Lsn) -> Result<Catalog> {
+        self.list_some(kind, after, usize::MAX)
+    }
+
+    /// Up to `most` of those: the first, if the store lists in order.
+    pub(crate) fn list_some(&self, kind: Kind, after: Lsn, most: usize) -> Result<Catalog> {
         let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
-        self.catalog_of(self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset))
+        self.catalog_of(self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(most))
     }
 
     /// Gives another store these objects: as links on one file system, as the store's own copies in one bucket, or else
@@ -245,7 +250,7 @@ impl Store {
         let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
         // These grow with their volume.
-        let most_bytes = if matches!(name.kind, Kind::Index | Kind::Base) {
+        let most_bytes = if matches!(name.kind, Kind::Index | Kind::Base | Kind::Listing) {
             32 * MAX_CONTENT_BYTES
         } else {
             MAX_CONTENT_BYTES
@@ -305,7 +310,7 @@ impl Store {
             let folder = root.join(name.kind.folder());
             // The store would make a root that has gone, and nobody would notice that all else is missing.
             make_directory(&folder)?;
-            if name.kind == Kind::Hold {
+            if matches!(name.kind, Kind::Hold | Kind::Clone) {
                 give_to_owner_of(root, &folder)?;
             }
             check_room(root)?;

@@ -11,6 +11,7 @@ use crate::Files;
 use crate::base::{Copying, Manifest, PART_PAGES};
 use crate::claim::OwnedFolder;
 use crate::error::{ArchiveError, Result};
+use crate::holds;
 use crate::merge;
 use crate::moment::{Moment, Position, Time};
 use crate::name::{Kind, Name};
@@ -371,14 +372,23 @@ impl<'a> Shift<'a> {
 
     /// Deletes what has expired, reads a sample back, and begins a base backup if it is time for one.
     fn review(&mut self, limits: &Limits) -> Result<()> {
-        let (expired, sample) = (self.expire(limits), self.is_sample_damaged());
+        let checked = self.folder.check_listing();
+        if matches!(checked, Ok(false)) {
+            return Err(self
+                .folder
+                .store
+                .location
+                .failed("its log has changed unexpectedly, and is listed again"));
+        }
+        let expired = self.expire(limits).and_then(|()| self.folder.save_listing(self.name(Kind::Listing)));
+        let sample = self.is_sample_damaged();
         self.reviewed = (Instant::now(), self.folder.catalog.bytes());
         if matches!(sample, Ok(true)) {
             self.begin_full_base()?;
         } else if limits.is_base_due(&self.folder.catalog, Time::now()) {
             self.begin_base(limits)?;
         }
-        let error = match expired.and(sample) {
+        let error = match expired.and(checked).and(sample) {
             Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
             reviewed => reviewed.err().map(|error| error.to_string()),
         };
@@ -394,7 +404,7 @@ impl<'a> Shift<'a> {
         loop {
             let mut others: Vec<_> = self.copying.iter().map(|copying| copying.name).collect();
             if !orphans(&self.folder.catalog, &others).is_empty() {
-                others.extend(self.folder.store.list_kinds(&[Kind::Hold])?.names());
+                others.extend(holds::expire(&self.folder.store)?);
             }
             let unused = orphans(&self.folder.catalog, &others);
             self.folder.delete(&[unused, self.folder.garbage.clone()].concat())?;

@@ -11,6 +11,7 @@ use super::source::Source;
 use super::{Index, Origin};
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
+use crate::holds;
 use crate::location::Location;
 use crate::name::{Kind, Name};
 use crate::owner::Owner;
@@ -193,10 +194,7 @@ fn heads(archive: &Store) -> Result<Vec<Store>> {
 /// Deletes all of a head but the checkpoints that `stays`, counted from the newest. README, rule 14, has the order.
 fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result<()> {
     let is_held = || -> Result<bool> {
-        Ok(archive
-            .list_kinds(&[Kind::Hold])?
-            .names()
-            .any(|hold| location(&archive.location, hold) == head.location))
+        Ok(holds::expire(archive)?.iter().any(|hold| location(&archive.location, hold) == head.location))
     };
     if is_held()? {
         return Ok(());

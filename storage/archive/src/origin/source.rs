@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Index, Origin, head};
 use crate::error::{ArchiveError, Result};
+use crate::holds;
 use crate::location::Location;
 use crate::moment::Time;
 use crate::name::{Kind, Name};
@@ -95,10 +96,19 @@ impl Origin {
         let Some(held) = index.held.take() else { return Ok(false) };
         let (source, here) = (held.source()?, store.list_kinds(&[Kind::Images, Kind::Changes, Kind::Index])?);
         source.share(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
-        source.archive.delete(&[held.hold])?;
+        holds::release(&source.archive, &held.hold)?;
         let newest =
             here.of(Kind::Index).next_back().ok_or_else(|| store.location.failed("its index is missing"))?;
         store.put_json(&Name { part: newest.part + 1, ..*newest }, &index).map(|_| true)
+    }
+
+    /// Makes its hold on `archive` last, if it has one. `clone` tells operators whose it is.
+    ///
+    /// # Errors
+    /// When the store fails, or the hold is gone.
+    pub fn confirm_hold(&self, archive: &Archive, clone: &str) -> Result<()> {
+        let held = self.state.lock().index.held.clone();
+        held.map_or(Ok(()), |held| holds::confirm(&archive.store, &held.hold, clone))
     }
 
     /// The hold comes before the manifest and the checkpoint are read; README, rule 14.

@@ -1,0 +1,85 @@
+//! The saved listing: the older part of the log in one object, so that a writer that starts lists only the rest.
+//! README, rule 15.
+
+use redoubt_page::Lsn;
+
+use super::OwnedFolder;
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::merge;
+use crate::name::{Kind, Name};
+use crate::store::Store;
+
+const KINDS: [Kind; 2] = [Kind::Log, Kind::Times];
+/// What one request to a bucket lists.
+const PAGE_OBJECTS: usize = 1000;
+/// A new listing is saved when it would be longer by this part, or by a page.
+const SAVED_PER_NEW: usize = 8;
+const MIN_NEW_OBJECTS: usize = 4;
+
+/// A writer's catalog, and `saved` if that could be read.
+pub(super) fn list(store: &Store, saved: Option<Name>) -> Result<(Catalog, Option<Name>)> {
+    let mut catalog = store.list_by_manifests()?;
+    let read = |name: Name| Some((name, store.get_json::<Vec<(Name, u64)>>(&name).ok()?));
+    let (saved, objects) = saved.and_then(read).unzip();
+    catalog.extend(objects.into_iter().flatten());
+    for kind in KINDS {
+        catalog.absorb(store.list_from(kind, saved.map_or(Lsn::ZERO, |saved| saved.after))?);
+    }
+    Ok((catalog, saved))
+}
+
+impl OwnedFolder {
+    /// Saves a listing if one is due. `name` gives its epoch and serial.
+    pub(crate) fn save_listing(&mut self, name: Name) -> Result<()> {
+        let Some(end) = merge::settled_end(&self.catalog).filter(|_| self.garbage.is_empty()) else {
+            return Ok(());
+        };
+        let objects = KINDS.iter().flat_map(|kind| self.catalog.of(*kind)).filter(|name| name.after < end);
+        let objects: Vec<_> = objects.map(|name| (*name, self.catalog.bytes_of(name))).collect();
+        let saved = objects.iter().filter(|(name, _)| self.is_in_listing(name)).count();
+        if objects.len() - saved < (saved / SAVED_PER_NEW).clamp(MIN_NEW_OBJECTS, PAGE_OBJECTS) {
+            return Ok(());
+        }
+        self.confirm()?;
+        self.store.delete(&Vec::from_iter(self.store.list_kinds(&[Kind::Listing])?.names().copied()))?;
+        let name = Name { after: end, upto: end, ..name };
+        // A write that fails may take effect all the same.
+        self.listing = Some(name);
+        self.store.put_json(&name, &objects)?;
+        self.update(|owner| owner.listing = Some(name))
+    }
+
+    /// Compares a random stretch of the saved listing with the store. If they differ, deletes the listing and returns false.
+    pub(crate) fn check_listing(&mut self) -> Result<bool> {
+        let saved: Vec<Name> =
+            self.catalog.of(Kind::Log).filter(|log| self.is_in_listing(log)).copied().collect();
+        // With half a page, one request also shows what lies between them.
+        let mut stretches = saved.chunks(PAGE_OBJECTS / 2);
+        let lot = getrandom::u64().unwrap_or(0) as usize % stretches.len().max(1);
+        let Some(expected) = stretches.nth(lot) else { return Ok(true) };
+        let listed = self.store.list_some(Kind::Log, expected[0].after, PAGE_OBJECTS)?;
+        let is_known = |log: &Name| self.catalog.contains(log) || self.garbage.contains(log);
+        let mut is_right = listed.names().filter(|log| self.is_in_listing(log)).all(is_known);
+        for log in expected.iter().filter(|log| !listed.contains(log)) {
+            is_right = is_right && self.store.has(log)?;
+        }
+        if !is_right {
+            self.invalidate_listing(expected)?;
+        }
+        Ok(is_right)
+    }
+
+    /// To be called before these objects are written or deleted.
+    pub(super) fn invalidate_listing(&mut self, changed: &[Name]) -> Result<()> {
+        if changed.iter().any(|name| self.is_in_listing(name)) {
+            self.store.delete(self.listing.as_slice())?;
+            self.listing = None;
+        }
+        Ok(())
+    }
+
+    fn is_in_listing(&self, name: &Name) -> bool {
+        KINDS.contains(&name.kind) && self.listing.is_some_and(|listing| name.after < listing.after)
+    }
+}

@@ -1,0 +1,80 @@
+//! Holds: what keeps the objects of a clone on demand from expiring.
+//!
+//! The command that makes a clone confirms its hold when it is done. One that is not confirmed expires. A confirmed one never
+//! does, because a clone that is stopped cannot be told from one that was deleted.
+
+use std::time::Duration;
+
+use crate::error::{ArchiveError, Result};
+use crate::moment::Time;
+use crate::name::{Kind, Name};
+use crate::restore::Archive;
+use crate::store::Store;
+
+/// When a hold that is not confirmed expires. It can be confirmed for half as long, so clocks may differ by hours.
+const UNCONFIRMED_FOR: Duration = Duration::from_secs(86_400);
+
+/// A clone's claim on an archive.
+pub struct Hold {
+    /// When it was taken, which identifies it.
+    pub time: Time,
+    /// Where the clone was made. Nothing if it is not finished.
+    pub clone: Option<String>,
+}
+
+impl Archive {
+    /// The holds on this archive, without those on its snapshots.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn holds(&self) -> Result<Vec<Hold>> {
+        let all = self.store.list_kinds(&[Kind::Hold, Kind::Clone])?;
+        let read = |name: Name| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
+        let describe = |hold: &Name| Hold {
+            time: hold.time,
+            clone: Some(confirmation(hold)).filter(|name| all.contains(name)).map(read),
+        };
+        Ok(all.of(Kind::Hold).map(describe).collect())
+    }
+
+    /// Deletes the hold of this time. Returns whether there was one.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn release_hold(&self, time: Time) -> Result<bool> {
+        let found = self.store.list_kinds(&[Kind::Hold])?.names().copied().find(|hold| hold.time == time);
+        found.map_or(Ok(false), |hold| release(&self.store, &hold).map(|()| true))
+    }
+}
+
+/// Deletes the holds that have expired, and returns the others.
+pub(crate) fn expire(store: &Store) -> Result<Vec<Name>> {
+    let mut live = Vec::new();
+    for hold in store.list_kinds(&[Kind::Hold])?.names() {
+        if Time::now().since(hold.time) < UNCONFIRMED_FOR || store.has(&confirmation(hold))? {
+            live.push(*hold);
+        } else {
+            store.delete(&[*hold])?;
+            tracing::info!(since = %hold.time, "the hold of a clone that was never finished has expired");
+        }
+    }
+    Ok(live)
+}
+
+pub(crate) fn confirm(store: &Store, hold: &Name, clone: &str) -> Result<()> {
+    store.put_json(&confirmation(hold), &clone)?;
+    if Time::now().since(hold.time) < UNCONFIRMED_FOR / 2 && store.has(hold)? {
+        return Ok(());
+    }
+    release(store, hold)?;
+    Err(ArchiveError::Refused("the clone's hold on the archive has expired or was released".into()))
+}
+
+/// What an interruption leaves of it expires.
+pub(crate) fn release(store: &Store, hold: &Name) -> Result<()> {
+    store.delete(&[confirmation(hold), *hold])
+}
+
+fn confirmation(hold: &Name) -> Name {
+    Name { kind: Kind::Clone, ..*hold }
+}
