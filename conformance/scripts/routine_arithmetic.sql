@@ -11,3 +11,5 @@ END $f$;
 SELECT e, thrice(e) FROM unnest(ARRAY['i % 3 + 10 / i', 'n * i + 1', 'sqrt(i)', '(n + i)::numeric(3, 0)', 'abs(i) + 1', 'u % i',
     'i <> 0 AND 1 / i = 0', '1 / i = 0 AND false', 'i = 0 OR u = 1', 'i = 0 AND u = 1', '1 / i % NULL',
     'substr(t || r.y, 1, i)', 't < ''C''', 'r.x / 2', 'date ''2020-01-01'' + i', 'i::int2']) e;
+SELECT e, thrice(e) FROM unnest(ARRAY['i + 1 - 1', 'i::int8 + 1', '(-1 - i) / -1', '(-1 - i) % -1', 'i::int8 * i * i', 'i / 2::int8',
+    '(i::int8 - 9223372036854775801) % -1', '(i::int8 - 9223372036854775801) / -1', 'u + i', 'u / i']) e;

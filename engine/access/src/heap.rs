@@ -3,6 +3,7 @@
 //! See `README.md` for the page, the chains of versions, and the locking rules.
 
 mod ahead;
+pub(crate) mod block_rows;
 mod delete;
 mod fetch;
 mod free_space;

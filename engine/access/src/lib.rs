@@ -47,6 +47,7 @@ pub use gist::{
     Gist, GistColumns, GistCondition, GistEntry, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES,
     gist_distance_rank, gist_key,
 };
+pub use heap::block_rows::BlockRows;
 pub use heap::{
     Condition, Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues,
     MAX_TUPLE_BYTES, Pushdown, RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated,

@@ -29,6 +29,7 @@ use redoubt_functions::{
 };
 
 pub(crate) mod filter;
+mod in_place;
 mod numeric;
 mod range;
 mod short;
@@ -300,6 +301,8 @@ impl<'a> Values<'a> {
             tag @ INT2..=0x06 => *to = Datum::Int2(self.signed(tag - INT2)? as i16),
             tag @ OID..=0x24 => *to = Datum::Oid(self.unsigned(tag - OID)?),
             tag @ DATE..=0x2c => *to = Datum::Date(self.signed(tag - DATE)? as i32),
+            tag @ SHORT_TEXT.. => self.short_text_into(tag, to)?,
+            NUMERIC => self.numeric_into(to)?,
             tag => *to = self.read_other(tag)?,
         }
         Ok(())
@@ -307,7 +310,6 @@ impl<'a> Values<'a> {
 
     fn read_other(&mut self, tag: u8) -> PgResult<Datum> {
         Ok(match tag {
-            SHORT_TEXT.. => Datum::Text(text(self.take(usize::from(tag & 0x7f))?)?),
             FLOAT4 => Datum::Float4(f32::from_le_bytes(self.array()?)),
             FLOAT8 => Datum::Float8(f64::from_le_bytes(self.array()?)),
             XID8 => Datum::Xid8(u64::from_le_bytes(self.array()?)),
@@ -338,7 +340,6 @@ impl<'a> Values<'a> {
             INET => self.inet()?,
             TEXT => Datum::Text(text(self.long()?)?),
             BYTEA => Datum::Bytea(self.long()?.into()),
-            NUMERIC => Datum::numeric(numeric::decode(self.long()?)?),
             BIT => self.nested()?.bits()?,
             JSONB => match JsonbValue::from_bytes(self.long()?) {
                 Some(value) => Datum::Jsonb(Arc::new(value)),

@@ -141,7 +141,10 @@ impl Bitmap {
 /// The slots that are set in an exact page, ascending.
 pub(crate) fn slots(words: &[u64]) -> impl Iterator<Item = u16> + '_ {
     words.iter().enumerate().flat_map(|(at, &word)| {
-        (0..WORD_BITS).filter(move |bit| word & (1 << bit) != 0).map(move |bit| at as u16 * WORD_BITS + bit)
+        let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
+        rests
+            .take_while(|rest| *rest != 0)
+            .map(move |rest| at as u16 * WORD_BITS + rest.trailing_zeros() as u16)
     })
 }
 

@@ -47,8 +47,11 @@ impl<'a> Exec<'a> {
                     self.frame[to.index()] = value;
                 }
                 Step::Fast { op, left, right, out } => {
-                    let value = fast::apply(*op, &self.frame[left.index()], &self.frame[right.index()])?;
-                    self.frame[out.index()] = value;
+                    let (left, right) = (&self.frame[left.index()], &self.frame[right.index()]);
+                    match fast::test(*op, left, right) {
+                        Some(holds) => set_bool(&mut self.frame[out.index()], holds),
+                        None => self.frame[out.index()] = fast::apply(*op, left, right)?,
+                    }
                 }
                 Step::Call { function, args, count, strict, out, site } => {
                     let args = &self.frame[args.index()..args.index() + usize::from(*count)];
@@ -111,12 +114,12 @@ impl<'a> Exec<'a> {
     fn connect(&mut self, arg: Slot, out: Slot, first: bool, and: bool) -> bool {
         match self.frame[arg.index()] {
             Datum::Bool(value) if value != and => {
-                self.frame[out.index()] = Datum::Bool(value);
+                set_bool(&mut self.frame[out.index()], value);
                 true
             }
             Datum::Bool(_) => {
                 if first {
-                    self.frame[out.index()] = Datum::Bool(and);
+                    set_bool(&mut self.frame[out.index()], and);
                 }
                 false
             }
@@ -209,6 +212,15 @@ impl<'a> Exec<'a> {
 #[inline]
 pub(crate) fn is_true(value: &Datum) -> bool {
     matches!(value, Datum::Bool(true))
+}
+
+/// The slot mostly holds a boolean already, which spares dropping one datum and moving another.
+#[inline]
+fn set_bool(slot: &mut Datum, value: bool) {
+    match slot {
+        Datum::Bool(old) => *old = value,
+        other => *other = Datum::Bool(value),
+    }
 }
 
 fn not(value: &Datum) -> Datum {

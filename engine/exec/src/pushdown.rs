@@ -72,6 +72,20 @@ pub fn pushdown_of(
         .filter(|pushdown| is_forced || pushdown.drops_rows() || pushdown.folds() && heap.seems_all_visible())
 }
 
+/// The conditions that a Seq Scan can itself test on stored bytes, before it decodes a row.
+pub(crate) fn stored_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option<Pushdown> {
+    let node = &x.plan.nodes[id.index()];
+    let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
+        return None;
+    };
+    let filter =
+        node.filter.as_ref().filter(|_| x.ctx.storage.relations.pushdown_mode() != PushdownMode::Off)?;
+    let translator = Translator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range: scan.range };
+    let conditions: Vec<_> =
+        filter.exprs.iter().map_while(|expr| translator.condition(expr, false, 0)).collect();
+    Pushdown::new(&conditions, 0..0, None).filter(Pushdown::drops_rows)
+}
+
 /// For EXPLAIN ANALYZE; nothing while storage has filtered no page.
 pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
     let (pages, bytes) = (pushdown.filtering().pages(), pushdown.filtering().bytes());

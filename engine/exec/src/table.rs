@@ -79,9 +79,9 @@ pub(crate) fn deform_into(
     let mut next = 0;
     for &(attno, slot) in columns {
         let wanted = attno as usize - 1;
-        while next < wanted.min(stored) {
-            values.skip()?;
-            next += 1;
+        if next < wanted.min(stored) {
+            values.skip_many(wanted.min(stored) - next)?;
+            next = wanted.min(stored);
         }
         let attr = &desc.attrs[wanted];
         let value = &mut frame[slot.index()];

@@ -175,7 +175,9 @@ impl Numeric {
         }
         let leading = self.digits.iter().take_while(|digit| **digit == 0).count();
         if leading > 0 {
-            self.digits.drain(..leading);
+            // Most products have one. `drain` costs more than multiplying them did.
+            self.digits.copy_within(leading.., 0);
+            self.digits.truncate(self.digits.len() - leading);
             self.weight -= leading as i32;
         }
         if self.digits.is_empty() {
@@ -422,7 +424,9 @@ impl Numeric {
         }
         let whole = self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
         let shift = last_weight * DEC_DIGITS + self.dscale;
-        let units = if shift >= 0 {
+        let units = if let (-3..=0, Ok(word)) = (shift, u64::try_from(whole)) {
+            i128::from(word / [1, 10, 100, 1000][shift.unsigned_abs() as usize])
+        } else if shift >= 0 {
             whole.checked_mul(10i128.checked_pow(shift as u32)?)?
         } else {
             // The digits below the scale are zeros.

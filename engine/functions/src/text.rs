@@ -152,8 +152,9 @@ pub fn check_allocation(bytes: usize) -> PgResult<()> {
 
 /// The value of a `bpchar` for comparison: without trailing blanks.
 #[inline]
+#[inline]
 pub fn bpchar_key(text: &str) -> &str {
-    text.trim_end_matches(' ')
+    &text[..text.bytes().rposition(|byte| byte != b' ').map_or(0, |last| last + 1)]
 }
 
 /// Cast function `varchar(varchar, int4, bool)`.

@@ -28,6 +28,11 @@ impl Filtering {
         Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into(), folded_pages: 0.into() }
     }
 
+    /// The program.
+    pub fn filter(&self) -> &RowFilter {
+        &self.filter
+    }
+
     /// How many pages nodes have filtered.
     pub fn pages(&self) -> u64 {
         self.pages.load(Ordering::Relaxed)

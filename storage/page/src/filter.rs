@@ -154,6 +154,13 @@ impl RowFilter {
         Some(page)
     }
 
+    /// How many of these rows of a page, from the first on, certainly fail.
+    pub fn count_failing<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
+        let mut seen = Vec::with_capacity(16);
+        let fields = rows.map_while(|row| row.get(usize::from(self.layout.header_bytes)..));
+        fields.take_while(|fields| self.judge(fields, &mut seen) == Some(Verdict::Fails)).count()
+    }
+
     fn put_rows(&self, page: &Page, out: &mut Vec<u8>) -> Option<()> {
         let mut seen = Vec::new();
         for (slot, item) in page.items() {

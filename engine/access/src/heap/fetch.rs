@@ -1,6 +1,6 @@
 //! Fetching single rows: by place, and through a chain of versions as an index entry points to it.
 
-use redoubt_buffer::{Access, BlockNo};
+use redoubt_buffer::{Access, BlockNo, PinnedPage};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_txn::{Horizon, Read, RowKey, Snapshot, StatusMissing, ViewCache, Xid, XidState};
@@ -13,7 +13,7 @@ use crate::tuple::{Tid, TupleRef, mask};
 #[derive(Clone, Debug, Default)]
 pub struct FetchBuf {
     bytes: Vec<u8>,
-    cache: ViewCache,
+    pub(super) cache: ViewCache,
     /// The last row's page was not in memory.
     missed: bool,
     /// How many blocks to read ahead at the next miss.
@@ -81,13 +81,7 @@ impl Heap {
         snapshot: &Snapshot,
         buf: &mut FetchBuf,
     ) -> PgResult<Option<Tid>> {
-        if root.block >= self.nblocks() {
-            return Ok(None);
-        }
-        let id = self.space.page_of(&self.main, root.block)?;
-        let cached = self.reads().pinning(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok();
-        buf.missed = cached.is_none();
-        let pin = cached.map_or_else(|| self.pin(root.block), Ok)?;
+        let Some(pin) = self.pin_indexed(root.block, buf)? else { return Ok(None) };
         let found = self.retry(|| {
             let page = pin.read();
             let cache = &mut buf.cache;
@@ -104,9 +98,21 @@ impl Heap {
         Ok(found)
     }
 
+    /// Pins the block of an index entry, if the table still has it, and notes a miss for [`Heap::read_ahead`].
+    #[inline]
+    pub(super) fn pin_indexed(&self, block: BlockNo, buf: &mut FetchBuf) -> PgResult<Option<PinnedPage>> {
+        if block >= self.nblocks() {
+            return Ok(None);
+        }
+        let id = self.space.page_of(&self.main, block)?;
+        let cached = self.reads().pinning(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok();
+        buf.missed = cached.is_none();
+        cached.map_or_else(|| self.pin(block), Ok).map(Some)
+    }
+
     /// Under SERIALIZABLE and the page's latch: reports a row's versions up to the visible one, and locks that.
     #[inline]
-    fn note_read<'a>(
+    pub(super) fn note_read<'a>(
         &self,
         snapshot: &Snapshot,
         versions: impl IntoIterator<Item = (u16, TupleRef<'a>)>,

@@ -169,6 +169,21 @@ impl HeapScan {
         Ok(Some((Tid::new(block, slot), tuple)))
     }
 
+    /// Goes forward over the next rows of the current block as long as their stored bytes fail the conditions; counts them.
+    pub fn skip_failing(&mut self, conditions: &Pushdown) -> usize {
+        if self.current_slot().is_none() || self.stand_ins.get(0).is_some() {
+            return 0;
+        }
+        let rows =
+            self.visible[self.at as usize + 1..].iter().map_while(|slot| match item(&self.page, *slot) {
+                Item::Tuple(tuple) => Some(tuple.bytes()),
+                _ => None,
+            });
+        let count = conditions.filtering().filter().count_failing(rows);
+        self.at += count as isize;
+        count
+    }
+
     /// Goes before the first row of a block. Says how many rows the snapshot sees there, and whether every later snapshot
     /// sees the same until the block changes.
     ///

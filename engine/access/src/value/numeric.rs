@@ -43,7 +43,7 @@ fn put_header(weight: i16, sign: u8, scale: u16, out: &mut Vec<u8>) {
 }
 
 /// Reads a stored `numeric`.
-pub(super) fn decode(bytes: &[u8]) -> PgResult<Numeric> {
+pub(super) fn decode(bytes: &[u8], to: &mut Numeric) -> PgResult<()> {
     let mut rest = bytes;
     let first = byte(&mut rest)?;
     let sign = *SIGNS.get(usize::from(first & 7)).ok_or_else(|| damaged("a sign"))?;
@@ -58,7 +58,7 @@ pub(super) fn decode(bytes: &[u8]) -> PgResult<Numeric> {
     if !rest.len().is_multiple_of(2) {
         return Err(damaged("half a digit"));
     }
-    Numeric::from_fields(weight, sign, scale, rest).map_err(|_| damaged("a number"))
+    to.set_fields(weight, sign, scale, rest).map_err(|_| damaged("a number"))
 }
 
 fn byte(rest: &mut &[u8]) -> PgResult<u8> {

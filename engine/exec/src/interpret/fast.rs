@@ -56,14 +56,38 @@ fn apply_other(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
 
 #[inline]
 fn compared(comparison: Comparison, order: Ordering) -> Datum {
-    Datum::Bool(match comparison {
-        Comparison::Eq => order.is_eq(),
-        Comparison::Ne => order.is_ne(),
-        Comparison::Lt => order.is_lt(),
-        Comparison::Le => order.is_le(),
-        Comparison::Gt => order.is_gt(),
-        Comparison::Ge => order.is_ge(),
-    })
+    Datum::Bool(holds(comparison, order))
+}
+
+#[inline]
+fn holds(comparison: Comparison, order: Ordering) -> bool {
+    // A bit each for less, equal and greater: a table, and no jump.
+    let passing: u8 = match comparison {
+        Comparison::Eq => 0b010,
+        Comparison::Ne => 0b101,
+        Comparison::Lt => 0b001,
+        Comparison::Le => 0b011,
+        Comparison::Gt => 0b100,
+        Comparison::Ge => 0b110,
+    };
+    passing >> (order as i8 + 1) & 1 != 0
+}
+
+/// The most frequent comparisons, without making a datum; `None` for everything else.
+#[inline]
+pub fn test(op: FastOp, left: &Datum, right: &Datum) -> Option<bool> {
+    match (op, left, right) {
+        (FastOp::Int(how), Datum::Int4(left), Datum::Int4(right))
+        | (FastOp::Date(how), Datum::Date(left), Datum::Date(right)) => Some(holds(how, left.cmp(right))),
+        (FastOp::Int(how), Datum::Int8(left), Datum::Int8(right)) => Some(holds(how, left.cmp(right))),
+        (FastOp::Int(how), Datum::Int8(left), Datum::Int4(right)) => {
+            Some(holds(how, left.cmp(&i64::from(*right))))
+        }
+        (FastOp::Int(how), Datum::Int4(left), Datum::Int8(right)) => {
+            Some(holds(how, i64::from(*left).cmp(right)))
+        }
+        _ => None,
+    }
 }
 
 /// An integer of any width.
@@ -163,6 +187,10 @@ mod tests {
                     let slow = function(&context, &[left.clone(), right.clone()])
                         .map_err(|error| error.message().to_owned());
                     assert_eq!(format!("{fast:?}"), format!("{slow:?}"), "{symbol}({left:?}, {right:?})");
+                    assert!(
+                        test(op, left, right)
+                            .is_none_or(|holds| matches!(slow, Ok(Datum::Bool(b)) if b == holds))
+                    );
                 }
                 assert!(apply(op, left, &Datum::Null).unwrap().is_null());
             }

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{
-    BTreeScan, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Tid,
+    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan,
 };
 use redoubt_error::PgResult;
 use redoubt_functions::GinClass;
@@ -23,8 +23,9 @@ pub(crate) struct BitmapScanState {
     tally: ScanTally,
     table: Option<TableReader>,
     bitmap: Option<Bitmap>,
-    /// Places on the current page, the next one last.
-    places: Vec<Tid>,
+    /// The slots that the bitmap has of the current page, and their rows.
+    slots: Vec<u16>,
+    rows: BlockRows,
     /// The current page, when it is read as a whole.
     whole: Option<HeapScan>,
     buf: FetchBuf,
@@ -37,20 +38,24 @@ impl BitmapScanState {
             tally: ScanTally::default(),
             table: None,
             bitmap: None,
-            places: Vec::new(),
+            slots: Vec::new(),
+            rows: BlockRows::default(),
             whole: None,
             buf: FetchBuf::default(),
         }
     }
 
     /// Goes to the next page; false when there is none.
-    fn next_page(&mut self, x: &mut Exec<'_>) -> bool {
-        let Some((block, page)) = self.bitmap.as_mut().and_then(Bitmap::pop) else { return false };
+    fn next_page(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let Some((block, page)) = self.bitmap.as_mut().and_then(Bitmap::pop) else { return Ok(false) };
         let lossy = page == Page::Lossy;
         match page {
             Page::Exact(words) => {
-                self.places.extend(slots(&words).map(|slot| Tid::new(block, slot)));
-                self.places.reverse();
+                let heap = &self.table.as_ref().expect("open").table.heap;
+                self.slots.clear();
+                self.slots.extend(slots(&words));
+                self.rows.fetch(heap, (block, &self.slots), &x.ctx.storage.snapshot, &mut self.buf)?;
+                heap.read_ahead(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks))?;
             }
             Page::Lossy => {
                 let heap = self.table.as_ref().expect("open").table.heap.clone();
@@ -70,7 +75,7 @@ impl BitmapScanState {
             }
             stats.detail = Some(NodeDetail::HeapBlocks { exact: exact_pages, lossy: lossy_pages });
         });
-        true
+        Ok(true)
     }
 
     /// Delivers the next row of the current page; false at its end.
@@ -84,15 +89,8 @@ impl BitmapScanState {
             }
             self.whole = None;
         }
-        while let Some(root) = self.places.pop() {
-            let found = table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?;
-            table.table.heap.read_ahead(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks))?;
-            if let Some(tid) = found {
-                table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let Some((tid, tuple)) = self.rows.pop(&table.table.heap, &mut self.buf)? else { return Ok(false) };
+        table.deliver(&node.scan, tid, tuple, &mut x.frame).map(|()| true)
     }
 }
 
@@ -276,7 +274,7 @@ impl Node for BitmapScanState {
                 }
                 x.note(self.id, |stats| stats.recheck_filtered += 1);
             }
-            if !self.next_page(x) {
+            if !self.next_page(x)? {
                 return Ok(false);
             }
         }
@@ -288,7 +286,7 @@ impl Node for BitmapScanState {
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         (self.bitmap, self.whole) = (None, None);
-        self.places.clear();
+        self.rows.clear();
         Ok(())
     }
 }

@@ -4,13 +4,18 @@ use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampling;
 use crate::nodes::sample_rows::RowsSample;
-use crate::pushdown::{pushdown_detail, pushdown_of};
+use crate::pushdown::{pushdown_detail, pushdown_of, stored_conditions};
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
+
+/// A scan tests stored bytes once it has decoded so many rows, and for as long as that rejects more rows than it passes.
+const TRIAL_ROWS: u64 = 256;
+/// After giving that up, it tries again each time it has decoded so many.
+const RETRIAL_ROWS: u64 = 8192;
 
 pub(crate) struct SeqScanState {
     id: NodeId,
@@ -21,6 +26,9 @@ pub(crate) struct SeqScanState {
     sample_seed: Option<u32>,
     rows_sample: Option<Box<RowsSample>>,
     pushdown: Option<Pushdown>,
+    /// Conditions for stored bytes, and how many more rows may pass them before they are given up.
+    conditions: Option<(Pushdown, u64)>,
+    decoded_rows: u64,
     foreign: super::foreign_scan::ForeignScan,
 }
 
@@ -35,6 +43,22 @@ impl SeqScanState {
             sample_seed: None,
             rows_sample: None,
             pushdown: None,
+            conditions: None,
+            decoded_rows: 0,
+        }
+    }
+
+    #[inline]
+    fn skip_failing(&mut self, x: &mut Exec<'_>) {
+        self.decoded_rows += 1;
+        if self.decoded_rows % RETRIAL_ROWS == TRIAL_ROWS {
+            self.conditions = stored_conditions(x, self.id).map(|conditions| (conditions, TRIAL_ROWS));
+        }
+        if let (Some((conditions, credit @ 1..)), Some((_, scan))) = (&mut self.conditions, &mut self.open) {
+            let skipped = scan.skip_failing(conditions) as u64;
+            *credit = *credit + skipped - 1;
+            self.tally.returned += skipped;
+            x.note(self.id, |stats| stats.filtered += skipped);
         }
     }
 
@@ -61,6 +85,7 @@ impl Node for SeqScanState {
             self.tally.scans += 1;
             self.open = Some((reader, scan));
         }
+        self.skip_failing(x);
         let (reader, scan) = self.open.as_mut().expect("just opened");
         if let Some(sample) = &node.sample
             && self.sampling.is_none()
@@ -94,6 +119,7 @@ impl Node for SeqScanState {
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         (self.sampling, self.foreign.at) = (None, 0);
         self.rows_sample.iter_mut().for_each(|rows| rows.rewind());
+        (self.conditions, self.decoded_rows) = (None, 0);
         if let Some((_, scan)) = &mut self.open {
             scan.rewind();
             self.tally.scans += 1;

@@ -85,38 +85,47 @@ impl Numeric {
     /// # Errors
     /// `22P03` when a field is out of its range.
     pub fn from_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<Numeric> {
+        let mut value = Numeric::zero();
+        value.set_fields(weight, sign, dscale, digits).map(|()| value)
+    }
+
+    /// The same in place.
+    ///
+    /// # Errors
+    /// As [`Numeric::from_fields`].
+    #[inline]
+    pub fn set_fields(&mut self, weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<()> {
         if let Some(what) = Numeric::malformed_field(sign, dscale, digits) {
             let message = format!("invalid {what} in external \"numeric\" value");
             return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
         }
-        let digits = match sign {
-            SIGN_NAN => return Ok(Numeric::nan()),
-            SIGN_POS_INF | SIGN_NEG_INF => return Ok(Numeric::infinity(sign == SIGN_NEG_INF)),
-            _ => digits_of(digits),
-        };
         let (weight, dscale) = (i32::from(weight), i32::from(dscale));
-        if is_in_form(&digits, weight, dscale) {
-            let kind = if sign == SIGN_NEGATIVE { Kind::Negative } else { Kind::Positive };
-            return Ok(Numeric { kind, dscale, weight, digits });
+        self.digits.clear();
+        for digit in digits.as_chunks().0 {
+            self.digits.push(i16::from_be_bytes(*digit));
         }
-        let value = Numeric::from_parts(sign == SIGN_NEGATIVE, weight, dscale, digits);
-        value.truncated(dscale).checked()
+        match sign {
+            SIGN_NAN => *self = Numeric::nan(),
+            SIGN_POS_INF | SIGN_NEG_INF => *self = Numeric::infinity(sign == SIGN_NEG_INF),
+            _ if digits.is_empty() => (self.kind, self.dscale, self.weight) = (Kind::Positive, dscale, 0),
+            _ if is_in_form(&self.digits, weight, dscale) => {
+                let kind = if sign == SIGN_NEGATIVE { Kind::Negative } else { Kind::Positive };
+                (self.kind, self.dscale, self.weight) = (kind, dscale, weight);
+            }
+            _ => {
+                let digits = std::mem::take(&mut self.digits);
+                *self = Numeric::from_parts(sign == SIGN_NEGATIVE, weight, dscale, digits)
+                    .truncated(dscale)
+                    .checked()?;
+            }
+        }
+        Ok(())
     }
-}
-
-/// Digits of two bytes each. Few digits, as nearly all numbers have, take no loop over a growing vector.
-fn digits_of(bytes: &[u8]) -> Digits {
-    let (digits, _) = bytes.as_chunks::<2>();
-    let mut few = [0; 8];
-    if digits.len() > few.len() {
-        return digits.iter().map(|digit| i16::from_be_bytes(*digit)).collect();
-    }
-    few.iter_mut().zip(digits).for_each(|(to, digit)| *to = i16::from_be_bytes(*digit));
-    Digits::from_buf_and_len(few, digits.len())
 }
 
 /// Whether digits are as [`Numeric`] has them, which all are that we have written: no zeros at the ends, and none but zeros
 /// beyond the display scale.
+#[inline]
 fn is_in_form(digits: &[i16], weight: i32, dscale: i32) -> bool {
     let (Some(&first), Some(&last)) = (digits.first(), digits.last()) else { return false };
     let decimals = (digits.len() as i32 - 1 - weight) * DEC_DIGITS;

@@ -24,6 +24,8 @@ pub(super) enum Direct {
     Constant(Datum),
     Variable(Slot),
     Operator(FastOp, Box<[Direct; 2]>),
+    /// Arithmetic whose result is a `bigint` if the flag is set, else an `integer`.
+    Integer(IntegerOp, bool, Box<[Direct; 2]>),
     /// A strict and immutable function of one to three arguments.
     Function(ScalarFn, Box<Call>, Vec<Direct>),
     /// OR or AND, by the value that decides it.
@@ -31,6 +33,21 @@ pub(super) enum Direct {
     Element(Slot, Box<Direct>),
     Field(Slot, usize, (Oid, i32)),
     Cardinality(Slot),
+}
+
+/// `None` where SQL's operator may fail.
+type IntegerOp = fn(i64, i64) -> Option<i64>;
+
+/// By `pg_proc.oid`, of the operators on `integer` and `bigint`.
+fn integer_op(function: Oid) -> Option<IntegerOp> {
+    Some(match (FastOp::of_function(function), function) {
+        (Some(FastOp::Int4Add | FastOp::Int8Add), _) => i64::checked_add,
+        (Some(FastOp::Int4Sub | FastOp::Int8Sub), _) => i64::checked_sub,
+        (Some(FastOp::Int4Mul | FastOp::Int8Mul), _) => i64::checked_mul,
+        (_, 154 | 466 | 1277 | 1281) => i64::checked_div,
+        (_, 156 | 945) => i64::checked_rem,
+        _ => return None,
+    })
 }
 
 /// Why there is no value.
@@ -83,9 +100,10 @@ impl Direct {
     fn of_call(call: &Call, args: Vec<Direct>, env: &dyn Env) -> Option<Direct> {
         let is_constant = args.iter().all(|arg| matches!(arg, Direct::Constant(_)));
         let is_cast = matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast);
-        let direct = match FastOp::of_function(call.proc_oid) {
+        let direct = match (integer_op(call.proc_oid), FastOp::of_function(call.proc_oid)) {
+            (Some(op), _) => Direct::Integer(op, call.ty.type_oid == types::INT8, args.try_into().ok()?),
             // Those of text depend on a collation.
-            Some(FastOp::Text(_)) | None => {
+            (_, Some(FastOp::Text(_)) | None) => {
                 let is_plain = call.proc_oid < FIRST_NORMAL_OID
                     && (call.strict, call.volatility, call.variadic) == (true, 'i', false)
                     && (1..=3).contains(&args.len())
@@ -94,7 +112,7 @@ impl Direct {
                 let function = call.function.filter(|_| is_plain && (is_cast || !is_constant))?;
                 Direct::Function(function, Box::new(call.clone()), args)
             }
-            Some(op) => Direct::Operator(op, args.try_into().ok()?),
+            (_, Some(op)) => Direct::Operator(op, args.try_into().ok()?),
         };
         Some(if is_constant { Direct::Constant(direct.value(&[], env).ok()?.into_owned()) } else { direct })
     }
@@ -104,14 +122,35 @@ impl Direct {
         match self {
             Direct::Constant(value) => Ok(Cow::Borrowed(value)),
             Direct::Variable(slot) => Ok(Cow::Borrowed(&variables[*slot])),
+            Direct::Integer(_, true, _) => Ok(Cow::Owned(Datum::Int8(self.integer(variables, env)?))),
+            Direct::Integer(_, false, _) => Ok(Cow::Owned(Datum::Int4(self.integer(variables, env)? as i32))),
             _ => self.compute(variables, env),
         }
+    }
+
+    /// Intermediate results stay machine words.
+    fn integer(&self, variables: &[Datum], env: &dyn Env) -> Result<i64, NoValue> {
+        let of = |value: &Datum| match *value {
+            Datum::Int4(value) => Some(value.into()),
+            Datum::Int8(value) => Some(value),
+            _ => None,
+        };
+        let value = match self {
+            Direct::Constant(value) => of(value),
+            Direct::Variable(slot) => of(&variables[*slot]),
+            Direct::Integer(op, is_bigint, sides) => {
+                op(sides[0].integer(variables, env)?, sides[1].integer(variables, env)?)
+                    .filter(|value| *is_bigint || i32::try_from(*value).is_ok())
+            }
+            _ => of(&*self.compute(variables, env)?),
+        };
+        value.ok_or(NoValue::LeftToEvaluator)
     }
 
     fn compute<'v>(&'v self, variables: &'v [Datum], env: &dyn Env) -> Result<Cow<'v, Datum>, NoValue> {
         let found = |value: Option<&'v Datum>| value.map(Cow::Borrowed).ok_or(NoValue::LeftToEvaluator);
         match self {
-            Direct::Constant(_) | Direct::Variable(_) => self.value(variables, env),
+            Direct::Constant(_) | Direct::Variable(_) | Direct::Integer(..) => self.value(variables, env),
             Direct::Operator(op, sides) => {
                 let (left, right) = (sides[0].value(variables, env)?, sides[1].value(variables, env)?);
                 apply_fast(*op, &left, &right).map(Cow::Owned).map_err(|_| NoValue::LeftToEvaluator)
