@@ -4,6 +4,7 @@ mod configuration;
 mod neighbours;
 mod newer_dumps;
 mod origins;
+mod outdated;
 mod plans;
 mod protocol;
 mod released_sql;

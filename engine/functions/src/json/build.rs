@@ -246,6 +246,8 @@ fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
         Category::Composite => {
             let record = value.as_record()?;
             let desc = columns(&record, env)?;
+            let record: &RecordValue =
+                if record.is_described_by(&desc) { &record } else { &record.converted(&desc, env)? };
             let mut members = Vec::with_capacity(desc.len());
             for (attr, field) in desc.attrs.iter().zip(&record.fields) {
                 if !attr.dropped {

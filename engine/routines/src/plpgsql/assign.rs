@@ -312,7 +312,9 @@ impl Machine<'_> {
 
     /// Gives a row the columns that its type has now. One that was read from a column lacks their names.
     fn refresh_row(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
-        if row.type_oid != types::RECORD {
+        let is_triggers =
+            self.table_row.as_ref().is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs));
+        if row.type_oid != types::RECORD && !is_triggers {
             let scope = self.kept_access()?;
             // A variable may outlive its type.
             if let Ok(desc) = scope.catalog().composite_desc(row.type_oid)

@@ -237,7 +237,14 @@ impl<'s> Machine<'s> {
         }
         let scope = self.new_access()?;
         let meter = NestedMeter::new(self.caller.tx, Some(&plan));
-        let execution = Execution::new(plan, values);
+        let mut values = std::borrow::Cow::Borrowed(values);
+        if self.utilities_before != self.caller.routines.utilities_run.get() {
+            for value in values.to_mut() {
+                // Sorts and index keys compare whole rows. A field that cannot be converted fails where it is used.
+                let _unfit = value.conform(&scope.env());
+            }
+        }
+        let execution = Execution::new(plan, &values);
         Ok(Running { scope, execution, columns, origin, meter, fetched: 0, is_looped_over: false })
     }
 }
