@@ -145,10 +145,10 @@ pub(crate) fn load_rules(
 ) -> Result<Rules> {
     let place = |parameter| directory.join(settings.text(parameter));
     let hba = match made {
-        false => HbaRules::parse(DEFAULT_HBA_FILE).expect("the default rules are valid"),
+        false => HbaRules::parse(DEFAULT_HBA_FILE, directory).expect("the default rules are valid"),
         true => {
             let path = directory.join("pg_hba.conf");
-            HbaRules::parse(&read(&path)?).context(path.display())?
+            HbaRules::parse(&read(&path)?, directory).context(path.display())?
         }
     };
     let path = place(Parameter::IdentFile);
@@ -222,7 +222,7 @@ pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> Configuratio
     ConfigurationFiles {
         settings,
         mappings,
-        rules: HbaRules::describe(&text(&directory.join("pg_hba.conf"))),
+        rules: HbaRules::describe(&text(&directory.join("pg_hba.conf")), directory),
     }
 }
 

@@ -22,6 +22,11 @@ pub(crate) fn names(certificate: &CertificateDer<'_>) -> Option<[Name; 2]> {
     Some([Name::of(parsed.tbs_certificate().subject())?, Name::of(parsed.tbs_certificate().issuer())?])
 }
 
+/// The serial number, most significant byte first.
+pub(crate) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    Some(parse(certificate)?.tbs_certificate().serial_number().as_bytes().to_vec())
+}
+
 impl Name {
     fn of(name: &x509_cert::name::Name) -> Option<Name> {
         let attribute = |AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue| {

@@ -52,7 +52,7 @@ impl Host {
                 return Err(crate::proof::invalid("invalid name of a role or a database".into()));
             }
             let rules = self.door.rules();
-            let method = rules.admit(visitor, user, database)?;
+            let method = rules.admit(&self.instance, visitor, user, database)?;
             let credential = rules.check_proof(&self.instance, method, user, proof)?;
             let fixed =
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];

@@ -48,17 +48,18 @@ enum Entered<S> {
 /// do anything about them.
 pub(crate) async fn serve(
     socket: Socket,
-    origin: Origin,
+    visitor: Visitor,
     instance: Arc<Instance>,
     door: Arc<Door>,
     ticket: Ticket,
 ) {
+    let origin = visitor.origin;
     let limit = Duration::from_secs(instance.authentication_timeout_s());
     instance.log_arrival(origin.peer());
     let rules = door.rules();
     let visit = door.visit();
     let entered = tokio::select! {
-        entered = tokio::time::timeout(limit, enter(socket.clone(), origin, &instance, &rules)) => entered,
+        entered = tokio::time::timeout(limit, enter(socket.clone(), visitor, &instance, &rules)) => entered,
         () = visit.shown_out() => {
             tracing::warn!(?origin, "a client that had not said who it is gave way to others");
             return;
@@ -84,20 +85,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Guest<S> {
 
 async fn enter<S>(
     mut stream: S,
-    origin: Origin,
+    visitor: Visitor,
     instance: &Arc<Instance>,
     rules: &Rules,
 ) -> Option<Entered<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
+    let origin = visitor.origin;
     let mut input = BytesMut::with_capacity(8192);
     // TLS is for what crosses a network.
     let offered = rules.tls.as_ref().filter(|_| matches!(origin, Origin::Host { .. }));
     let encryption = if offered.is_some() { Encryption::Offered } else { Encryption::Refused };
     let opening = open(&mut stream, &mut input, encryption).await;
     let (Ok(Opening::Tls), Some(tls)) = (&opening, offered) else {
-        let door = Threshold { visitor: Visitor::plain(origin), instance, rules, tls: None };
+        let door = Threshold { visitor, instance, rules, tls: None };
         let session = door.cross(&mut stream, &mut input, opening).await?;
         return Some(Entered::Plain(Box::new(Guest { stream, input, session })));
     };
@@ -162,7 +164,7 @@ impl Threshold<'_> {
     {
         let method = self.method(&packet)?;
         let user = packet.get("user").unwrap_or_default();
-        if method == Method::Token {
+        if matches!(method, Method::Token | Method::Password) {
             send(stream, CLEARTEXT_PASSWORD, b"").await?;
             let said = read_response(stream, input).await?;
             let token = String::from_utf8_lossy(&said);
@@ -172,7 +174,7 @@ impl Threshold<'_> {
                 user,
                 Proof::Password(token.trim_end_matches('\0')),
             )?;
-        } else if !matches!(method, Method::Trust | Method::Cert) {
+        } else if method.needs_secret() {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {
                 Some(hash) if method == Method::Md5 => challenge_md5(stream, input, user, hash).await?,
@@ -189,7 +191,7 @@ impl Threshold<'_> {
             .filter(|user| !user.is_empty())
             .ok_or_else(|| invalid("no PostgreSQL user name specified in startup packet".into()))?;
         let database = packet.get("database").filter(|name| !name.is_empty()).unwrap_or(user);
-        self.rules.admit(&self.visitor, user, database)
+        self.rules.admit(self.instance, &self.visitor, user, database)
     }
 
     /// Asks for a proof of the password.

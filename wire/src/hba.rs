@@ -1,8 +1,16 @@
 //! `pg_hba.conf`: who may connect from where, and how they prove who they are
 //! (documentation, "The pg_hba.conf File").
 
+mod address;
+mod fields;
+
+use address::AddressMatch;
+use fields::{Field, Token};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_session::{AccessRule, Unreadable};
+use std::cell::OnceCell;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 /// How a connection reached the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +63,39 @@ pub enum Method {
     Cert,
     /// A token of `redoubt ctl token` in place of a password.
     Token,
+    /// The password in clear text.
+    Password,
+    /// The operating system's user at the other end of the Unix-domain socket.
+    Peer,
+}
+
+const METHODS: [(&str, Method); 8] = [
+    ("trust", Method::Trust),
+    ("reject", Method::Reject),
+    ("scram-sha-256", Method::ScramSha256),
+    ("md5", Method::Md5),
+    ("cert", Method::Cert),
+    ("token", Method::Token),
+    ("password", Method::Password),
+    ("peer", Method::Peer),
+];
+
+impl Method {
+    /// Whether the client has to know a password or a token.
+    pub(crate) fn needs_secret(self) -> bool {
+        !matches!(self, Method::Trust | Method::Cert | Method::Peer)
+    }
+
+    fn parse(kind: Kind, word: &str) -> Result<Method, String> {
+        match (word, kind) {
+            ("peer" | "ident", Kind::Local) => Ok(Method::Peer),
+            ("peer", _) => Err("peer authentication is only supported on local sockets".into()),
+            ("ident" | "gss" | "sspi" | "ldap" | "radius" | "pam" | "bsd", _) => {
+                Err(format!("authentication method \"{word}\" is not supported yet"))
+            }
+            _ => named(&METHODS, word).ok_or_else(|| format!("invalid authentication method \"{word}\"")),
+        }
+    }
 }
 
 /// What a rule asks of the client's certificate.
@@ -65,26 +106,27 @@ pub(crate) struct CertificateRule {
     pub names_role: bool,
     /// That name is the whole subject, not the common name.
     pub by_subject: bool,
+    /// The map in `pg_ident.conf`, for that name or for the user of `peer`.
     pub map: Option<String>,
 }
 
 impl CertificateRule {
-    fn parse(kind: Kind, method: Method, options: &[&str]) -> Result<Self, String> {
+    fn parse(kind: Kind, method: Method, options: &[String]) -> Result<Self, String> {
         let is_cert = method == Method::Cert;
         let mut rule = CertificateRule { is_required: is_cert, names_role: is_cert, ..Self::default() };
         for option in options {
-            match option.split_once('=').map(|(name, value)| (name, value.trim_matches('"'))) {
+            match option.split_once('=') {
                 Some(("clientcert", "verify-full")) => (rule.is_required, rule.names_role) = (true, true),
                 Some(("clientcert", "verify-ca")) if !is_cert => rule.is_required = true,
                 Some(("clientname", name @ ("CN" | "DN"))) => rule.by_subject = name == "DN",
-                Some(("map", map)) if is_cert => rule.map = Some(map.into()),
+                Some(("map", map)) if is_cert || method == Method::Peer => rule.map = Some(map.into()),
                 Some(("clientcert" | "clientname" | "map", _)) => {
                     return Err(format!("authentication option \"{option}\" is not valid here"));
                 }
                 _ => return Err(format!("authentication option \"{option}\" is not supported yet")),
             }
         }
-        if kind != Kind::HostSsl && (is_cert || !options.is_empty()) {
+        if kind != Kind::HostSsl && (is_cert || options.iter().any(|option| option.starts_with("client"))) {
             return Err("client certificates can only be configured for \"hostssl\" rows".into());
         }
         Ok(rule)
@@ -95,8 +137,8 @@ impl CertificateRule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
     kind: Kind,
-    databases: Vec<String>,
-    users: Vec<String>,
+    databases: Vec<Token>,
+    users: Vec<Token>,
     address: AddressMatch,
     method: Method,
     certificate: CertificateRule,
@@ -109,12 +151,27 @@ enum Kind {
     Host,
     HostSsl,
     HostNoSsl,
+    /// No connection has GSSAPI encryption, so this matches none and the next all.
+    HostGssEnc,
+    HostNoGssEnc,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AddressMatch {
-    All,
-    Network(IpAddr, u8),
+const KINDS: [(&str, Kind); 6] = [
+    ("local", Kind::Local),
+    ("host", Kind::Host),
+    ("hostssl", Kind::HostSsl),
+    ("hostnossl", Kind::HostNoSsl),
+    ("hostgssenc", Kind::HostGssEnc),
+    ("hostnogssenc", Kind::HostNoGssEnc),
+];
+
+/// A connection that asks to be let in.
+pub(crate) struct Request<'a> {
+    pub origin: Origin,
+    pub user: &'a str,
+    pub database: &'a str,
+    /// Whether the user is a role of this name, or a member of it.
+    pub is_member_of: &'a dyn Fn(&str) -> PgResult<bool>,
 }
 
 /// The rules of a file, first match wins.
@@ -134,205 +191,147 @@ host    all       all   all           scram-sha-256
 ";
 
 impl HbaRules {
-    /// Reads a file's text. Errors name the line, in one sentence.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let mut rules = Vec::new();
-        for (index, line) in text.lines().enumerate() {
-            let line = line.split('#').next().unwrap_or("").trim();
-            if !line.is_empty() {
-                rules.push(parse_rule(line).map_err(|error| format!("line {}: {error}", index + 1))?);
-            }
-        }
-        Ok(HbaRules { rules })
+    /// Reads a file's text, and the files that it names from `directory`. Errors name the line, in one sentence.
+    pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
+        let rule =
+            |(line, fields)| Rule::parse(fields, directory).map_err(|error| format!("line {line}: {error}"));
+        Ok(HbaRules { rules: fields::records(text).into_iter().map(rule).collect::<Result<_, _>>()? })
     }
 
     /// What each line of a file's text says, for `pg_hba_file_rules`.
-    pub fn describe(text: &str) -> Vec<Result<AccessRule, Unreadable>> {
-        let mut rules = Vec::new();
-        for (index, line) in text.lines().enumerate() {
-            let (number, line) = (index as i32 + 1, line.split('#').next().unwrap_or("").trim());
-            if !line.is_empty() {
-                let rule = parse_rule(line).map(|rule| rule.describe(number));
-                rules.push(rule.map_err(|error| Unreadable { line: number, error }));
+    pub fn describe(text: &str, directory: &Path) -> Vec<Result<AccessRule, Unreadable>> {
+        let rule = |(line, fields)| {
+            Rule::parse(fields, directory)
+                .map(|rule| rule.describe(line))
+                .map_err(|error| Unreadable { line, error })
+        };
+        fields::records(text).into_iter().map(rule).collect()
+    }
+
+    /// What the first matching rule asks for. Without one, the connection is refused.
+    pub(crate) fn demands(&self, request: &Request<'_>) -> PgResult<Option<(Method, &CertificateRule)>> {
+        let client_name = OnceCell::new();
+        for rule in &self.rules {
+            if rule.matches_names(request)? && rule.matches_origin(request.origin, &client_name)? {
+                return Ok(Some((rule.method, &rule.certificate)));
             }
         }
-        rules
-    }
-
-    /// The method for a connection, or `None` when no rule matches (the connection is refused).
-    pub fn method(&self, origin: Origin, user: &str, database: &str) -> Option<Method> {
-        self.demands(origin, user, database).map(|(method, _)| method)
-    }
-
-    pub(crate) fn demands(
-        &self,
-        origin: Origin,
-        user: &str,
-        database: &str,
-    ) -> Option<(Method, &CertificateRule)> {
-        self.rules
-            .iter()
-            .find(|rule| rule.matches_origin(origin) && rule.matches_names(user, database))
-            .map(|rule| (rule.method, &rule.certificate))
+        Ok(None)
     }
 }
 
 impl Rule {
-    fn describe(self, line: i32) -> AccessRule {
-        let (address, netmask) = match (self.kind, self.address) {
-            (Kind::Local, _) => (None, None),
-            (_, AddressMatch::All) => (Some("all".to_string()), None),
-            (_, AddressMatch::Network(network, bits)) => {
-                let mask = match network {
-                    IpAddr::V4(_) => IpAddr::from((!(u64::from(u32::MAX) >> bits) as u32).to_be_bytes()),
-                    IpAddr::V6(_) => {
-                        IpAddr::from((!u128::MAX.checked_shr(bits.into()).unwrap_or(0)).to_be_bytes())
-                    }
-                };
-                (Some(network.to_string()), Some(mask.to_string()))
+    fn parse(fields: Vec<Field>, directory: &Path) -> Result<Rule, String> {
+        let rest = &mut fields.into_iter();
+        let kind = next_word(rest, "connection type")?;
+        let kind = named(&KINDS, &kind).ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
+        let mut names = |what: &str| {
+            let field = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
+            let names = fields::expand(field, directory, 0)?;
+            // From PostgreSQL 16 on, this is a regular expression. Taken as a name, its rule would silently never match.
+            match names.iter().find(|name| name.text.starts_with('/')) {
+                Some(name) => Err(format!("{what} specification \"{}\" is not supported yet", name.text)),
+                None => Ok(names),
             }
         };
-        let kind = match self.kind {
-            Kind::Local => "local",
-            Kind::Host => "host",
-            Kind::HostSsl => "hostssl",
-            Kind::HostNoSsl => "hostnossl",
+        let (databases, users) = (names("database")?, names("role")?);
+        let address = match kind {
+            Kind::Local => AddressMatch::All,
+            _ => AddressMatch::parse(&next_word(rest, "IP address specification")?, || {
+                next_word(rest, "netmask specification")
+            })?,
         };
-        let method = match self.method {
-            Method::Trust => "trust",
-            Method::Reject => "reject",
-            Method::Md5 => "md5",
-            Method::Cert => "cert",
-            Method::Token => "token",
-            Method::ScramSha256 => "scram-sha-256",
-        };
+        let method = Method::parse(kind, &next_word(rest, "authentication method")?)?;
+        let options: Vec<String> = rest.flatten().map(|option| option.text).collect();
+        let certificate = CertificateRule::parse(kind, method, &options)?;
+        Ok(Rule { kind, databases, users, address, method, certificate, options })
+    }
+
+    fn describe(self, line: i32) -> AccessRule {
+        let (address, netmask) = self.address.describe();
+        let texts = |tokens: Vec<Token>| tokens.into_iter().map(|token| token.text).collect();
         AccessRule {
             line,
-            kind,
-            databases: self.databases,
-            users: self.users,
-            address,
+            kind: name_of(&KINDS, self.kind),
+            databases: texts(self.databases),
+            users: texts(self.users),
+            address: (self.kind != Kind::Local).then_some(address),
             netmask,
-            method,
+            method: name_of(&METHODS, self.method),
             options: self.options,
         }
     }
 
-    fn matches_origin(&self, origin: Origin) -> bool {
+    fn matches_origin(&self, origin: Origin, client_name: &OnceCell<Option<String>>) -> PgResult<bool> {
         match (self.kind, origin) {
-            (Kind::Local, Origin::Local) => true,
-            (Kind::Host, Origin::Host { address, .. })
+            (Kind::Local, Origin::Local) => Ok(true),
+            (Kind::Host | Kind::HostNoGssEnc, Origin::Host { address, .. })
             | (Kind::HostSsl, Origin::Host { address, tls: true, .. })
-            | (Kind::HostNoSsl, Origin::Host { address, tls: false, .. }) => self.address.contains(address),
-            _ => false,
-        }
-    }
-
-    fn matches_names(&self, user: &str, database: &str) -> bool {
-        self.users.iter().any(|name| name == "all" || name == user)
-            && self.databases.iter().any(|name| match name.as_str() {
-                "all" => true,
-                "sameuser" => user == database,
-                other => other == database,
-            })
-    }
-}
-
-impl AddressMatch {
-    fn contains(self, address: IpAddr) -> bool {
-        match (self, address.to_canonical()) {
-            (AddressMatch::All, _) => true,
-            (AddressMatch::Network(IpAddr::V4(network), bits), IpAddr::V4(address)) => {
-                same_prefix(&network.octets(), &address.octets(), bits)
+            | (Kind::HostNoSsl, Origin::Host { address, tls: false, .. }) => {
+                self.address.contains(address, client_name).map_err(|error| {
+                    PgError::new(code::IO_ERROR, format!("error enumerating network interfaces: {error}"))
+                })
             }
-            (AddressMatch::Network(IpAddr::V6(network), bits), IpAddr::V6(address)) => {
-                same_prefix(&network.octets(), &address.octets(), bits)
-            }
-            _ => false,
+            _ => Ok(false),
         }
     }
-}
 
-fn same_prefix(left: &[u8], right: &[u8], bits: u8) -> bool {
-    left.iter().zip(right).enumerate().all(|(index, (left, right))| {
-        let covered = (bits as usize).saturating_sub(index * 8).min(8);
-        let mask = if covered == 0 { 0 } else { 0xffu8 << (8 - covered) };
-        left & mask == right & mask
-    })
-}
-
-fn parse_rule(line: &str) -> Result<Rule, String> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let kind = match words[0] {
-        "local" => Kind::Local,
-        "host" => Kind::Host,
-        "hostssl" => Kind::HostSsl,
-        "hostnossl" => Kind::HostNoSsl,
-        other => return Err(format!("invalid connection type \"{other}\"")),
-    };
-    let names = |index: usize, what: &str| -> Result<Vec<String>, String> {
-        let word = words.get(index).ok_or_else(|| format!("end-of-line before {what} specification"))?;
-        let names: Vec<String> = word.split(',').map(|name| name.trim_matches('"').to_string()).collect();
-        match names
-            .iter()
-            .find(|name| name.starts_with(['+', '@', '/']) || *name == "samerole" || *name == "replication")
-        {
-            Some(name) => Err(format!("{what} specification \"{name}\" is not supported yet")),
-            None => Ok(names),
-        }
-    };
-    let (databases, users) = (names(1, "database")?, names(2, "role")?);
-    let (address, rest) = if kind == Kind::Local { (AddressMatch::All, 3) } else { parse_address(&words)? };
-    let method = match words.get(rest) {
-        Some(&"trust") => Method::Trust,
-        Some(&"reject") => Method::Reject,
-        Some(&"md5") => Method::Md5,
-        Some(&"cert") => Method::Cert,
-        Some(&"token") => Method::Token,
-        Some(&"scram-sha-256") => Method::ScramSha256,
-        Some(other) => return Err(format!("authentication method \"{other}\" is not supported yet")),
-        None => return Err("end-of-line before authentication method".into()),
-    };
-    let certificate = CertificateRule::parse(kind, method, &words[rest + 1..])?;
-    let options = words[rest + 1..].iter().map(|option| option.to_string()).collect();
-    Ok(Rule { kind, databases, users, address, method, certificate, options })
-}
-
-/// The address field and the index of the word behind it: `all`, `10.0.0.0/8`, or an address
-/// and a mask in two words.
-fn parse_address(words: &[&str]) -> Result<(AddressMatch, usize), String> {
-    let word = words.get(3).ok_or("end-of-line before IP address specification")?;
-    if *word == "all" {
-        return Ok((AddressMatch::All, 4));
+    /// `all` and `sameuser` are keywords also in quotes, as they were in earlier releases.
+    fn matches_names(&self, request: &Request<'_>) -> PgResult<bool> {
+        let is_database = |name: &Token| match (name.text.as_str(), name.is_quoted) {
+            ("all", _) => Ok(true),
+            ("sameuser", _) => Ok(request.user == request.database),
+            ("samerole" | "samegroup", false) => (request.is_member_of)(request.database),
+            // It stands for physical replication, which no client gets.
+            ("replication", false) => Ok(false),
+            (other, _) => Ok(other == request.database),
+        };
+        let is_user = |name: &Token| match name.unquoted().and_then(|text| text.strip_prefix('+')) {
+            Some(group) => (request.is_member_of)(group),
+            None => Ok(name.text == "all" || name.text == request.user),
+        };
+        Ok(any(&self.databases, is_database)? && any(&self.users, is_user)?)
     }
-    if let Some((network, bits)) = word.split_once('/') {
-        let network: IpAddr = network.parse().map_err(|_| format!("invalid IP address \"{network}\""))?;
-        let limit = if network.is_ipv4() { 32 } else { 128 };
-        let bits: u8 = bits
-            .parse()
-            .ok()
-            .filter(|bits| *bits <= limit)
-            .ok_or(format!("invalid CIDR mask in address \"{word}\""))?;
-        return Ok((AddressMatch::Network(network, bits), 4));
+}
+
+fn any(names: &[Token], matches: impl Fn(&Token) -> PgResult<bool>) -> PgResult<bool> {
+    names.iter().try_fold(false, |found, name| Ok(found || matches(name)?))
+}
+
+fn next_word(fields: &mut impl Iterator<Item = Field>, what: &str) -> Result<String, String> {
+    match fields.next().as_deref() {
+        Some([word]) => Ok(word.text.clone()),
+        Some(_) => Err(format!("multiple values specified for {what}")),
+        None => Err(format!("end-of-line before {what}")),
     }
-    let network: IpAddr =
-        word.parse().map_err(|_| format!("host name \"{word}\" in pg_hba.conf is not supported yet"))?;
-    let mask = words.get(4).ok_or("end-of-line before netmask specification")?;
-    let mask: IpAddr = mask.parse().map_err(|_| format!("invalid IP mask \"{mask}\""))?;
-    let bits = match mask {
-        IpAddr::V4(mask) => u32::from(mask).leading_ones() as u8,
-        IpAddr::V6(mask) => u128::from(mask).leading_ones() as u8,
-    };
-    Ok((AddressMatch::Network(network, bits), 5))
+}
+
+fn named<T: Copy>(table: &[(&str, T)], word: &str) -> Option<T> {
+    table.iter().find(|(name, _)| *name == word).map(|(_, value)| *value)
+}
+
+fn name_of<T: Copy + PartialEq>(table: &[(&'static str, T)], value: T) -> &'static str {
+    table.iter().find(|(_, known)| *known == value).expect("each value has a name").0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> Result<HbaRules, String> {
+        HbaRules::parse(text, Path::new("."))
+    }
+
+    impl HbaRules {
+        fn method(&self, origin: Origin, user: &str, database: &str) -> Option<Method> {
+            let request = Request { origin, user, database, is_member_of: &|_| Ok(false) };
+            self.demands(&request).expect("nothing is looked up").map(|(method, _)| method)
+        }
+    }
+
     #[test]
     fn first_match_wins() {
-        let rules = HbaRules::parse(DEFAULT_FILE).expect("the default file is valid");
+        let rules = parse(DEFAULT_FILE).expect("the default file is valid");
         let host = |address: &str| Origin::Host {
             address: address.parse().expect("an address"),
             port: 1,
@@ -350,10 +349,9 @@ mod tests {
 
     #[test]
     fn names_networks_and_errors() {
-        let rules = HbaRules::parse(
-            "hostssl all bob 10.0.0.0/8 reject\nhost sameuser all 10.0.0.0 255.0.0.0 trust # c\n",
-        )
-        .expect("valid");
+        let rules =
+            parse("hostssl all bob 10.0.0.0/8 reject\nhost sameuser all 10.0.0.0 255.0.0.0 trust # c\n")
+                .expect("valid");
         let host = |tls| Origin::Host {
             address: "10.200.0.1".parse().expect("an address"),
             port: 1,
@@ -364,7 +362,7 @@ mod tests {
         assert_eq!(rules.method(host(false), "bob", "bob"), Some(Method::Trust));
         assert_eq!(rules.method(host(false), "bob", "other"), None);
         assert_eq!(rules.method(Origin::Local, "bob", "bob"), None);
-        let error = |text: &str| HbaRules::parse(text).expect_err(text);
+        let error = |text: &str| parse(text).expect_err(text);
         assert_eq!(
             error("\nhost all all all ldap"),
             "line 2: authentication method \"ldap\" is not supported yet"
@@ -381,7 +379,7 @@ mod tests {
     fn lines_are_described() {
         let text = "# nothing\nlocal all all trust\nhost a,b c 10.0.0.0/9 reject\nhost all all all ldap\n\
                     hostssl all all ::1/128 scram-sha-256\n";
-        let shown: Vec<String> = HbaRules::describe(text)
+        let shown: Vec<String> = HbaRules::describe(text, Path::new("."))
             .into_iter()
             .map(|line| match line {
                 Ok(rule) => format!(

@@ -53,7 +53,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Site {
     async fn open(&self, socket: OwnedFd, ends: Ends) -> io::Result<(Visitor, Box<dyn Stream>)> {
-        let ((socket, origin), rules) = (register(socket, Some(ends))?, self.door.rules());
+        let ((socket, Visitor { origin, .. }), rules) = (register(socket, Some(ends))?, self.door.rules());
         let mut stream = BufReader::new(socket);
         let (Some(&TLS_HANDSHAKE), Some(tls)) = (stream.fill_buf().await?.first(), &rules.tls) else {
             return Ok((Visitor::plain(origin), Box::new(stream)));

@@ -6,6 +6,7 @@ use crate::door::Door;
 use crate::entry::serve;
 use crate::handover::{Handover, Luggage};
 use crate::hba::Origin;
+use crate::proof::Visitor;
 use crate::socket::Socket;
 use crate::workers::{Spawner, Workers};
 use redoubt_session::{Instance, Session};
@@ -145,10 +146,10 @@ impl Host {
         }
         let _context = self.spawner.enter();
         match accepted.and_then(|socket| register(socket, carried)) {
-            Ok((socket, origin)) => {
+            Ok((socket, visitor)) => {
                 let lookout = socket.lookout();
                 self.spawner.spawn(
-                    serve(socket, origin, self.instance.clone(), self.door.clone(), self.handover.ticket()),
+                    serve(socket, visitor, self.instance.clone(), self.door.clone(), self.handover.ticket()),
                     lookout,
                 );
             }
@@ -169,7 +170,7 @@ pub fn ends_of(socket: &OwnedFd) -> io::Result<Option<Ends>> {
 }
 
 /// Gives a socket to the current reactor.
-pub(crate) fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Origin)> {
+pub(crate) fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Visitor)> {
     let (own, socket) = (ends_of(&accepted)?, socket2::Socket::from(accepted));
     let origin = own.or(carried).map_or(Origin::Local, |(client, server)| Origin::Host {
         address: client.ip(),
@@ -178,11 +179,17 @@ pub(crate) fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(
         accepted_on: Some(server),
     });
     socket.set_nonblocking(true)?;
+    let mut visitor = Visitor::plain(origin);
     if own.is_none() {
-        return Ok((Socket::new(UnixStream::from_std(socket.into())?), origin));
+        let stream = UnixStream::from_std(socket.into())?;
+        // An unnamed socket carries a client of another machine. Its peer is our own router.
+        if !stream.local_addr()?.is_unnamed() {
+            visitor.peer_uid = stream.peer_cred().ok().map(|peer| peer.uid());
+        }
+        return Ok((Socket::new(stream), visitor));
     }
     socket.set_tcp_nodelay(true)?;
-    Ok((Socket::new(TcpStream::from_std(socket.into())?), origin))
+    Ok((Socket::new(TcpStream::from_std(socket.into())?), visitor))
 }
 
 async fn accept_tcp(listener: TcpListener, host: Host) {

@@ -1,8 +1,8 @@
 //! The rules applied to one client, whichever protocol it speaks.
 
-use crate::certificate::{Name, names};
+use crate::certificate::{Name, names, serial};
 use crate::door::Rules;
-use crate::hba::{CertificateRule, Method, Origin};
+use crate::hba::{CertificateRule, Method, Origin, Request};
 use crate::tls::version_and_cipher;
 use crate::token;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -18,6 +18,8 @@ pub struct Visitor {
     pub origin: Origin,
     encryption: Option<EncryptionFacts>,
     subject: Option<Name>,
+    /// The user id behind a Unix-domain socket.
+    pub(crate) peer_uid: Option<u32>,
 }
 
 /// How a client without PostgreSQL's protocol shows who it is.
@@ -42,7 +44,7 @@ pub struct Credential {
 impl Visitor {
     /// One without TLS.
     pub fn plain(origin: Origin) -> Visitor {
-        Visitor { origin, encryption: None, subject: None }
+        Visitor { origin, encryption: None, subject: None, peer_uid: None }
     }
 
     /// One that has finished the handshake.
@@ -51,11 +53,13 @@ impl Visitor {
             *tls = true;
         }
         let (version, cipher) = version_and_cipher(stream);
-        let names = stream.get_ref().1.peer_certificates().and_then(|chain| names(chain.first()?));
+        let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        let (names, serial) = (shown.and_then(names), shown.and_then(serial));
         let certificate = names.as_ref().map(|names| names.each_ref().map(Name::with_slashes));
         Visitor {
             origin,
-            encryption: Some(EncryptionFacts { version, cipher, certificate }),
+            encryption: Some(EncryptionFacts { version, cipher, certificate, serial }),
+            peer_uid: None,
             subject: names.map(|[subject, _]| subject),
         }
     }
@@ -81,21 +85,49 @@ impl Visitor {
 
 impl Rules {
     /// Applies `pg_hba.conf`, checks the certificate, and says what is left to prove.
-    pub(crate) fn admit(&self, visitor: &Visitor, user: &str, database: &str) -> PgResult<Method> {
+    pub(crate) fn admit(
+        &self,
+        instance: &Instance,
+        visitor: &Visitor,
+        user: &str,
+        database: &str,
+    ) -> PgResult<Method> {
         let host = visitor.origin.peer().map_or("[local]".into(), |(address, _)| address.to_string());
         let encryption = if visitor.is_encrypted() { "SSL encryption" } else { "no encryption" };
         let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
-        match self.hba.demands(visitor.origin, user, database) {
+        let is_member_of = &|role: &str| instance.is_member_of(user, role);
+        match self.hba.demands(&Request { origin: visitor.origin, user, database, is_member_of })? {
             None => Err(invalid(format!("no pg_hba.conf entry for {whom}"))),
             Some((Method::Reject, _)) => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
             Some((Method::Token, _)) if !visitor.origin.is_private() => {
                 Err(invalid(format!("token authentication requires SSL for {whom}")))
             }
+            Some((Method::Peer, rule)) => self.check_peer(visitor, rule, user).map(|()| Method::Peer),
             Some((method, rule)) if rule.is_required => {
                 self.check_certificate(visitor, rule, user).map(|()| method)
             }
             Some((method, _)) => Ok(method),
         }
+    }
+
+    fn stands_for(&self, rule: &CertificateRule, name: &str, user: &str) -> bool {
+        rule.map.as_ref().map_or(name == user, |map| self.ident.allows(map, name, user))
+    }
+
+    fn check_peer(&self, visitor: &Visitor, rule: &CertificateRule, user: &str) -> PgResult<()> {
+        let account =
+            visitor.peer_uid.and_then(|uid| redoubt_session::blocking(|| uzers::get_user_by_uid(uid)));
+        let name = account.as_ref().and_then(|account| account.name().to_str());
+        if name.is_some_and(|name| self.stands_for(rule, name, user)) {
+            return Ok(());
+        }
+        tracing::warn!(
+            user,
+            name,
+            map = rule.map,
+            "the socket's user is unknown or does not stand for the role"
+        );
+        Err(invalid(format!("Peer authentication failed for user \"{user}\"")))
     }
 
     fn check_certificate(&self, visitor: &Visitor, rule: &CertificateRule, user: &str) -> PgResult<()> {
@@ -104,9 +136,7 @@ impl Rules {
             .as_ref()
             .ok_or_else(|| invalid("connection requires a valid client certificate".into()))?;
         let name = if rule.by_subject { Some(subject.with_commas()) } else { subject.common_name() };
-        let fits =
-            |name: &String| rule.map.as_ref().map_or(name == user, |map| self.ident.allows(map, name, user));
-        if !rule.names_role || name.as_ref().is_some_and(fits) {
+        if !rule.names_role || name.as_ref().is_some_and(|name| self.stands_for(rule, name, user)) {
             return Ok(());
         }
         tracing::warn!(user, name, map = rule.map, "the certificate's name does not stand for the role");
@@ -121,9 +151,8 @@ impl Rules {
         user: &str,
         proof: Proof<'_>,
     ) -> PgResult<Credential> {
-        let needs_secret = |method| !matches!(method, Method::Trust | Method::Cert);
         let method = match proof {
-            Proof::Passed(passed) if passed.method == method || !needs_secret(method) => passed.method,
+            Proof::Passed(passed) if passed.method == method || !method.needs_secret() => passed.method,
             Proof::Passed(_) => {
                 return Err(invalid(
                     "pg_hba.conf asks for another authentication method than that of the login".into(),
@@ -134,7 +163,7 @@ impl Rules {
         let found = instance.login_secret(user)?;
         let token_secret = if method == Method::Token { self.look_up_token_secret() } else { None };
         let secret = match method {
-            Method::Trust | Method::Cert => &[][..],
+            _ if !method.needs_secret() => &[][..],
             Method::Token => token_secret.as_deref().unwrap_or_default().as_bytes(),
             _ => found.md5.as_ref().map_or(&found.verifier.stored_key[..], String::as_bytes),
         };
@@ -151,7 +180,7 @@ impl Rules {
                     "the role or its credentials have changed since the login",
                 ));
             }
-            Proof::Passed(_) | Proof::Password(_) if !needs_secret(method) => return Ok(credential),
+            Proof::Passed(_) | Proof::Password(_) if !method.needs_secret() => return Ok(credential),
             Proof::Passed(_) | Proof::Signature => {}
             Proof::Password(given) if method == Method::Token => {
                 token::check(token_secret.as_deref(), user, given)
@@ -173,7 +202,7 @@ impl Rules {
 
 fn check_password(found: &LoginSecret, method: Method, user: &str, password: &str) -> PgResult<()> {
     let is_accepted = found.verifier.accepts(password, token::is_same);
-    let fits = match found.md5.as_ref().filter(|_| method == Method::Md5) {
+    let fits = match found.md5.as_ref().filter(|_| matches!(method, Method::Md5 | Method::Password)) {
         Some(hash) => {
             token::is_same(format!("md5{hash}").as_bytes(), scram::md5(password, user.as_bytes()).as_bytes())
         }

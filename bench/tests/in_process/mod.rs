@@ -59,7 +59,7 @@ impl InProcess {
             volume.wait_durable_blocking(engine.txns().last_commit()).expect("durable catalogs");
         }
         engine.sweep_storage().expect("storage is freed");
-        let hba = HbaRules::parse(DEFAULT_HBA_FILE).expect("the default rules are valid");
+        let hba = HbaRules::parse(DEFAULT_HBA_FILE, ".".as_ref()).expect("the default rules are valid");
         let door = Door::new(Rules { hba, ..Rules::default() }, 10);
         let instance = Instance::new(engine, Catalog::new(), settings, Box::new(End(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));

@@ -26,8 +26,10 @@ fn start(name: &str, rules: &str, arguments: &[&str]) -> Server {
 /// psql as a user with a password; what it prints, or its error.
 fn log_in(server: &Server, user: &str, password: &str, more: &str, sql: &str) -> Result<String, String> {
     let mut command = Command::new("psql");
-    let place =
-        format!("host=localhost hostaddr=127.0.0.1 port={} dbname=postgres user={user} {more}", server.port);
+    let place = format!(
+        "host=localhost hostaddr=127.0.0.1 port={} dbname=postgres user='{user}' {more}",
+        server.port
+    );
     command.args(["-X", "-w", "-At", "-c", sql, &place]).env("PGPASSWORD", password);
     let output = command.env("PGCONNECT_TIMEOUT", "10").output().expect("psql is installed");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();
@@ -309,4 +311,67 @@ fn tls_records_fit_into_one_read_of_libpq() {
         assert!(length <= 8192 + OVERHEAD_BYTES, "a record of {length} bytes");
         records = &rest[length..];
     }
+}
+
+#[test]
+fn every_form_of_a_rule_is_obeyed() {
+    let server = start("forms", RULES, &[]);
+    let users = [
+        "here",
+        "near",
+        "named",
+        "elsewhere",
+        "member",
+        "listed",
+        "a #b",
+        "clear",
+        "same",
+        "physical",
+        "gss",
+    ];
+    server.psql(&users.map(|user| format!("CREATE ROLE \"{user}\" LOGIN PASSWORD 'pw';")).concat());
+    server.psql(
+        "CREATE ROLE team ROLE member; CREATE ROLE staff ROLE team; GRANT postgres TO same; CREATE ROLE boss SUPERUSER LOGIN",
+    );
+    let dir = server.kill();
+    let rules = r#"host all postgres all trust
+        host all here samehost trust
+        host all near samenet trust # no continuation \
+        hostnogssenc all named LOCALHOST trust
+        host all elsewhere .invalid trust
+        host all +staff all trust
+        host template1, postgres @users,"a #b" \
+            127.0.0.0 255.0.0.0 trust
+        host all clear all password
+        host samerole all all trust
+        host replication physical all trust
+        hostgssenc all gss all trust
+        local all all peer map=anybody"#;
+    for (name, text) in [
+        ("pg_hba.conf", rules),
+        ("users", "x # y\n@more"),
+        ("more", "z, listed"),
+        ("pg_ident.conf", "anybody /. here"),
+    ] {
+        fs::write(dir.join(name), text).expect("the file can be written");
+    }
+    let server = Server::start(&dir);
+    let is_refused = |user: &&str| log_in(&server, user, "pw", "", "SELECT").is_err();
+    assert_eq!(
+        Vec::from_iter(users.into_iter().chain(["boss"]).filter(is_refused)),
+        ["elsewhere", "physical", "gss", "boss"]
+    );
+    assert!(log_in(&server, "clear", "wrong", "", "SELECT").is_err());
+    let socket = format!(
+        "hostaddr='' host={}",
+        server.psql("SELECT split_part(current_setting('unix_socket_directories'), ',', 1)")
+    );
+    assert_eq!(log_in(&server, "here", "", &socket, "SELECT inet_client_addr() IS NULL"), Ok("t".into()));
+    assert_eq!(
+        log_in(&server, "near", "", &socket, "SELECT"),
+        Err("Peer authentication failed for user \"near\"".into())
+    );
+    let shown =
+        server.psql("SELECT database, user_name, netmask FROM pg_hba_file_rules WHERE line_number = 7");
+    assert_eq!(shown, r#"{template1,postgres}|{x,z,listed,"a #b"}|255.0.0.0"#);
 }

@@ -215,6 +215,17 @@ impl Instance {
         })
     }
 
+    /// Whether a user is a role or a member of it, for `pg_hba.conf`. Being a superuser does not count.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn is_member_of(&self, user: &str, role: &str) -> PgResult<bool> {
+        read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.role_by_name(role)?) {
+            (Some(user), Some(role)) => Ok(catalog.roles_of(user.oid, false)?.contains(&role.oid)),
+            _ => Ok(false),
+        })
+    }
+
     fn mock_verifier(&self, user: &str) -> Verifier {
         let salt = redoubt_commands::scram::hmac(&self.mock_key, &[user.as_bytes()])
             [..redoubt_commands::scram::SALT_BYTES]

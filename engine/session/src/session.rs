@@ -44,6 +44,8 @@ pub struct EncryptionFacts {
     pub cipher: String,
     /// The subject and the issuer of the client's certificate, if it has shown one.
     pub certificate: Option<[String; 2]>,
+    /// Its serial number, most significant byte first.
+    pub serial: Option<Vec<u8>>,
 }
 
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:

@@ -91,7 +91,10 @@ impl SharedFile {
     /// Settings can only be judged together, so the caller says whether they load.
     pub(super) fn is_valid(&self, settings_load: bool) -> bool {
         match self.name {
-            HBA_FILE => self.text.as_deref().is_some_and(|text| HbaRules::parse(text).is_ok()),
+            HBA_FILE => self
+                .text
+                .as_deref()
+                .is_some_and(|text| HbaRules::parse(text, &self.path.with_file_name("")).is_ok()),
             IDENT_FILE => self.text.as_deref().is_none_or(|text| IdentMaps::parse(text).is_ok()),
             _ => settings_load,
         }
