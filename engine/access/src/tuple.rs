@@ -197,6 +197,7 @@ pub fn deform(tuple: TupleRef<'_>, desc: &TupleDesc, upto: usize, out: &mut Vec<
             values.skip()?;
         } else {
             values.read_into(value)?;
+            attr.convert_stored(value)?;
         }
     }
     Ok(())
@@ -218,7 +219,10 @@ pub fn deform_needed(
     for (number, (attr, &needed)) in desc.attrs.iter().zip(needed).enumerate() {
         let is_stored = number < stored;
         out.push(if needed && !attr.dropped {
-            if is_stored { values.read()? } else { attr.missing.clone().unwrap_or(Datum::Null) }
+            let mut value =
+                if is_stored { values.read()? } else { attr.missing.clone().unwrap_or(Datum::Null) };
+            attr.convert_stored(&mut value)?;
+            value
         } else {
             if is_stored {
                 values.skip()?;

@@ -50,6 +50,12 @@ pub enum Count {
     SessionsAbandoned,
     /// Sessions that another fatal error has ended.
     SessionsFatal,
+    /// Sessions of a reader that were ended for a lock that the writer's commits need.
+    LockConflicts,
+    /// Those that were ended because their snapshot was too old.
+    SnapshotConflicts,
+    /// Time waiting for blocks from storage or the file cache.
+    BlockReadUs,
     /// Time in statements.
     ActiveUs,
     /// Time between the statements of a transaction.

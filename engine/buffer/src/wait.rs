@@ -60,7 +60,12 @@ impl Wait {
     pub fn during<R>(self, wait: impl FnOnce() -> R) -> R {
         let sign = CURRENT.with_borrow(Clone::clone);
         let _shown = sign.as_ref().map(|sign| sign.show(self));
-        wait()
+        let began = matches!(self, Wait::PageFetch | Wait::DataFileRead).then(std::time::Instant::now);
+        let result = wait();
+        if let Some(began) = began {
+            crate::Count::BlockReadUs.note(began.elapsed().as_micros() as u64);
+        }
+        result
     }
 
     /// The same around [`blocking`](crate::blocking).

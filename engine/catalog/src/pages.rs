@@ -100,16 +100,23 @@ impl<'a> PageStore<'a> {
         open_catalog(self.engine, self.session.database(), catalog)
     }
 
-    /// Notes what the change of these rows makes void, and lets the next call see it.
-    fn changed(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
+    /// Makes the cached answers about a changed row void: for this transaction now, for others at its commit.
+    ///
+    /// # Errors
+    /// `XX000` when the row is not one of the catalog's.
+    pub fn invalidate(&self, catalog: &SystemCatalog, row: &[Datum]) -> PgResult<()> {
         // Nobody keeps the bytes of large objects, so readers have nothing to forget.
         if catalog.oid != class::LARGE_OBJECT {
             self.txn.note_catalog_change()?;
         }
+        self.session.note_change(keys_of_row(catalog.oid, row)?);
+        Ok(())
+    }
+
+    /// Notes what the change of these rows makes void, and lets the next call see it.
+    fn changed(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
+        rows.iter().try_for_each(|row| self.invalidate(catalog, row))?;
         self.txn.advance_command()?;
-        for row in rows {
-            self.session.note_change(keys_of_row(catalog.oid, row)?);
-        }
         if let [_, new] = rows {
             self.note_written(catalog, new, false);
         }

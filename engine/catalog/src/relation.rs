@@ -10,7 +10,8 @@ use crate::system::attribute;
 use redoubt_access::{AccessMethod, Engine, TableId};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, TupleDesc};
+use redoubt_functions::extension::{self, Code};
+use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, ReadAs, TupleDesc, types};
 use std::sync::Arc;
 
 /// A table, view, sequence, composite type or the like (`pg_class` and what hangs on it).
@@ -79,6 +80,12 @@ pub fn has_storage(kind: char) -> bool {
 }
 
 impl Relation {
+    /// Whether it came with the database, as the system catalogs do.
+    #[inline]
+    pub fn is_built_in(&self) -> bool {
+        self.oid < crate::memory::FIRST_NORMAL_OID
+    }
+
     /// Reads a relation, if there is one.
     pub(crate) fn load(store: &dyn Store, database: Oid, oid: Oid) -> PgResult<Option<Relation>> {
         let key = [Datum::Oid(oid)];
@@ -99,7 +106,7 @@ impl Relation {
             database: if class.relisshared { 0 } else { database },
             node: node_of(&class, database),
             persistence: class.relpersistence,
-            desc: TupleDesc::new(attributes.iter().map(descriptor_of).collect::<Vec<Attribute>>()),
+            desc: table_descriptor(store, database, &attributes)?,
             column_storage: attributes.iter().map(|row| (row.attstorage, row.attcompression)).collect(),
             attributes,
             primary_key: indexes.iter().find(|row| row.indisprimary).map(|row| row.indexrelid),
@@ -216,6 +223,39 @@ fn load_attributes(store: &dyn Store, class: &PgClass) -> PgResult<Vec<PgAttribu
         )));
     }
     Ok(rows)
+}
+
+fn table_descriptor(store: &dyn Store, database: Oid, attributes: &[PgAttribute]) -> PgResult<TupleDesc> {
+    let column = |row: &PgAttribute| {
+        Ok(Attribute { read_as: read_as(store, database, row.atttypid)?, ..descriptor_of(row) })
+    };
+    attributes.iter().map(column).collect::<PgResult<Vec<_>>>().map(TupleDesc::new)
+}
+
+/// It reads only what never changes of a type and a database, so no cached answer depends on their rows.
+fn read_as(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<ReadAs>> {
+    match type_oid {
+        types::TIMESTAMP => return Ok(Some(ReadAs::Timestamp)),
+        types::TIMESTAMPTZ => return Ok(Some(ReadAs::TimestampTz)),
+        _ if type_oid == 0 || redoubt_functions::builtin_type(type_oid).is_some() => return Ok(None),
+        _ => {}
+    }
+    let input = match probe_one::<PgType>(store, index::TYPE_OID, &[Datum::Oid(type_oid)])? {
+        Some(row) if row.typtype == 'd' => return read_as(store, database, row.typbasetype),
+        Some(row) if row.typtype == 'b' => {
+            probe_one::<PgProc>(store, index::PROC_OID, &[Datum::Oid(row.typinput)])?
+        }
+        _ => None,
+    };
+    match input.as_ref().map(|input| (&*input.prosrc, extension::code(&input.prosrc))) {
+        Some(("timestamp_in", _)) => Ok(Some(ReadAs::Timestamp)),
+        Some(("timestamptz_in", _)) => Ok(Some(ReadAs::TimestampTz)),
+        Some((_, Some(Code::Input(_, code)))) if code.name == "citext" => {
+            let row = probe_one::<PgDatabase>(store, index::DATABASE_OID, &[Datum::Oid(database)])?;
+            row.map(|row| Ok(ReadAs::Citext(row.collation()?.letters))).transpose()
+        }
+        _ => Ok(None),
+    }
 }
 
 /// The column, with the value that rows older than it show.

@@ -336,7 +336,9 @@ SELECT current_database()::sql_identifier, kn.nspname::sql_identifier, k.conname
        CASE k.confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL' WHEN 'd' THEN 'SET DEFAULT'
             WHEN 'r' THEN 'RESTRICT' WHEN 'a' THEN 'NO ACTION' END::character_data
 FROM pg_constraint k JOIN pg_namespace kn ON kn.oid = k.connamespace JOIN pg_class c ON c.oid = k.conrelid
-     LEFT JOIN pg_constraint u ON u.conrelid = k.confrelid AND u.conindid = k.conindid AND u.contype IN ('p', 'u')
+     -- As in PostgreSQL, a partition's foreign key has a second row without a unique constraint.
+     LEFT JOIN pg_depend d ON d.classid = 2606 AND d.objid = k.oid AND d.refclassid = 1259 AND d.refobjsubid = 0
+     LEFT JOIN pg_constraint u ON u.conrelid = k.confrelid AND u.conindid = d.refobjid AND u.contype IN ('p', 'u')
      LEFT JOIN pg_namespace un ON un.oid = u.connamespace
 WHERE k.contype = 'f'
       AND (pg_has_role(c.relowner, 'USAGE')

@@ -53,6 +53,7 @@ mod index_postings;
 mod inheritance;
 mod inherited_columns;
 mod inherited_constraints;
+mod kept_values;
 mod key_constraint;
 mod library;
 mod like;

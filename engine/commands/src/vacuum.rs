@@ -74,8 +74,8 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
     for target in &targets {
         if statement.is_vacuum {
             steps.tx().ensure_transaction()?;
-            // Catalogs that nobody has named are vacuumed where they are.
-            let stays = target.relid < FIRST_NORMAL_OID && statement.relations.is_empty();
+            // The storage of catalogs is found by number, before there is a catalog to look into.
+            let stays = target.relid < FIRST_NORMAL_OID;
             let is_done = match options.full && !stays {
                 true => vacuum_full(steps.tx(), target, options)?,
                 false => vacuum_table(steps.tx(), target, options)?,

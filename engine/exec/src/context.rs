@@ -55,7 +55,7 @@ pub trait Relations {
     /// Notes changed rows for the statistics.
     fn count_changes(&self, relid: Oid, changes: crate::Changes);
 
-    /// Hands a changed row to logical replication.
+    /// Hands a changed row to logical replication, or a catalog's to the caches.
     ///
     /// # Errors
     /// Those of reading the catalogs and of writing pages.

@@ -90,6 +90,7 @@ pub(crate) fn deform_into(
         } else if wanted < stored {
             next = wanted + 1;
             values.read_into(value)?;
+            attr.convert_stored(value)?;
         } else {
             *value = attr.missing.clone().unwrap_or(Datum::Null);
         }

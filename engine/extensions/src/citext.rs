@@ -119,8 +119,7 @@ fn define_string_functions(x: &mut Definition) {
 
 fn citext(text: &str, env: &dyn Env) -> PgResult<Datum> {
     let letters = if text.is_ascii() { Letters::Ascii } else { Letters::of_database(env) };
-    let key = letters.lower_text(text);
-    Datum::extension(key.as_bytes(), if key == text { &[] } else { text.as_bytes() })
+    Datum::citext(text, letters)
 }
 
 fn written(value: &Datum) -> PgResult<&str> {

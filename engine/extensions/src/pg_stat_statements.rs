@@ -84,8 +84,8 @@ pub struct StatementRun {
     pub planning_ms: Option<f64>,
     /// Rows returned or changed.
     pub rows: i64,
-    /// Blocks hit and read, temporary blocks read and written, records and bytes of redo.
-    pub used: [u64; 6],
+    /// Blocks hit and read, temporary blocks read and written, records and bytes of redo, microseconds of reading.
+    pub used: [u64; 7],
     /// False if the client has more rows to fetch.
     pub is_complete: bool,
     /// False in a routine.
@@ -113,7 +113,7 @@ struct Entry {
     query: Arc<str>,
     plans: Times,
     calls: Times,
-    used: [i64; 6],
+    used: [i64; 7],
     rows: i64,
     /// Time of fetches whose statement has not ended yet.
     pending_ms: f64,
@@ -235,6 +235,7 @@ impl Entry {
             "shared_blks_read" => Datum::Int8(self.used[1]),
             "temp_blks_read" => Datum::Int8(self.used[2]),
             "temp_blks_written" => Datum::Int8(self.used[3]),
+            "blk_read_time" => Datum::Float8(self.used[6] as f64 / 1000.0),
             "wal_records" => Datum::Int8(self.used[4]),
             "wal_bytes" => Datum::numeric(self.used[5].into()),
             name if name.ends_with("_plan_time") => Datum::Float8(self.plans.figure_ms(name)),

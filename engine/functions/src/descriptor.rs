@@ -1,6 +1,7 @@
 //! The shape of rows: attributes and tuple descriptors.
 
-use crate::{Datum, Oid};
+use crate::{Datum, Oid, ReadAs};
+use redoubt_error::PgResult;
 use std::sync::Arc;
 
 /// One column of a relation, composite type or result (`pg_attribute`).
@@ -26,6 +27,8 @@ pub struct Attribute {
     pub generated: u8,
     /// The value that rows older than the column's addition show.
     pub missing: Option<Datum>,
+    /// Set for a table's column whose older rows may hold another type.
+    pub read_as: Option<ReadAs>,
 }
 
 impl Attribute {
@@ -42,7 +45,17 @@ impl Attribute {
             identity: 0,
             generated: 0,
             missing: None,
+            read_as: None,
         }
+    }
+
+    /// Gives a value that was read from a row the column's present type.
+    ///
+    /// # Errors
+    /// As [`ReadAs::convert`].
+    #[inline]
+    pub fn convert_stored(&self, value: &mut Datum) -> PgResult<()> {
+        self.read_as.map_or(Ok(()), |read_as| read_as.convert(value))
     }
 
     /// The same column with a type modifier.

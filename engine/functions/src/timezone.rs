@@ -261,7 +261,7 @@ impl Zone {
     }
 
     /// The offset when it has always been the same.
-    pub(crate) fn constant_offset_s(&self) -> Option<i32> {
+    pub fn constant_offset_s(&self) -> Option<i32> {
         let first = self.kinds[self.first_kind].offset_s;
         self.kinds.iter().all(|kind| kind.offset_s == first).then_some(first)
     }

@@ -166,7 +166,11 @@ impl Session {
             code::ADMIN_SHUTDOWN => Count::SessionsKilled,
             _ => Count::SessionsFatal,
         };
-        self.lifeline().attend(|| count.note(1));
+        self.lifeline().attend(|| {
+            count.note(1);
+            Count::LockConflicts.note((error.code() == code::T_R_SERIALIZATION_FAILURE).into());
+            Count::SnapshotConflicts.note((error.code() == code::SNAPSHOT_TOO_OLD).into());
+        });
     }
 
     /// It ends, and so does its transaction.

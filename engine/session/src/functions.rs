@@ -31,6 +31,7 @@ mod replication;
 mod routines;
 mod row_places;
 mod server;
+mod server_files;
 mod sizes;
 mod statistics;
 mod text_search;
@@ -120,6 +121,7 @@ static FAMILIES: &[Family] = &[
     routines::BUILTINS,
     row_places::BUILTINS,
     server::BUILTINS,
+    server_files::BUILTINS,
     sizes::BUILTINS,
     statistics::BUILTINS,
     statistics::COUNTERS,
@@ -149,6 +151,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     privileges::SETS,
     replication::SETS,
     server::SETS,
+    server_files::SETS,
     statistics::SETS,
     text_search::SETS,
     type_facts::SETS,

@@ -2,6 +2,7 @@
 
 mod decoding;
 pub(crate) mod functions;
+mod lag;
 mod pgoutput;
 mod sender;
 mod test_decoding;

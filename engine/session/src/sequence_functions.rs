@@ -150,10 +150,9 @@ fn parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 }
 
 fn open(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
-    let relation = env
-        .catalog
-        .relation_by_oid(oid)?
-        .ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))?;
+    let relation = env.catalog.relation_by_oid(oid)?.ok_or_else(|| {
+        PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
+    })?;
     if relation.kind != 'S' {
         let message = format!("\"{}\" is not a sequence", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));

@@ -116,7 +116,15 @@ impl Session {
         let Some(statistics) = &self.instance.statement_statistics else { return };
         let used = redoubt_exec::shown_usage(spent.used);
         let run = StatementRun {
-            used: [used.hit, used.read, used.temp_read, used.temp_written, used.wal_records, used.wal_bytes],
+            used: [
+                used.hit,
+                used.read,
+                used.temp_read,
+                used.temp_written,
+                used.wal_records,
+                used.wal_bytes,
+                spent.used[redoubt_buffer::Count::BlockReadUs],
+            ],
             user: self.facts.user_oid(),
             database: self.facts.database,
             time_ms: spent.time.as_secs_f64() * 1000.0,

@@ -5,6 +5,7 @@ pub mod analyzed;
 mod backslashes;
 pub mod block;
 pub mod captured;
+mod catalog_edits;
 pub mod changes;
 pub mod client;
 mod current_role;

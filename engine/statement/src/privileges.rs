@@ -55,6 +55,7 @@ impl Transaction<'_> {
                 && let Some(relation) = scope.catalog().relation_by_oid(permission.relid)?
                 && relation.namespace == PG_CATALOG
                 && relation.kind != 'v'
+                && !crate::catalog_edits::is_allowed(&relation, permission)
             {
                 return Err(denied(format!("permission denied: \"{}\" is a system catalog", relation.name)));
             }

@@ -239,11 +239,7 @@ impl<'s> Transaction<'s> {
         for other in plan.others() {
             any_new |= self.lock_tables(scope, other)?;
         }
-        let mut views = plan
-            .permissions
-            .iter()
-            .filter(|used| used.relkind == 'v' && used.relid >= FIRST_NORMAL_OID)
-            .peekable();
+        let mut views = plan.permissions.iter().filter(|used| used.relkind == 'v').peekable();
         for (at, range) in plan.ranges.iter().enumerate() {
             // A view comes before its tables, or this would deadlock with whoever drops it in order to alter them.
             while let Some(view) = views.next_if(|view| view.range <= at) {

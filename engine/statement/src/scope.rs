@@ -393,7 +393,10 @@ impl Relations for StatementScope<'_> {
     }
 
     fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
-        self.log_row(relid, old, new)
+        match redoubt_catalog::system_catalog(relid) {
+            Some(catalog) => self.catalog_row_changed(catalog, old, new),
+            None => self.log_row(relid, old, new),
+        }
     }
 
     fn open(&self, relid: Oid) -> PgResult<OpenTable> {

@@ -95,6 +95,13 @@ impl TxnManager {
     }
 }
 
+impl crate::Txn {
+    /// Has readers take an ACCESS EXCLUSIVE lock before they show this transaction's commit, without taking it here.
+    pub fn lock_on_readers(&self, tag: LockTag) {
+        self.backend().effects.lock().locks.push(tag);
+    }
+}
+
 /// Locks that are released when snapshots see the commits that they stand for.
 pub struct ReplayLocks {
     txns: TxnManager,

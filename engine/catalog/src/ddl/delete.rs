@@ -58,6 +58,7 @@ struct Search<'s> {
     /// Objects on the way from an original one to the current one.
     stack: Vec<(ObjectAddress, Reached)>,
     originals: &'s [ObjectAddress],
+    locks: bool,
 }
 
 impl Ddl<'_> {
@@ -78,6 +79,32 @@ impl Ddl<'_> {
         self.drop_set(&[object], behavior, Some(object), &FxHashSet::default())
     }
 
+    /// Fails as [`Ddl::drop_unlocked`] would.
+    ///
+    /// # Errors
+    /// As for [`Ddl::drop_objects`].
+    pub fn check_droppable(&self, object: ObjectAddress) -> PgResult<()> {
+        self.search_unlocked(&[object]).map(drop)
+    }
+
+    /// Drops a part of a table without taking locks. The caller keeps the part's users, and other DDL, away.
+    ///
+    /// # Errors
+    /// As for [`Ddl::drop_objects`].
+    pub fn drop_unlocked(&self, object: ObjectAddress) -> PgResult<()> {
+        let originals = [object];
+        let search = self.search_unlocked(&originals)?;
+        self.note_dropped(&search, &search.targets.iter().map(|target| target.object).collect())?;
+        search.targets.iter().try_for_each(|target| self.drop_one(target.object))
+    }
+
+    fn search_unlocked<'s>(&self, originals: &'s [ObjectAddress; 1]) -> PgResult<Search<'s>> {
+        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals, locks: false };
+        self.collect(originals[0], Reached { original: true, ..Reached::default() }, None, &mut search)?;
+        self.report(&search, Behavior::Restrict, originals, &mut Dropped::default())?;
+        Ok(search)
+    }
+
     /// Finds, locks and drops the set, but for `kept`. Whoever had one of the locks before may have changed it, so it is
     /// looked for again until all of it was `locked` before the catalogs were read.
     fn drop_set(
@@ -87,7 +114,7 @@ impl Ddl<'_> {
         kept: Option<ObjectAddress>,
         locked: &FxHashSet<ObjectAddress>,
     ) -> PgResult<Dropped> {
-        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: objects };
+        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: objects, locks: true };
         for object in objects {
             self.store.lock_for_drop(*object)?;
             if locked.is_empty() || object_row(self.store, *object)?.is_some() {
@@ -161,12 +188,16 @@ impl Ddl<'_> {
         if let Some(owner) = self.owner_to_drop_instead(object, because_of, search)? {
             // The whole is dropped; this part, and why it was reached, follow from it.
             let through = Reached { original: false, ..reached };
-            self.store.lock_for_drop(owner)?;
+            if search.locks {
+                self.store.lock_for_drop(owner)?;
+            }
             return self.collect(owner, through, because_of, search);
         }
         search.stack.push((object, reached));
         for (dependent, silently) in self.direct_dependents(object)? {
-            self.store.lock_for_drop(dependent)?;
+            if search.locks {
+                self.store.lock_for_drop(dependent)?;
+            }
             let how = Reached { silently, ..Reached::default() };
             self.collect(dependent, how, Some(object), search)?;
         }

@@ -60,7 +60,8 @@ pub(crate) fn lock_of(command: &C) -> LockMode {
         {
             LockMode::AccessExclusive
         }
-        C::SetStatistics { .. }
+        C::AttachPartition { .. }
+        | C::SetStatistics { .. }
         | C::SetOptions(_)
         | C::ResetOptions(_)
         | C::ValidateConstraint { .. }

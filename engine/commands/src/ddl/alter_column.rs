@@ -255,6 +255,7 @@ fn default_of_new(
         identity: 0,
         generated: 0,
         missing: None,
+        read_as: None,
     };
     with_analysis(scope, |context| match raw {
         Some(raw) => analyze_default(raw, &attribute, context).map(Some),

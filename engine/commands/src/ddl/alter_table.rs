@@ -11,7 +11,7 @@ use super::attach_partition::{attach_partition, detach_partition};
 use super::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
 use super::foreign_key::alter_constraint;
 use super::identity::{add_identity, drop_identity, set_identity};
-use super::inheritance::{add_parent, locked_tree, remove_parent};
+use super::inheritance::{add_parent, locked_tree, remove_parent, tree_locked_in};
 use super::inherited_columns::add_column_to_tree;
 use super::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
 use super::move_object::change_owner;
@@ -138,9 +138,9 @@ fn alter_one(
         C::DropExpression { name, if_exists } => {
             in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
         }
-        C::SetStatistics { name, number, target } => {
-            in_tree(tx, oid, only, |oid| set_statistics_target(tx, oid, name.as_ref(), *number, *target))
-        }
+        C::SetStatistics { name, number, target } => tree_locked_in(tx, oid, only, lock_of(command))?
+            .into_iter()
+            .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target)),
         C::AddIdentity { name, always, options } => add_identity(tx, oid, name, *always, options),
         C::SetIdentity { name, always, options } => set_identity(tx, oid, name, *always, options),
         C::DropIdentity { name, if_exists } => drop_identity(tx, oid, name, *if_exists),

@@ -3,9 +3,10 @@
 use super::alter_column::column_number;
 use super::alter_table::current;
 use super::identity::identity_sequence;
+use super::kept_values::{have_same_keys, keeps_values};
 use super::new_column::column_collation;
 use super::recreate::Recreated;
-use super::rewrite::{rebuild_indexes, rewrite_table};
+use super::rewrite::{evaluate, rebuild_indexes, rewrite_table};
 use super::row_type::{check_no_member_of_itself, check_rows_stored_nowhere_else};
 use super::sequence::redefine_sequence;
 use redoubt_analyze::query::Expr as Analyzed;
@@ -17,7 +18,6 @@ use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgAttrdef;
 use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::types;
 use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
@@ -41,12 +41,12 @@ struct Change {
 
 impl Change {
     /// Whether the column's index keys and operator classes stay what they are.
-    fn keeps_keys(&self, table: &Relation) -> bool {
+    fn keeps_keys(&self, scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
         let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new);
-        let is_text = |type_oid| matches!(type_oid, types::TEXT | types::VARCHAR);
-        (old.type_oid == new.type_oid || is_text(old.type_oid) && is_text(new.type_oid))
-            && old.collation == new.collation
-            && self.cast.as_ref().is_some_and(|cast| is_same_bytes(cast, self.attnum))
+        let Some(cast) = &self.cast else { return Ok(false) };
+        Ok(old.collation == new.collation
+            && have_same_keys(scope, old.type_oid, new.type_oid)?
+            && keeps_values(scope, cast, self.attnum)?)
     }
 }
 
@@ -98,7 +98,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
-    for Change { attnum, new, cast } in changes {
+    for Change { attnum, mut new, cast } in changes {
         // The same statement may have dropped it.
         column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
         let shown = scope.catalog().format_type(new.type_oid, Some(new.typmod), &scope.path)?;
@@ -106,24 +106,10 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         let value = cast
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
-        // An `integer` and an `oid` are stored with different tags.
-        let is_integer =
-            |type_oid| scope.catalog().base_type(type_oid, -1).map(|(base, _)| base == types::INT4);
-        let changes_tag = is_integer(desc.attrs[attnum as usize - 1].type_oid)? != is_integer(new.type_oid)?;
-        // A domain's constraints are checked as the values are computed.
-        let mut cast_to = vec![new.type_oid];
-        redoubt_analyze::visit::visit(&value, 0, &mut |node, _| {
-            if let Analyzed::Relabel { ty, .. } = node {
-                cast_to.push(ty.type_oid);
-            }
-            true
-        });
-        let mut is_computed = changes_tag || !is_same_bytes(&value, attnum);
-        for type_oid in cast_to {
-            is_computed |= has_constraints(&scope, type_oid)?;
-        }
-        if is_computed {
+        if !keeps_values(&scope, &value, attnum)? {
             values.push((attnum, value));
+        } else if let Some(missing) = &desc.attrs[attnum as usize - 1].missing {
+            new.missing = Some(evaluate(&scope, &applied_to(value, missing))?);
         }
         desc = with_type(&desc, attnum, &new);
         adopted.push((attnum, new, default));
@@ -133,7 +119,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         rewrite_table(tx, relation.oid, &values, [&before.desc, &desc])?;
     }
     for (attnum, mut new, default) in adopted {
-        new.missing = relation.desc.attrs[attnum as usize - 1].missing.clone().filter(|_| values.is_empty());
+        new.missing = new.missing.filter(|_| values.is_empty());
         adopt_type(tx, &relation, attnum, &new, default)?;
     }
     if !values.is_empty() {
@@ -240,11 +226,9 @@ fn parts_on_column(
     change: &Change,
     parts: &mut Recreated,
 ) -> PgResult<()> {
-    let attnum = change.attnum;
+    let (attnum, keeps_keys) = (change.attnum, change.keeps_keys(scope, relation)?);
     let is_kept = |index: &Index| {
-        change.keeps_keys(relation)
-            && index.predicate.is_none()
-            && index.columns.iter().all(|column| column.attnum != 0)
+        keeps_keys && index.predicate.is_none() && index.columns.iter().all(|column| column.attnum != 0)
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
     let column = &relation.attributes[attnum as usize - 1].attname;
@@ -265,11 +249,14 @@ fn parts_on_column(
                 }
             }
             class::CONSTRAINT => {
-                let key = scope
-                    .catalog()
-                    .constraint_by_oid(row.objid)?
-                    .filter(|key| matches!(key.contype, 'p' | 'u'));
-                if key.is_none() || !change.keeps_keys(relation) {
+                let stays = match scope.catalog().constraint_by_oid(row.objid)? {
+                    Some(key) if key.contype == 'f' => keeps_keys,
+                    Some(key) => {
+                        scope.catalog().index_by_oid(key.conindid)?.is_some_and(|index| is_kept(&index))
+                    }
+                    None => false,
+                };
+                if !stays {
                     parts.add_constraint(scope, row.objid)?;
                 }
             }
@@ -350,31 +337,15 @@ fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, message).hint(hint)
 }
 
-/// Whether the column's values stay as they are stored.
-fn is_same_bytes(transform: &Analyzed, attnum: i16) -> bool {
-    /// The functions that apply the modifiers of `varchar` and `varbit`.
-    const LENGTHS: [Oid; 2] = [669, 1687];
-    /// Those of `timestamp`, `timestamptz`, `time` and `timetz`.
-    const PRECISIONS: [Oid; 4] = [1961, 1967, 1968, 1969];
-    const MAX_PRECISION: i32 = 6;
-    const NUMERIC_LENGTH: Oid = 1703;
-    match transform {
-        Analyzed::Var(var) => var.attno == attnum,
-        Analyzed::Relabel { arg, .. } => is_same_bytes(arg, attnum),
-        // A `numeric` that gets more digits before the point: the scale is the low half of the modifier.
-        Analyzed::Call(call) if call.proc_oid == NUMERIC_LENGTH => {
-            let (old, new) = (call.args[0].ty().typmod, call.ty.typmod);
-            (0..=new).contains(&old) && old as u16 == new as u16 && is_same_bytes(&call.args[0], attnum)
+/// A transform with a constant in the place of its column.
+fn applied_to(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
+    redoubt_analyze::visit::rewrite(&mut transform, 0, &mut |node, _| {
+        if matches!(node, Analyzed::Var(_)) {
+            *node = Analyzed::Const { value: value.clone(), ty: node.ty() };
         }
-        Analyzed::Call(call) if PRECISIONS.contains(&call.proc_oid) && call.ty.typmod == MAX_PRECISION => {
-            is_same_bytes(&call.args[0], attnum)
-        }
-        // A value that only gets more room.
-        Analyzed::Call(call) if LENGTHS.contains(&call.proc_oid) || PRECISIONS.contains(&call.proc_oid) => {
-            (0..=call.ty.typmod).contains(&call.args[0].ty().typmod) && is_same_bytes(&call.args[0], attnum)
-        }
-        _ => false,
-    }
+        true
+    });
+    transform
 }
 
 fn with_type(desc: &TupleDesc, attnum: i16, new: &NewColumn) -> TupleDesc {
@@ -385,13 +356,4 @@ fn with_type(desc: &TupleDesc, attnum: i16, new: &NewColumn) -> TupleDesc {
     column.collation = new.collation;
     column.missing = None;
     TupleDesc::new(columns)
-}
-
-/// Whether a type is a domain whose values have to be computed: it checks them, or is over a type of the user's.
-fn has_constraints(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
-    let row = &scope.catalog().type_must(type_oid)?.row;
-    Ok(row.typtype == 'd'
-        && (row.typnotnull
-            || row.typbasetype >= redoubt_catalog::memory::FIRST_NORMAL_OID
-            || !scope.catalog().domain_constraints(type_oid)?.is_empty()))
 }

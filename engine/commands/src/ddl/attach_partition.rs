@@ -1,7 +1,7 @@
 //! ATTACH PARTITION and DETACH PARTITION (PostgreSQL's `ATExecAttachPartition` and `ATExecDetachPartition`).
 
 use super::alter_table::current;
-use super::inheritance::{adopt_checks, adopt_columns};
+use super::inheritance::{adopt_checks, adopt_columns, locked_tree};
 use super::lookup::{check_owner, lock_existing};
 use super::partition::{
     check_default, note_partition, partitions, refuse_foreign_rows, set_default_partition,
@@ -31,6 +31,12 @@ pub(super) fn attach_partition(
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
     check_attachable(&scope, parent, &table)?;
+    locked_tree(tx, table.oid, false)?;
+    // The parent stays open to queries. Those that rely on what its default partition may hold are waited for.
+    if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
+        tx.lock_relation(&scope, row.partdefid, LockMode::AccessExclusive)?;
+    }
+    let scope = StatementScope::current(tx)?;
     let others = partitions(&scope, parent)?;
     let resolved = resolve_bound(&scope, &others.key, bound)?;
     check_new_bound(&scope, &table.name, &others, &resolved, bound)?;

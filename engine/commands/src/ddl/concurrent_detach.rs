@@ -8,10 +8,10 @@ use super::lookup::lock_existing;
 use super::partition::partitions;
 use super::referenced_partition::check_not_referenced;
 use super::rename::relation_to_alter;
-use super::row_check::schema_of;
+use super::row_check::{constraints_imply, schema_of};
 use crate::steps::Steps;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{DeparseContext, analyze_statement, deparse_expr, equal};
+use redoubt_analyze::{DeparseContext, deparse_expr};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgInherits;
@@ -19,7 +19,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::CatalogFacts;
 use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{printing, shape_of, with_analysis};
+use redoubt_statement::stored_text::{printing, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag};
 
@@ -144,27 +144,6 @@ fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
         .checks()
         .filter(|row| table.checks().all(|old| old.oid != row.oid))
         .try_for_each(|row| pass_check_on(tx, row, false))
-}
-
-fn constraints_imply(scope: &StatementScope<'_>, table: &Relation, parts: &[Expr]) -> PgResult<bool> {
-    let select = redoubt_sql::parse("SELECT")?.pop().and_then(|statement| statement.kind.as_dml());
-    let select = select.ok_or_else(|| PgError::internal("SELECT is a query"))?;
-    let (query, _) = with_analysis(scope, |context| analyze_statement(&select, context))?;
-    scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
-        let (rules, mut known) = (context.catalog.table_rules(table.oid)?, Vec::new());
-        let is_valid = |name: &str| table.checks().any(|row| &*row.conname == name && row.convalidated);
-        for (_, check) in rules.checks.iter().filter(|(name, _)| is_valid(name)) {
-            known.extend(if let Expr::And(parts) = check { &parts[..] } else { std::slice::from_ref(check) });
-        }
-        parts.iter().try_fold(true, |all, part| {
-            Ok(all && match part {
-                // NULL passes a comparison in a CHECK, so none proves this.
-                Expr::IsNull { arg, negated: true, .. } => known.iter().any(|known| equal::same(known, part))
-                    || matches!(&**arg, Expr::Var(var) if var.attno > 0 && table.desc.attrs[var.attno as usize - 1].not_null),
-                _ => redoubt_plan::is_implied(query.clone(), &known, part, context)?,
-            })
-        })
-    })
 }
 
 fn not_ready(message: String) -> PgError {

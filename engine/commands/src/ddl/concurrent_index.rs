@@ -22,7 +22,7 @@ use super::row_check::schema_of;
 use crate::steps::Steps;
 use redoubt_access::Engine;
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgIndex;
 use redoubt_error::{PgError, PgResult, code};
@@ -109,12 +109,12 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
         // Somebody was faster.
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     }
-    try_to_drop(steps.tx(), address)?;
+    check_droppable(steps.tx(), address)?;
     mark_index(steps.tx(), index.oid, |row| row.indisvalid = false)?;
     next_step(steps, &held)?;
     mark_index(steps.tx(), index.oid, |row| (row.indisready, row.indislive) = (false, false))?;
     next_step(steps, &held)?;
-    drop_address(steps.tx(), address)
+    drop_dead_index(steps.tx(), &held, index.oid)
 }
 
 /// REINDEX INDEX CONCURRENTLY and REINDEX TABLE CONCURRENTLY.
@@ -129,6 +129,11 @@ pub fn reindex_concurrently(
     steps.tx().ensure_transaction()?;
     if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
         return reindex_all_concurrently(steps, kind, name, options);
+    }
+    let of_catalogs =
+        || PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot reindex system catalogs concurrently");
+    if kind == ReindexKind::System {
+        return Err(of_catalogs());
     }
     let scope = StatementScope::current(steps.tx())?;
     let found = scope.relation_named(name)?;
@@ -147,17 +152,15 @@ pub fn reindex_concurrently(
             }
             leaves
         }
-        ReindexKind::Index | ReindexKind::Table => {
+        _ => {
             let what = if kind == ReindexKind::Index { "an index" } else { "a table or materialized view" };
             let message = format!("\"{}\" is not {what}", found.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
-        _ => return Err(PgError::unsupported("REINDEX SYSTEM")),
     };
     check_may_maintain(&scope, &found)?;
     if found.oid < FIRST_NORMAL_OID {
-        let message = "cannot reindex system catalogs concurrently";
-        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        return Err(of_catalogs());
     }
     drop(scope);
     let indexes = if kind == ReindexKind::Table { replaceable(steps.tx(), &indexes)? } else { indexes };
@@ -232,7 +235,10 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
         return rebuild_index(steps.tx(), table.oid, index);
     }
     if old.row.indisexclusion {
-        return Err(PgError::unsupported("REINDEX CONCURRENTLY of an exclusion constraint's index"));
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "concurrent index creation for exclusion constraints is not supported",
+        ));
     }
 
     let mut create = copied_index(&scope, &old)?;
@@ -255,7 +261,7 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
     mark_index(steps.tx(), new, |row| (row.indisready, row.indislive) = (false, false))?;
     held.backend.progress.set(Param::INDEX_PHASE, WAITING_TO_DROP);
     next_step(steps, &held)?;
-    drop_address(steps.tx(), ObjectAddress::relation(new))
+    drop_dead_index(steps.tx(), &held, new)
 }
 
 /// Writers maintain both trees, whichever index they take them for.
@@ -288,18 +294,19 @@ fn next_step(steps: &mut dyn Steps, held: &TableHeld) -> PgResult<()> {
 }
 
 /// Fails if something needs the object, before anything is done to it.
-fn try_to_drop(tx: Transaction<'_>, address: ObjectAddress) -> PgResult<()> {
-    tx.host.begin_subtransaction()?;
-    let outcome = drop_address(tx, address);
-    tx.host.abort_subtransaction();
-    outcome
+fn check_droppable(tx: Transaction<'_>, index: ObjectAddress) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).check_droppable(index)
 }
 
-fn drop_address(tx: Transaction<'_>, address: ObjectAddress) -> PgResult<()> {
-    assert_eq!(address.class, class::RELATION, "an index is a relation");
+/// The index's users have been waited for here, but not on readers: there the table's lock does that.
+fn drop_dead_index(tx: Transaction<'_>, held: &TableHeld, index: Oid) -> PgResult<()> {
+    tx.txn().lock(held.tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
+    tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::AccessExclusive)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.drop_objects(&[address], Behavior::Restrict).map(drop)
+    Ddl::new(scope.store(), &scope.path).drop_unlocked(ObjectAddress::relation(index))?;
+    tx.txn().lock_on_readers(held.tag);
+    Ok(())
 }
 
 fn mark_index(tx: Transaction<'_>, index: Oid, change: impl FnOnce(&mut PgIndex)) -> PgResult<()> {

@@ -174,7 +174,9 @@ fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Ve
         if matches!(parameter.mode, ParameterMode::Out | ParameterMode::Table) {
             continue;
         }
-        types.push(super::function_parameters::type_of(&parameter.type_name, scope)?);
+        let name = &parameter.type_name;
+        let shell = super::function_parameters::shell_type(name, scope)?;
+        types.push(shell.map_or_else(|| super::function_parameters::type_of(name, scope), Ok)?);
     }
     Ok(types)
 }

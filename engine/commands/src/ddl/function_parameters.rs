@@ -42,6 +42,15 @@ pub(super) enum Use {
     Result,
 }
 
+/// The type of this name, if it is only a shell.
+pub(super) fn shell_type(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
+    if name.pct_type {
+        return Ok(None);
+    }
+    let found = type_named(scope, &name.name)?;
+    Ok(found.filter(|found| !found.typisdefined && name.array_bounds.is_empty()).map(|found| found.oid))
+}
+
 pub(super) fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_FUNCTION_DEFINITION, message)
 }
@@ -126,13 +135,9 @@ impl Parameters {
 
     /// A type that may still be a shell, as those are whose functions come first.
     fn type_or_shell(&mut self, name: &TypeName, used: Use, scope: &StatementScope<'_>) -> PgResult<Oid> {
-        if !name.pct_type
-            && let Some(found) = type_named(scope, &name.name)?
-            && !found.typisdefined
-            && name.array_bounds.is_empty()
-        {
-            self.shells.push((used, found.oid));
-            return Ok(found.oid);
+        if let Some(shell) = shell_type(name, scope)? {
+            self.shells.push((used, shell));
+            return Ok(shell);
         }
         type_of(name, scope).map_err(|error| match used {
             Use::Argument if error.code() == code::UNDEFINED_OBJECT => {

@@ -18,13 +18,23 @@ use std::sync::Arc;
 /// The table and all that inherit from it, locked, each with the number of its parents among them; with `only`
 /// the table alone.
 pub(super) fn locked_tree(tx: Transaction<'_>, table: Oid, only: bool) -> PgResult<Vec<(Oid, i32)>> {
+    tree_locked_in(tx, table, only, LockMode::AccessExclusive)
+}
+
+/// As [`locked_tree`], in any mode.
+pub(super) fn tree_locked_in(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+    mode: LockMode,
+) -> PgResult<Vec<(Oid, i32)>> {
     if only {
         return Ok(vec![(table, 0)]);
     }
     let scope = StatementScope::current(tx)?;
     let tree = scope.catalog().tree_of(table)?;
     for (oid, _) in &tree[1..] {
-        tx.lock_relation(&scope, *oid, LockMode::AccessExclusive)?;
+        tx.lock_relation(&scope, *oid, mode)?;
         check_not_in_use(tx, &*scope.relation(*oid)?, "ALTER TABLE")?;
     }
     Ok(tree)
@@ -32,13 +42,22 @@ pub(super) fn locked_tree(tx: Transaction<'_>, table: Oid, only: bool) -> PgResu
 
 /// The tables that inherit directly from one, locked.
 pub(super) fn locked_children(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<Arc<Relation>>> {
+    children_locked_in(tx, table, LockMode::AccessExclusive)
+}
+
+/// As [`locked_children`], in any mode.
+pub(super) fn children_locked_in(
+    tx: Transaction<'_>,
+    table: Oid,
+    mode: LockMode,
+) -> PgResult<Vec<Arc<Relation>>> {
     let scope = StatementScope::current(tx)?;
     if !scope.relation(table)?.class.relhassubclass {
         return Ok(Vec::new());
     }
     let mut children = Vec::new();
     for row in scope.catalog().children_of(table)?.iter() {
-        tx.lock_relation(&scope, row.inhrelid, LockMode::AccessExclusive)?;
+        tx.lock_relation(&scope, row.inhrelid, mode)?;
         let child = scope.relation(row.inhrelid)?;
         check_not_in_use(tx, &child, "ALTER TABLE")?;
         children.push(child);

@@ -5,7 +5,7 @@ use super::alter_settings::validate_constraint;
 use super::alter_table::current;
 use super::check_constraint::{CheckSpec, add_checks};
 use super::drop::behavior_of;
-use super::inheritance::{locked_children, locked_tree};
+use super::inheritance::{locked_children, locked_tree, tree_locked_in};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
@@ -142,7 +142,11 @@ pub(super) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, on
     let relation = current(tx, table)?;
     let inherited =
         relation.checks().any(|row| *row.conname == *name.name && !row.connoinherit && !row.convalidated);
-    let tree = if inherited { locked_tree(tx, table, false)? } else { vec![(table, 0)] };
+    let tree = if inherited {
+        tree_locked_in(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?
+    } else {
+        vec![(table, 0)]
+    };
     if only && tree.len() > 1 {
         let message = "constraint must be validated on child tables too";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));

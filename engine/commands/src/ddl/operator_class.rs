@@ -222,7 +222,9 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     ddl.create_object(&row, oid, &ObjectTies { namespace, owner, needs, goes_with, part_of: None })?;
     Family { scope, oid: family, name: create.family.as_ref().unwrap_or(name), method, class: Some(&row) }
         .add(&create.members)?;
-    if create.is_default && matches!(method.oid, BTREE | HASH) && !is_native(scope, &row)? {
+    // A domain is sorted and hashed by the class of its base type, so its own default is never consulted.
+    let is_consulted = create.is_default && scope.catalog().base_type(input, -1)?.0 == input;
+    if is_consulted && matches!(method.oid, BTREE | HASH) && !is_native(scope, &row)? {
         return Err(PgError::unsupported(format!(
             "a default {} operator class with a function of its own",
             method.name

@@ -10,7 +10,7 @@ use super::partition_bound::{check_new_bound, resolve_bound, store_bound};
 use super::partition_foreign_key::inherit_foreign_keys;
 use super::partition_index::inherit_indexes;
 use super::partition_trigger::inherit_triggers;
-use super::row_check::{any_row_fails, qualified, schema_of};
+use super::row_check::{any_row_fails, constraints_imply, qualified, schema_of};
 use super::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
 use redoubt_catalog::rows::PgPartitionedTable;
@@ -189,18 +189,21 @@ pub(super) fn refuse_foreign_rows(
     let env = scope.env();
     let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
     let relation = scope.relation(partition.oid)?;
-    // The nearest table's condition is the last: those further out held before.
-    let Some(nearest) = facts.partition_conditions(&relation)?.len().checked_sub(1) else {
-        return Ok(());
-    };
+    // A table that is attached must also fit the bounds of its new ancestors.
+    let levels = facts.partition_conditions(&relation)?.len();
     // Leaf by leaf: in a query over all of them the planner would take the new bound for granted.
     for (oid, _) in scope.catalog().tree_of(partition.oid)? {
         let leaf = scope.relation(oid)?;
         if !leaf.has_storage() {
             continue;
         }
-        let condition = &facts.partition_conditions(&leaf)?[nearest];
-        if any_row_fails(tx, &qualified(tx, &leaf)?, &store_expression(&scope, condition)?)? {
+        let mut bounds = facts.partition_conditions(&leaf)?;
+        bounds.truncate(levels);
+        if constraints_imply(&scope, &leaf, &bounds)? {
+            continue;
+        }
+        let condition = redoubt_analyze::query::Expr::And(bounds);
+        if any_row_fails(tx, &qualified(tx, &leaf)?, &store_expression(&scope, &condition)?)? {
             let error = PgError::new(code::CHECK_VIOLATION, message(&leaf.name));
             return Err(error.table(schema_of(tx, &leaf)?, &*leaf.name));
         }

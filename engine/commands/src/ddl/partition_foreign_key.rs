@@ -6,7 +6,7 @@
 
 use super::alter_table::current;
 use super::foreign_key::check_references;
-use super::inheritance::locked_children;
+use super::inheritance::children_locked_in;
 use super::referenced_partition::{drop_part, inherit_references, refer_to_partitions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
@@ -50,7 +50,7 @@ pub(super) fn share_foreign_key(
     }
     let key = table.foreign_keys().find(|key| key.oid == constraint);
     let key = key.ok_or_else(|| PgError::internal("a table lacks the foreign key that it has got"))?;
-    for partition in locked_children(tx, table.oid)? {
+    for partition in children_locked_in(tx, table.oid, LockMode::ShareRowExclusive)? {
         inherit_foreign_key(tx, partition.oid, &table, key, check)?;
     }
     Ok(())

@@ -4,7 +4,7 @@
 use super::alter_table::current;
 use super::create_index::make_index;
 use super::index_build::build_index;
-use super::inheritance::locked_children;
+use super::inheritance::children_locked_in;
 use super::key_constraint::add_key;
 use super::lookup::{check_owner, lock_existing};
 use super::new_column::Constraints;
@@ -53,7 +53,7 @@ pub(super) fn fill_new_index(
     let found = scope.catalog().index_by_oid(index)?;
     let found = found.ok_or_else(|| PgError::internal("the new index has gone"))?;
     drop(scope);
-    for partition in locked_children(tx, table.oid)? {
+    for partition in children_locked_in(tx, table.oid, LockMode::Share)? {
         inherit_index(tx, partition.oid, &found, true)?;
     }
     // A partition may have brought an index that a failed build has left.

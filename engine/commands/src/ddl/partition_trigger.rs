@@ -3,7 +3,7 @@
 
 use super::alter_table::current;
 use super::drop::behavior_of;
-use super::inheritance::locked_children;
+use super::inheritance::children_locked_in;
 use super::trigger::{condition_references, duplicate};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
@@ -16,6 +16,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::store_expression;
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::read_condition;
+use redoubt_txn::LockMode;
 
 /// Gives a new partition the row triggers of its parent.
 pub(super) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid) -> PgResult<()> {
@@ -26,7 +27,7 @@ pub(super) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid)
 
 /// Gives all partitions of a table a row trigger that it has got.
 pub(super) fn share_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &PgTrigger) -> PgResult<()> {
-    for partition in locked_children(tx, parent.oid)? {
+    for partition in children_locked_in(tx, parent.oid, LockMode::ShareRowExclusive)? {
         inherit_trigger(tx, partition.oid, parent, trigger)?;
     }
     Ok(())
@@ -89,7 +90,7 @@ pub(super) fn each_counterpart(
     trigger: Oid,
     change: &dyn Fn(&Relation, &PgTrigger) -> PgResult<()>,
 ) -> PgResult<()> {
-    for partition in locked_children(tx, table)? {
+    for partition in children_locked_in(tx, table, LockMode::ShareRowExclusive)? {
         let Some(own) = partition.triggers.iter().find(|own| own.tgparentid == trigger) else { continue };
         change(&partition, own)?;
         each_counterpart(tx, partition.oid, own.oid, change)?;

@@ -1,15 +1,15 @@
 //! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
 
-use super::index_build::{Build, show_build};
+use super::index_build::{Build, fill_gaps_of_index, show_build};
 use super::lookup::{check_may_maintain, lock_existing};
 use super::owner::check_object_owner;
 use super::rewrite::rebuild_index;
 use super::truncate::check_not_in_use;
 use crate::options::option_boolean;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgClass;
+use redoubt_catalog::{Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
@@ -17,7 +17,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-/// REINDEX INDEX, TABLE, SCHEMA and DATABASE. The last leaves the system catalogs' indexes as they are.
+/// REINDEX INDEX, TABLE, SCHEMA, SYSTEM and DATABASE. The last leaves the system catalogs' indexes as they are.
 pub fn reindex(
     tx: Transaction<'_>,
     kind: ReindexKind,
@@ -53,16 +53,15 @@ pub fn reindex(
             }
             reindex_table(tx, options, &table)
         }
-        ReindexKind::Schema | ReindexKind::Database => {
-            tx.check_outside(if kind == ReindexKind::Schema {
-                "REINDEX SCHEMA"
-            } else {
-                "REINDEX DATABASE"
+        ReindexKind::Schema | ReindexKind::Database | ReindexKind::System => {
+            tx.check_outside(match kind {
+                ReindexKind::Schema => "REINDEX SCHEMA",
+                ReindexKind::System => "REINDEX SYSTEM",
+                _ => "REINDEX DATABASE",
             })?;
             tx.ensure_transaction()?;
             reindex_each(tx, options, tables_to_reindex(tx, kind, name)?)
         }
-        ReindexKind::System => Err(PgError::unsupported("REINDEX SYSTEM")),
     }
 }
 
@@ -74,7 +73,6 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     };
     check_may_maintain(&scope, &seen)?;
-    refuse_system(&seen)?;
     if seen.kind == 'I' {
         tx.check_outside("REINDEX INDEX")?;
         tx.lock_relation(&scope, index.table, LockMode::Share)?;
@@ -89,7 +87,7 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
         return Ok(());
     }
     // Whoever uses an index has locked its table alone.
-    tx.lock_relation(&scope, index.table, LockMode::AccessExclusive)?;
+    tx.lock_relation(&scope, index.table, lock_for(index.table))?;
     let found = lock_existing(tx, name, LockMode::AccessExclusive)?;
     if found.oid != seen.oid {
         let message = format!("relation \"{}\" was replaced while it was waited for", seen.name);
@@ -99,10 +97,9 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
 }
 
 fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation) -> PgResult<()> {
-    refuse_system(table)?;
     let scope = StatementScope::current(tx)?;
     // The trees that readers are in are about to go.
-    tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
+    tx.lock_relation(&scope, table.oid, lock_for(table.oid))?;
     check_not_in_use(tx, table, "REINDEX")?;
     let table = StatementScope::current(tx)?.relation(table.oid)?;
     if table.indexes.is_empty() {
@@ -119,7 +116,7 @@ fn reindex_each(
     tables: impl IntoIterator<Item = Oid>,
 ) -> PgResult<()> {
     for oid in tables {
-        tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::AccessExclusive)?;
+        tx.lock_relation(&StatementScope::current(tx)?, oid, lock_for(oid))?;
         let table = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
         if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
             reindex_table(tx, options, &table)?;
@@ -142,7 +139,7 @@ pub(super) fn tables_to_reindex(
         classes.retain(|class| class.relnamespace == schema);
         ObjectAddress::new(class::NAMESPACE, schema)
     } else if name == scope.database_name() {
-        classes.retain(|class| class.oid >= FIRST_NORMAL_OID);
+        classes.retain(|class| (class.oid < FIRST_NORMAL_OID) == (kind == ReindexKind::System));
         ObjectAddress::new(class::DATABASE, tx.facts.database)
     } else {
         return Err(PgError::new(
@@ -153,18 +150,16 @@ pub(super) fn tables_to_reindex(
     check_object_owner(&scope, whole, false)?;
     classes.retain(|class| {
         matches!(class.relkind, 'r' | 'm')
+            && (!class.relisshared || tx.facts.superuser())
             && (class.relpersistence != 't' || scope.own_temporary_schema() == Some(class.relnamespace))
     });
     classes.sort_by_key(|class| class.oid);
     Ok(classes.into_iter().map(|class| class.oid).collect())
 }
 
-/// The trees of system catalogs are found by number, before there is a catalog to look into.
-fn refuse_system(relation: &Relation) -> PgResult<()> {
-    if relation.oid >= FIRST_NORMAL_OID {
-        return Ok(());
-    }
-    Err(PgError::unsupported("REINDEX of system catalogs"))
+/// The trees of a catalog stay in place, so its readers need not be kept out.
+fn lock_for(table: Oid) -> LockMode {
+    if is_system_relation(table) { LockMode::Share } else { LockMode::AccessExclusive }
 }
 
 /// The options of REINDEX.
@@ -204,7 +199,18 @@ impl ReindexOptions {
 
     fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
         let _shown = show_build(tx, Build::Reindex, table, index);
-        rebuild_index(tx, table, index)?;
+        if !is_system_relation(table) {
+            rebuild_index(tx, table, index)?;
+        } else if self.tablespace.is_some() {
+            let name = &StatementScope::current(tx)?.relation(index)?.name;
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("cannot move system relation \"{name}\""),
+            ));
+        } else {
+            // Its storage is found by number, before there is a catalog to look into, and cannot be replaced.
+            fill_gaps_of_index(tx, table, index)?;
+        }
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).change_index(index, |row| {
             (row.indisvalid, row.indisready, row.indislive) = (true, true, true)

@@ -1,6 +1,7 @@
 //! Checking the rows that a table has already: queries that look for one that breaks a rule.
 
-use redoubt_analyze::Params;
+use redoubt_analyze::query::Expr as Analyzed;
+use redoubt_analyze::{Params, analyze_statement, equal};
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_error::{PgError, PgResult, code};
@@ -9,6 +10,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
 use redoubt_statement::executor::Origin;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 
 /// Runs a query of the server's own over the latest rows, and gives up to `limit` of its rows. Names in the text
@@ -68,13 +70,73 @@ pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str
         quote_identifier(column)
     );
     // What is said of a foreign table's rows is believed.
-    if table.kind == 'f' || query_latest(tx, &text, 1)?.is_empty() {
+    if table.kind == 'f' || is_checked_not_null(tx, table, column)? || query_latest(tx, &text, 1)?.is_empty()
+    {
         return Ok(());
     }
     let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
     Err(PgError::new(code::NOT_NULL_VIOLATION, message)
         .table(schema_of(tx, table)?, &*table.name)
         .column(column))
+}
+
+/// Whether a valid CHECK says so. The column itself may have been marked NOT NULL already.
+fn is_checked_not_null(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<bool> {
+    let scope = StatementScope::current(tx)?;
+    let is_column = |expr: &Analyzed| matches!(expr, Analyzed::Var(var) if table.desc.position(column).is_some_and(|at| at as i16 + 1 == var.attno));
+    Ok(valid_checks(&scope, table)?
+        .iter()
+        .any(|known| matches!(known, Analyzed::IsNull { arg, negated: true, .. } if is_column(arg))))
+}
+
+/// Conditions that are false for no row of a table.
+fn valid_checks(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Analyzed>> {
+    let mut known = Vec::new();
+    for row in table.checks().filter(|row| row.convalidated) {
+        let rules = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
+            context.catalog.table_rules(table.oid)
+        })?;
+        for (_, check) in rules.checks.iter().filter(|(name, _)| **name == *row.conname) {
+            add_conjuncts(check.clone(), &mut known);
+        }
+    }
+    Ok(known)
+}
+
+fn add_conjuncts(condition: Analyzed, to: &mut Vec<Analyzed>) {
+    match condition {
+        Analyzed::And(parts) => parts.into_iter().for_each(|part| add_conjuncts(part, to)),
+        other => to.push(other),
+    }
+}
+
+/// Whether a table's constraints show that a partition's bound is false for none of its rows.
+pub(super) fn constraints_imply(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    bound: &[Analyzed],
+) -> PgResult<bool> {
+    let (known, mut parts) = (valid_checks(scope, table)?, Vec::new());
+    add_conjuncts(Analyzed::And(bound.to_vec()), &mut parts);
+    let is_never_null = |expr: &Analyzed| {
+        matches!(expr, Analyzed::Var(var) if var.attno > 0 && table.desc.attrs[var.attno as usize - 1].not_null)
+            || known.iter().any(|known| {
+                matches!(known, Analyzed::IsNull { arg, negated: true, .. } if equal::same(arg, expr))
+            })
+    };
+    let conditions = Vec::from_iter(&known);
+    let select = parsed("SELECT")?;
+    let (query, _) = with_analysis(scope, |context| analyze_statement(&select, context))?;
+    scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
+        parts.iter().try_fold(true, |all, part| {
+            Ok(all
+                && match part {
+                    // NULL passes a comparison in a CHECK, so none proves this.
+                    Analyzed::IsNull { arg, negated: true, .. } => is_never_null(arg),
+                    _ => redoubt_plan::is_implied(query.clone(), &conditions, part, context)?,
+                })
+        })
+    })
 }
 
 /// Whether all rows satisfy a CHECK constraint.

@@ -1,6 +1,5 @@
 //! CREATE TRIGGER, and what ALTER does to triggers (PostgreSQL's src/backend/commands/trigger.c).
 
-use super::drop::behavior_of;
 use super::lookup::{check_owner, lock_existing};
 use super::partition_trigger::{each_counterpart, share_trigger};
 use redoubt_analyze::query::Expr;
@@ -12,8 +11,7 @@ use redoubt_catalog::{Relation, TriggerEvent as Event};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{
-    CreateTrigger, DropBehavior, ObjectName, ObjectRef, TriggerEvent, TriggerState, TriggerTarget,
-    TriggerTiming,
+    CreateTrigger, ObjectName, ObjectRef, TriggerEvent, TriggerState, TriggerTarget, TriggerTiming,
 };
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::stored_text::{printing, store_expression};
@@ -451,11 +449,13 @@ pub(super) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress
 fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) -> PgResult<()> {
     if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
         check_replaceable(create, old, table)?;
+        // Only writers use a trigger, or its counterparts in partitions.
+        super::inheritance::tree_locked_in(tx, table.oid, table.kind != 'p', LockMode::ShareRowExclusive)?;
         let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
-        Ddl::new(scope.store(), &scope.path).drop_objects(&[old], behavior_of(DropBehavior::Restrict))?;
+        Ddl::new(scope.store(), &scope.path).drop_unlocked(old)?;
     }
     if create.or_replace && create.for_each_row && table.kind == 'p' {
-        super::inheritance::locked_children(tx, table.oid)?
+        super::inheritance::children_locked_in(tx, table.oid, LockMode::ShareRowExclusive)?
             .iter()
             .try_for_each(|partition| drop_replaced(tx, create, partition))?;
     }

@@ -8,8 +8,7 @@ use crate::ddl::truncate::check_not_in_use;
 use redoubt_access::{RowChain, RowVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
@@ -34,10 +33,6 @@ pub(super) struct Moved {
 
 /// Vacuums one table into new storage; false if it was passed over.
 pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
-    if target.relid < FIRST_NORMAL_OID {
-        // The storage of catalogs is found by number, before there is a catalog to look into.
-        return Err(PgError::unsupported("VACUUM FULL of system catalogs"));
-    }
     let Some(relation) = lock_target(tx, target, LockMode::AccessExclusive, options, "vacuum")? else {
         return Ok(false);
     };

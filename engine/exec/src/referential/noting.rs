@@ -40,7 +40,7 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
         x.keep_for_transitions(node, event);
     }
     let storage = x.ctx.storage;
-    if storage.txn.logs_changes() {
+    if storage.txn.logs_changes() || node.rules.relation.is_built_in() {
         let (old, new) = x.rows_of(node, event);
         storage.relations.log_change(node.rules.relid, old, new)?;
     }

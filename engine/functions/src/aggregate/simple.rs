@@ -224,6 +224,13 @@ fn sum_called(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
     })
 }
 
+fn numeric_sum_called(state: Option<&Numeric>, value: Option<i64>) -> PgResult<Option<Numeric>> {
+    match (state, value.map(Numeric::from)) {
+        (Some(sum), Some(value)) => sum.plus(&value).map(Some),
+        (sum, value) => Ok(sum.cloned().or(value)),
+    }
+}
+
 fn accum_called(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
     let mut state = CountAndSum::from_datum(state)?;
     if let Some(value) = small_int(std::slice::from_ref(value))? {
@@ -262,6 +269,7 @@ fn count_pairs_called(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
 builtins! {
     "int2_sum" = sum_called: 2;
     "int4_sum" = sum_called: 2;
+    "int8_sum" = numeric_sum_called: 2;
     "int2_avg_accum" = avg_accum_called: 2;
     "int4_avg_accum" = avg_accum_called: 2;
     "int2_avg_accum_inv" = avg_accum_inverse_called: 2;

@@ -29,6 +29,19 @@ fn typed_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     io::input(type_oid, typmod, arg(args, 0)?, ctx.env)
 }
 
+/// It is not strict: a domain may refuse NULL.
+fn domain_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Some(crate::args::OidArg(domain)) = arg(args, 1)? else { return Ok(Datum::Null) };
+    if ctx.env.type_info(domain)?.is_none_or(|info| info.typtype != 'd') {
+        let message = format!("type {} is not a domain", ctx.env.type_name(domain, -1)?);
+        return Err(PgError::new(redoubt_error::code::DATATYPE_MISMATCH, message));
+    }
+    match arg::<Option<&str>>(args, 0)? {
+        Some(text) => io::input(domain, -1, text, ctx.env),
+        None => io::null_input(domain, ctx.env),
+    }
+}
+
 fn array_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = arg::<crate::args::OidArg>(args, 1)?.0;
     let typmod = if args.len() > 2 { arg::<i32>(args, 2)? } else { -1 };
@@ -100,6 +113,9 @@ macro_rules! io_functions {
             ("record_out", typed_output),
             ("record_send", typed_send),
             ("void_out", void_output),
+            ("void_in", |_, _| Ok(Datum::Void)),
+            ("void_send", |_, _| Ok(Datum::Bytea([].into()))),
+            ("domain_in", domain_input),
         ];
     };
 }
@@ -120,6 +136,8 @@ io_functions! {
     XID: "xidin", "xidout", "xidsend", "xidrecv";
     CID: "cidin", "cidout", "cidsend", "cidrecv";
     OIDVECTOR: "oidvectorin", "oidvectorout", "oidvectorsend", "oidvectorrecv";
+    XML: "xml_in", "xml_out", "xml_send", "xml_recv";
+    PG_MCV_LIST: "pg_mcv_list_in", "pg_mcv_list_out", "pg_mcv_list_send", "pg_mcv_list_recv";
     JSON: "json_in", "json_out", "json_send", "json_recv";
     FLOAT4: "float4in", "float4out", "float4send", "float4recv";
     FLOAT8: "float8in", "float8out", "float8send", "float8recv";

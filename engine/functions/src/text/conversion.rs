@@ -199,7 +199,14 @@ fn convert(bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
     }
 }
 
+fn length_in(bytes: &[u8], encoding: &str) -> PgResult<i32> {
+    let text = convert_from(bytes, encoding)?;
+    let counts_bytes = Encoding::named(encoding) == Some(Encoding::SQL_ASCII);
+    Ok(if counts_bytes { text.len() } else { text.chars().count() } as i32)
+}
+
 builtins! {
+    "length_in_encoding" = length_in: 2;
     "pg_convert_to" = convert_to: 2;
     "pg_convert_from" = convert_from: 2;
     "pg_convert" = convert: 3;

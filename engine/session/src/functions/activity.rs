@@ -191,11 +191,13 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
             fields[11] = time(seen.state_change_us);
             fields[14] = Datum::Int4(seen.client_address.map_or(-1, |(_, port)| i32::from(port)));
             fields[18] = Datum::Bool(seen.encryption.is_some());
+            (fields[25], fields[27]) = (Datum::Bool(false), Datum::Bool(false));
             if let Some(encryption) = &seen.encryption {
                 fields[19] = Datum::text(encryption.version.as_str());
                 fields[20] = Datum::text(encryption.cipher.as_str());
                 let bits = if encryption.cipher.contains("AES_128") { 128 } else { 256 };
                 fields[21] = Datum::Int4(bits);
+                fields[23] = encryption.serial.as_deref().map_or(Ok(Datum::Null), serial_number)?;
                 if let Some([subject, issuer]) = &encryption.certificate {
                     (fields[22], fields[24]) = (Datum::text(subject.as_str()), Datum::text(issuer.as_str()));
                 }
@@ -209,6 +211,14 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         rows.push(row(&desc, fields));
     }
     Ok(all_rows(rows))
+}
+
+fn serial_number(bytes: &[u8]) -> PgResult<Datum> {
+    use redoubt_functions::numeric::Numeric;
+    let append = |number: Numeric, byte: &u8| {
+        number.times(&Numeric::from(256))?.plus(&Numeric::from(i32::from(*byte)))
+    };
+    bytes.iter().try_fold(Numeric::from(0), append).map(Datum::numeric)
 }
 
 const ACTIVITY_COLUMNS: [(&str, Oid); 30] = [

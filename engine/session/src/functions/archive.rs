@@ -76,7 +76,7 @@ fn statistics(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         Datum::Int8(done.failed_count as i64),
         Datum::Null,
         done.last_failed_us.map_or(Datum::Null, Datum::TimestampTz),
-        Datum::Null,
+        Datum::TimestampTz(Session::of(env.tx).instance.started_us()),
     ];
     Ok(row(&desc, fields))
 }

@@ -6,12 +6,15 @@ use redoubt_error::PgResult;
 use redoubt_functions::types::{BOOL, INT4, INT8, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
 use redoubt_txn::Xid;
 
 pub(super) const BUILTINS: Family = session_functions! {
     "xid_age": transaction_age;
     "pg_control_system": system;
     "pg_control_checkpoint": checkpoint;
+    "pg_control_init": layout;
+    "pg_control_recovery": recovery;
     "pg_walfile_name": |_, _, args| Ok(place_in_segment(&args[0])?.0);
     "pg_walfile_name_offset": |_, _, args| {
         let (name, offset) = place_in_segment(&args[0])?;
@@ -38,9 +41,42 @@ fn system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
     let identifier = env.facts.shared.engine.space().system_identifier();
     Ok(record([
         ("pg_control_version", INT4, Datum::Null),
-        ("catalog_version_no", INT4, Datum::Null),
+        ("catalog_version_no", INT4, Datum::Int4(redoubt_catalog::CATALOG_VERSION as i32)),
         ("system_identifier", INT8, Datum::Int8(identifier.cast_signed())),
         ("pg_control_last_modified", TIMESTAMPTZ, Datum::Null),
+    ]))
+}
+
+fn layout(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let setting = |name, parameter| (name, INT4, Datum::Int4(env.tx.settings.int(parameter) as i32));
+    Ok(record([
+        ("max_data_alignment", INT4, Datum::Int4(align_of::<u64>() as i32)),
+        setting("database_block_size", Parameter::BlockSize),
+        setting("blocks_per_segment", Parameter::SegmentSize),
+        setting("wal_block_size", Parameter::WalBlockSize),
+        ("bytes_per_wal_segment", INT4, Datum::Int4(1 << SEGMENT_BITS)),
+        // With the terminating zero.
+        (
+            "max_identifier_length",
+            INT4,
+            Datum::Int4(env.tx.settings.int(Parameter::MaxIdentifierLength) as i32 + 1),
+        ),
+        setting("max_index_columns", Parameter::MaxIndexKeys),
+        ("max_toast_chunk_size", INT4, Datum::Null),
+        ("large_object_chunk_size", INT4, Datum::Int4(redoubt_page::PAGE_BYTES as i32 / 4)),
+        ("float8_pass_by_value", BOOL, Datum::Bool(true)),
+        ("data_page_checksum_version", INT4, Datum::Int4(1)),
+    ]))
+}
+
+/// An instance never has to reach a position, or a backup's end, to be consistent.
+fn recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(record([
+        ("min_recovery_end_lsn", PG_LSN, Datum::Lsn(0)),
+        ("min_recovery_end_timeline", INT4, Datum::Int4(0)),
+        ("backup_start_lsn", PG_LSN, Datum::Lsn(0)),
+        ("backup_end_lsn", PG_LSN, Datum::Lsn(0)),
+        ("end_of_backup_record_required", BOOL, Datum::Bool(false)),
     ]))
 }
 

@@ -70,11 +70,21 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
         },
     };
     let text = args[0].as_str()?;
+    // A rule without a condition.
+    if text == "<>" {
+        return Ok(Datum::text(""));
+    }
     // Up to format 3 a partition's bound is kept as it is shown.
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
     let printer = printer(env, pretty(args, 2));
+    // So are the defaults of a built-in function, in one list.
+    if redoubt_sql::parse_expression(text).is_err()
+        && redoubt_sql::parse_expression(&format!("ROW({text})")).is_ok()
+    {
+        return Ok(Datum::text(text));
+    }
     let parts: PgResult<Vec<String>> = split_expressions(text)
         .iter()
         .map(|text| printer.stored_expression(text, table.as_deref()))

@@ -2,15 +2,45 @@
 
 use super::{Family, SetFamily, session_functions, session_sets};
 use crate::session::Session;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
 use redoubt_routines::plpgsql;
-use redoubt_routines::routine::sql;
+use redoubt_routines::routine::{check_sql_body, sql, with_settings_of};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 
 pub(super) const HANDLERS: Family = session_functions! {
     "fmgr_sql": |env, context, args| sql::call(Session::of(env.tx).caller(), env, context, args);
     "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::of(env.tx).caller(), env, context, args);
+    "fmgr_sql_validator": |env, _, args| validate(env, args, "sql", check_sql_body);
+    "plpgsql_validator": |env, _, args| validate(env, args, "plpgsql", plpgsql::check_plpgsql_body);
 };
 
 pub(super) const SET_HANDLERS: SetFamily = session_sets! {
     "fmgr_sql": |env, context, args| sql::call_set(Session::of(env.tx).caller(), env, context, args);
     "plpgsql_call_handler": |env, context, args| plpgsql::call_set(Session::of(env.tx).caller(), env, context, args);
 };
+
+/// Checks a function's body as CREATE FUNCTION does.
+fn validate(
+    env: &StatementEnv<'_>,
+    args: &[Datum],
+    language: &str,
+    check: fn(&StatementScope<'_>, &PgProc) -> PgResult<()>,
+) -> PgResult<Datum> {
+    let oid = args[0].as_oid()?;
+    let missing =
+        || PgError::new(code::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"));
+    let row = env.catalog.proc_by_oid(oid)?.ok_or_else(missing)?;
+    if env.catalog.language_by_name(language)?.is_none_or(|language| language.oid != row.prolang) {
+        let message = format!("function {} is not in language {language}", row.proname);
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    }
+    env.scope.check_may_call(&[oid])?;
+    if env.tx.settings.bool(Parameter::CheckFunctionBodies) {
+        with_settings_of(env.tx, &row, || check(&StatementScope::current(env.tx)?, &row))?;
+    }
+    Ok(Datum::Void)
+}

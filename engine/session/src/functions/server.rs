@@ -1,7 +1,7 @@
 //! What the server is and has, apart from its data: addresses, its log, snapshots as values.
 //!
 //! What PostgreSQL lists of parts that Redoubt does not have (shared memory segments, memory contexts, SLRU caches, WAL
-//! files, temporary files with names) is empty: there are none.
+//! files, relations' files, temporary files with names) is empty: there are none.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::rows::PgDatabase;
@@ -18,6 +18,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "inet_server_port": server_port;
     "pg_current_snapshot": current_snapshot;
     "mxid_age": multixact_age;
+    "pg_relation_filepath": |_, _, _| Ok(Datum::Null);
     "pg_current_logfile": log_file;
     "pg_current_logfile_1arg": log_file_of_format;
     "pg_rotate_logfile": rotate_log_file;
@@ -37,6 +38,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_stat_get_slru": none;
     "pg_ls_waldir": none;
     "pg_ls_archive_statusdir": none;
+    "pg_ls_replslotdir": none;
     "pg_ls_logicalmapdir": none;
     "pg_ls_logicalsnapdir": none;
     "pg_ls_tmpdir_noargs": none;
@@ -88,7 +90,7 @@ fn current_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Dat
     let in_progress: Vec<u64> = others.map(|xid| xid.get()).collect();
     // What its own lower bound is depends on when old transactions are forgotten; PostgreSQL's is the first that runs.
     let xmax = snapshot.xmax().get();
-    let xmin = in_progress.first().copied().unwrap_or(xmax);
+    let xmin = in_progress.iter().copied().chain(own.map(|xid| xid.get())).fold(xmax, u64::min);
     Ok(Datum::text(SnapshotValue { xmin, xmax, in_progress }.to_text()))
 }
 

@@ -36,13 +36,18 @@ type Context<'a> = CallContext<'a>;
 const PAGE_BYTES: i64 = 8192;
 const DEFAULT_TABLESPACE: Oid = 1663;
 
+/// The table whose overflow fork a TOAST relation names.
+pub(super) fn table_of_toast(env: &Env<'_>, toast: &Relation) -> PgResult<Option<Arc<Relation>>> {
+    let table = toast.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok());
+    // A rule may have turned its table into a view.
+    Ok(env.catalog.relation_by_oid(table.unwrap_or(0))?.filter(|table| table.has_storage()))
+}
+
 /// Pages of a relation's main fork; a view has none.
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
-        let table = relation.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok());
-        // A rule may have turned its table into a view.
-        let table = env.catalog.relation_by_oid(table.unwrap_or(0))?.filter(|table| table.has_storage());
-        return table.map_or(Ok(0), |table| Ok(env.scope.open(table.oid)?.heap.overflow_blocks()?.into()));
+        return table_of_toast(env, relation)?
+            .map_or(Ok(0), |table| Ok(env.scope.open(table.oid)?.heap.overflow_blocks()?.into()));
     }
     if !has_storage(relation.kind) {
         return Ok(0);

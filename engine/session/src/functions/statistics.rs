@@ -3,8 +3,8 @@
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use crate::session::Session;
-use redoubt_buffer::{Count, Reads, RelKey};
-use redoubt_catalog::rows::PgClass;
+use redoubt_buffer::{Count, Fork, Reads, RelKey};
+use redoubt_catalog::rows::{PgClass, PgSubscription};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Changes;
 use redoubt_functions::numeric::Numeric;
@@ -64,6 +64,10 @@ pub(super) const COUNTERS: Family = session_functions! {
     "pg_stat_get_db_session_time": |env, _, args| of_database(env, args, &[Count::SessionUs]).map(milliseconds);
     "pg_stat_get_db_active_time": |env, _, args| of_database(env, args, &[Count::ActiveUs]).map(milliseconds);
     "pg_stat_get_db_idle_in_transaction_time": |env, _, args| of_database(env, args, &[Count::IdleInTransactionUs]).map(milliseconds);
+    "pg_stat_get_db_blk_read_time": |env, _, args| of_database(env, args, &[Count::BlockReadUs]).map(milliseconds);
+    "pg_stat_get_db_conflict_lock": |env, _, args| of_database(env, args, &[Count::LockConflicts]).map(number);
+    "pg_stat_get_db_conflict_snapshot": |env, _, args| of_database(env, args, &[Count::SnapshotConflicts]).map(number);
+    "pg_stat_get_db_conflict_all": |env, _, args| of_database(env, args, &[Count::LockConflicts, Count::SnapshotConflicts]).map(number);
     "pg_stat_get_db_stat_reset_time": database_reset_time;
     "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::of(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
     "pg_stat_get_bgwriter_stat_reset_time": buffers_reset_time;
@@ -71,6 +75,10 @@ pub(super) const COUNTERS: Family = session_functions! {
     "pg_stat_get_function_calls": |env, _, args| called(env, args, |calls| number(calls.count));
     "pg_stat_get_function_total_time": |env, _, args| called(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
     "pg_stat_get_function_self_time": |env, _, args| called(env, args, |calls| milliseconds(calls.own.as_micros() as u64));
+    "pg_stat_get_xact_function_calls": |env, _, args| called_here(env, args, |calls| number(calls.count));
+    "pg_stat_get_xact_function_total_time": |env, _, args| called_here(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
+    "pg_stat_get_xact_function_self_time": |env, _, args| called_here(env, args, |calls| milliseconds(calls.own.as_micros() as u64));
+    "pg_stat_have_stats": have_statistics;
     "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_calls(env, Some(args[0].as_oid()?)));
     "pg_stat_reset": reset_database;
     "pg_stat_reset_shared": reset_shared;
@@ -85,14 +93,11 @@ pub(super) const BUILTINS: Family = answers! {
         "pg_stat_get_bgwriter_requested_checkpoints", "pg_stat_get_bgwriter_buf_written_checkpoints",
         "pg_stat_get_bgwriter_buf_written_clean", "pg_stat_get_bgwriter_maxwritten_clean",
         "pg_stat_get_buf_written_backend", "pg_stat_get_buf_fsync_backend";
-    conflicts:
-        "pg_stat_get_db_conflict_all", "pg_stat_get_db_conflict_lock", "pg_stat_get_db_conflict_snapshot";
     zero_float:
-        "pg_stat_get_db_blk_read_time", "pg_stat_get_db_blk_write_time", "pg_stat_get_checkpoint_write_time",
+        "pg_stat_get_db_blk_write_time", "pg_stat_get_checkpoint_write_time",
         "pg_stat_get_checkpoint_sync_time";
     null:
-        "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure", "pg_stat_get_xact_function_calls",
-        "pg_stat_get_xact_function_total_time", "pg_stat_get_xact_function_self_time",
+        "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure",
         "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_numscans", "pg_stat_get_xact_tuples_returned",
         "pg_stat_get_xact_tuples_fetched", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
     nothing:
@@ -136,6 +141,11 @@ fn called(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) ->
         .map_or(Datum::Null, field))
 }
 
+/// The calls of this transaction.
+fn called_here(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) -> PgResult<Datum> {
+    Ok(env.tx.state.ledger.borrow().called.get(&args[0].as_oid()?).map_or(Datum::Null, field))
+}
+
 fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
     for ((database, function), calls) in env.facts.shared.counters.calls.lock().iter_mut() {
         if *database == env.facts.database && only.is_none_or(|only| only == *function) {
@@ -151,9 +161,12 @@ fn pending(env: &Env<'_>, args: &[Datum]) -> PgResult<Changes> {
 
 /// Storage that nobody has opened has not been read.
 fn with_reads<T>(env: &Env<'_>, relation: Oid, look: impl FnOnce(&Reads) -> T) -> PgResult<Option<T>> {
-    let relation = env.catalog.relation_by_oid(relation)?.filter(|relation| relation.has_storage());
-    let storage =
-        relation.and_then(|relation| env.facts.shared.engine.space().opened(RelKey::main(relation.node)));
+    let key = match env.catalog.relation_by_oid(relation)? {
+        Some(toast) if toast.kind == 't' => super::sizes::table_of_toast(env, &toast)?
+            .map(|table| RelKey { node: table.node, fork: Fork::Overflow }),
+        other => other.filter(|relation| relation.has_storage()).map(|relation| RelKey::main(relation.node)),
+    };
+    let storage = key.and_then(|key| env.facts.shared.engine.space().opened(key));
     Ok(storage.map(|storage| look(&storage.reads)))
 }
 
@@ -187,9 +200,25 @@ fn buffers_reset_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<D
     Ok(Datum::TimestampTz(instance.totals().buffers.reset_us.unwrap_or(instance.started_us())))
 }
 
-/// A writer has none; a reader does not count them.
-fn conflicts(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(if Session::of(env.tx).in_recovery() { Datum::Null } else { number(0) })
+/// A relation or a database has counters as long as it exists, a function from its first tracked call.
+fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (kind, database, object) = (args[0].as_str()?, args[1].as_oid()?, args[2].as_oid()?);
+    Ok(Datum::Bool(match kind.to_ascii_lowercase().as_str() {
+        "archiver" | "bgwriter" | "checkpointer" | "slru" | "wal" => true,
+        "database" => object == 0 && env.catalog.database_by_oid(database)?.is_some(),
+        "relation" => {
+            env.catalog.relation_by_oid(object)?.is_some_and(|relation| relation.database == database)
+        }
+        "function" => database == env.facts.database && !called(env, &args[2..], |_| Datum::Void)?.is_null(),
+        "replslot" => (object as usize) < Session::of(env.tx).txns().slots().len(),
+        "subscription" => env.catalog.scan::<PgSubscription>()?.iter().any(|row| row.oid == object),
+        _ => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("invalid statistics kind: \"{kind}\""),
+            ));
+        }
+    }))
 }
 
 fn reset_relation(env: &Env<'_>, relation: Oid) -> PgResult<()> {
@@ -261,7 +290,7 @@ fn wal(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(row(&desc, fields))
 }
 
-fn prefetch(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn prefetch(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[
         ("stats_reset", types::TIMESTAMPTZ),
         ("prefetch", types::INT8),
@@ -274,7 +303,7 @@ fn prefetch(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("block_distance", types::INT4),
         ("io_depth", types::INT4),
     ]);
-    let mut fields = vec![Datum::Null];
+    let mut fields = vec![Datum::TimestampTz(Session::of(env.tx).instance.started_us())];
     fields.extend(std::iter::repeat_n(Datum::Int8(0), 6));
     fields.extend(std::iter::repeat_n(Datum::Int4(0), 3));
     Ok(all_rows(vec![row(&desc, fields)]))

@@ -1,9 +1,11 @@
 //! Text search functions that need the session: for `default_text_search_config`, or to run a query.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use redoubt_catalog::regnames::split_name;
+use redoubt_catalog::rows::PgTsParser;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::text_search::rewrite_by_rules;
-use redoubt_functions::{CallContext, Datum, Env, Oid, RegKind, Rows, builtin, types};
+use redoubt_functions::text_search::{DEFAULT_PARSER, rewrite_by_rules};
+use redoubt_functions::{CallContext, Datum, Env, Oid, RegKind, Rows, builtin, set_returning, types};
 use redoubt_routines::routine::read_query;
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
@@ -35,7 +37,35 @@ pub(super) const BUILTINS: Family = session_functions! {
 pub(super) const SETS: SetFamily = session_sets! {
     "ts_stat1": statistics;
     "ts_stat2": statistics;
+    "ts_parse_byid": |env, context, args| with_parser("ts_parse_byid", env, context, args);
+    "ts_parse_byname": |env, context, args| with_parser("ts_parse_byname", env, context, args);
+    "ts_token_type_byid": |env, context, args| with_parser("ts_token_type_byid", env, context, args);
+    "ts_token_type_byname": |env, context, args| with_parser("ts_token_type_byname", env, context, args);
 };
+
+/// A user's parser is made of the default one's functions, so that one stands in for it.
+fn with_parser(
+    function: &str,
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
+    let mut parsers = env.catalog.scan::<PgTsParser>()?.into_iter();
+    let exists = match &args[0] {
+        Datum::Oid(oid) => parsers.any(|row| row.oid == *oid),
+        name => match &split_name(name.as_str()?)?[..] {
+            [name] => parsers.any(|row| *row.prsname == **name && env.scope.path.contains(&row.prsnamespace)),
+            [schema, name] => {
+                let schema = env.scope.schema_named(schema)?;
+                parsers.any(|row| *row.prsname == **name && row.prsnamespace == schema)
+            }
+            _ => false,
+        },
+    };
+    let parser = if exists { Datum::Oid(DEFAULT_PARSER) } else { args[0].clone() };
+    let function = set_returning(function).ok_or_else(|| PgError::internal("a function is missing"))?;
+    function(context, &[&[parser], &args[1..]].concat())
+}
 
 fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
     // `set_config` earlier in the same statement counts already.

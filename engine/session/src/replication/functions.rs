@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{
     BOOL, BYTEA, INT4, INT8, INTERVAL, NAME, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID,
 };
-use redoubt_functions::{CallContext, Datum, Rows, memory, timestamp};
+use redoubt_functions::{CallContext, Datum, Interval, Rows, memory, timestamp};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::{Options, format_lsn};
 use redoubt_statement::changes::format::Message;
@@ -24,6 +24,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_copy_logical_replication_slot_c": copy;
     "pg_drop_replication_slot": |env, _, args| replicator(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
     "pg_get_replica_identity_index": identity_index;
+    "redoubt_slot_lag_bytes": lag_bytes;
     "pg_replication_slot_advance": advance;
     "pg_logical_emit_message_text": |env, _, args| emit(env, args, args[2].as_str()?.as_bytes());
     "pg_logical_emit_message_bytea": |env, _, args| emit(env, args, args[2].as_bytes()?);
@@ -56,6 +57,12 @@ fn status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
     found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
     })
+}
+
+/// NULL for a slot that is lost or gone, so that a listing does not fail beside a drop.
+fn lag_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let retained = status(env, args[0].as_str()?).ok().and_then(|slot| slot.retained_bytes);
+    Ok(retained.map_or(Datum::Null, |bytes| Datum::Int8(bytes.cast_signed())))
 }
 
 fn slot_at(name: &Datum, column: &str, lsn: Lsn) -> Datum {
@@ -232,6 +239,9 @@ pub(crate) fn senders(env: &Env<'_>) -> PgResult<Vec<Datum>> {
         let is_shown = may_see(env, activity.user)?;
         let shown = |value| if is_shown { value } else { Datum::Null };
         let lsn = |name, lsn| (name, PG_LSN, if lsn == 0 { Datum::Null } else { shown(Datum::Lsn(lsn)) });
+        let interval = |usecs| shown(Datum::Interval(Interval { months: 0, days: 0, usecs }));
+        let [write_lag, flush_lag, replay_lag] =
+            progress.lags_us.map(|lag| lag.map_or(Datum::Null, interval));
         rows.push(record([
             ("pid", INT4, Datum::Int4(pid)),
             ("state", TEXT, shown(Datum::text(progress.state.unwrap_or("startup")))),
@@ -239,9 +249,9 @@ pub(crate) fn senders(env: &Env<'_>) -> PgResult<Vec<Datum>> {
             lsn("write_lsn", progress.reported_lsns[0]),
             lsn("flush_lsn", progress.reported_lsns[1]),
             lsn("replay_lsn", progress.reported_lsns[2]),
-            ("write_lag", INTERVAL, Datum::Null),
-            ("flush_lag", INTERVAL, Datum::Null),
-            ("replay_lag", INTERVAL, Datum::Null),
+            ("write_lag", INTERVAL, write_lag),
+            ("flush_lag", INTERVAL, flush_lag),
+            ("replay_lag", INTERVAL, replay_lag),
             ("sync_priority", INT4, shown(Datum::Int4(0))),
             ("sync_state", TEXT, shown(Datum::text("async"))),
             ("reply_time", TIMESTAMPTZ, shown(progress.replied_us.map_or(Datum::Null, Datum::TimestampTz))),

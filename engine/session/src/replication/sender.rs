@@ -1,6 +1,7 @@
 //! START_REPLICATION: commits go out as they become durable, and the client's reports move its slot.
 
 use super::decoding::{Decoder, Sink};
+use super::lag::LagTracker;
 use crate::session::Session;
 use bytes::{Buf, BufMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -25,6 +26,7 @@ pub(crate) struct Progress {
     pub sent_lsn: u64,
     /// Written, flushed, applied; 0 for unknown.
     pub reported_lsns: [u64; 3],
+    pub lags_us: [Option<i64>; 3],
     pub replied_us: Option<i64>,
 }
 
@@ -33,6 +35,7 @@ struct Sender<'a> {
     client: &'a mut dyn Client,
     slot: HeldSlot,
     progress: Progress,
+    lags: [LagTracker; 3],
     timeout: Option<Duration>,
     listened: Instant,
     heard: Instant,
@@ -62,6 +65,7 @@ pub(super) fn stream(
         client,
         slot,
         progress,
+        lags: Default::default(),
         timeout,
         listened: now,
         heard: now,
@@ -90,6 +94,7 @@ impl Sender<'_> {
                     decoder.decode(&commit, &StatementScope::latest(self.session.tx())?, &mut self)?;
                 }
                 self.progress.sent_lsn = commit.end_lsn().get();
+                self.lags.iter_mut().for_each(|lag| lag.sent(commit.end_lsn().get(), commit.time_us));
                 self.attend()?;
                 if self.is_done {
                     return Ok(());
@@ -139,6 +144,8 @@ impl Sender<'_> {
             match data.get_u8() {
                 b'r' if data.len() >= STATUS_BYTES => {
                     self.progress.reported_lsns = [(); 3].map(|()| data.get_u64());
+                    self.progress.lags_us =
+                        [0, 1, 2].map(|at| self.lags[at].reported(self.progress.reported_lsns[at], now_us()));
                     self.progress.replied_us = Some(data.get_i64());
                     wants_reply |= data.get_u8() != 0;
                 }

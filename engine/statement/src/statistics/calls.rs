@@ -37,16 +37,19 @@ impl Transaction<'_> {
         self.state.ledger.borrow_mut().calls.push((function.oid, Duration::ZERO));
         let begun = Instant::now();
         let result = run();
-        let (took, callers) = (begun.elapsed(), &mut self.state.ledger.borrow_mut().calls);
+        let (took, ledger) = (begun.elapsed(), &mut *self.state.ledger.borrow_mut());
+        let callers = &mut ledger.calls;
         let (_, in_others) = callers.pop().expect("it was pushed above");
         let value = result?;
         callers.last_mut().into_iter().for_each(|(_, in_others)| *in_others += took);
         let mut all = self.facts.shared.counters.calls.lock();
-        let calls = all.entry((self.facts.database, function.oid)).or_default();
-        calls.count += 1;
-        calls.own += took.saturating_sub(in_others);
-        if callers.iter().all(|(caller, _)| *caller != function.oid) {
-            calls.total += took;
+        let in_all = all.entry((self.facts.database, function.oid)).or_default();
+        for calls in [in_all, ledger.called.entry(function.oid).or_default()] {
+            calls.count += 1;
+            calls.own += took.saturating_sub(in_others);
+            if callers.iter().all(|(caller, _)| *caller != function.oid) {
+                calls.total += took;
+            }
         }
         Ok(value)
     }

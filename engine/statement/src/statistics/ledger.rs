@@ -14,6 +14,8 @@ pub struct Ledger {
     pub is_automatic: bool,
     /// The tracked functions that run now, each with the time of those that it has called.
     pub(super) calls: Vec<(Oid, std::time::Duration)>,
+    /// The tracked calls of this transaction.
+    pub called: FxHashMap<Oid, super::calls::Calls>,
     /// By table, for the transaction and then for each open subtransaction.
     levels: Vec<FxHashMap<Oid, Entry>>,
 }
@@ -77,6 +79,9 @@ impl Transaction<'_> {
         const KEPT: usize = 14;
         let mut ledger = self.state.ledger.borrow_mut();
         ledger.release(depth + 1);
+        if depth == 0 {
+            ledger.called.clear();
+        }
         let Some(level) = ledger.levels.get_mut(depth).filter(|level| !level.is_empty()) else { return };
         for (table, entry) in level.drain() {
             let changes = entry.before_truncate.filter(|_| !is_committed).unwrap_or(entry.changes);

@@ -139,6 +139,7 @@ impl ModifyTableState {
                     || node.has_triggers()
                     || !node.rules.referenced_by.is_empty()
                     || x.ctx.storage.txn.logs_changes()
+                    || node.rules.relation.is_built_in()
                 {
                     self.fetch_old(x, node, target, tid)?;
                 }

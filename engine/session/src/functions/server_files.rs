@@ -1,0 +1,165 @@
+//! Reading the files of the instance's machine: `pg_read_file`, `pg_stat_file`, `pg_ls_dir` and their kin.
+
+use super::{Family, SetFamily, all_rows, record, session_functions, session_sets};
+use redoubt_commands::copy::file_error;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
+use redoubt_functions::{CallContext, Datum, Encoding, Oid, Rows, memory};
+use redoubt_statement::env::StatementEnv as Env;
+use redoubt_statement::settings::Parameter;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "pg_read_file": read_text_as_superuser;
+    "pg_read_file_v2": read_text;
+    "pg_read_file_off_len": read_text;
+    "pg_read_file_all": read_text;
+    "pg_read_binary_file": read_bytes;
+    "pg_read_binary_file_off_len": read_bytes;
+    "pg_read_binary_file_all": read_bytes;
+    "pg_stat_file": stat;
+    "pg_stat_file_1arg": stat;
+};
+
+pub(super) const SETS: SetFamily = session_sets! {
+    "pg_ls_dir": list;
+    "pg_ls_dir_1arg": list;
+    "pg_ls_logdir": list_logs;
+};
+
+const READ_SERVER_FILES: Oid = 4569;
+const MAX_VALUE_BYTES: usize = (1 << 30) - 5;
+const CHUNK_BYTES: u64 = 1 << 20;
+
+fn data_directory(env: &Env<'_>) -> PathBuf {
+    PathBuf::from(&*env.tx.settings.text(Parameter::DataDirectory))
+}
+
+fn log_directory(env: &Env<'_>) -> PathBuf {
+    data_directory(env).join(&*env.tx.settings.text(Parameter::LogDirectory))
+}
+
+/// Without `pg_read_server_files`, a path must stay in the data or the log directory.
+fn permitted_path(env: &Env<'_>, name: &str) -> PgResult<PathBuf> {
+    let (given, data) = (Path::new(name), data_directory(env));
+    let path = data.join(given);
+    let is_inside = given.components().all(|part| part != Component::ParentDir)
+        && (given.is_relative()
+            || [data, log_directory(env)].iter().any(|top| top.is_absolute() && given.starts_with(top)));
+    if is_inside || env.catalog.has_privileges_of(env.facts.user_oid(), READ_SERVER_FILES)? {
+        return Ok(path);
+    }
+    let message = if given.is_absolute() {
+        "absolute path not allowed"
+    } else {
+        "path must be in or below the current directory"
+    };
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+fn unless_missing<T>(result: io::Result<T>, missing_ok: Option<&Datum>, what: &str) -> PgResult<Option<T>> {
+    match (result, missing_ok) {
+        (Err(error), Some(Datum::Bool(true))) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        (result, _) => result.map(Some).map_err(|error| file_error(what, &error)),
+    }
+}
+
+fn time(unix_s: i64) -> Datum {
+    const YEAR_2000_S: i64 = 946_684_800;
+    Datum::TimestampTz(unix_s.saturating_sub(YEAR_2000_S).saturating_mul(1_000_000))
+}
+
+fn read_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let invalid = |message| PgError::new(code::INVALID_PARAMETER_VALUE, message);
+    let (name, offset) = (args[0].as_str()?, args.get(1).map_or(Ok(0), Datum::as_int8)?);
+    let length = u64::try_from(args.get(2).map_or(Ok(i64::MAX), Datum::as_int8)?)
+        .map_err(|_| invalid("requested length cannot be negative"))?;
+    let path = permitted_path(env, name)?;
+    redoubt_buffer::blocking(|| {
+        let opened =
+            unless_missing(File::open(path), args.get(3), &format!("open file \"{name}\" for reading"))?;
+        let Some(mut file) = opened else { return Ok(Datum::Null) };
+        file.seek(u64::try_from(offset).map_or(SeekFrom::End(offset), SeekFrom::Start))
+            .map_err(|error| file_error(&format!("seek in file \"{name}\""), &error))?;
+        let (mut rest, mut bytes) = (file.take(length), Vec::new());
+        let failed = |error| file_error(&format!("read file \"{name}\""), &error);
+        while let count @ 1.. = rest.by_ref().take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(failed)? {
+            env.facts.backend.check_for_interrupts()?;
+            memory::keep(count)?;
+            if bytes.len() > MAX_VALUE_BYTES {
+                return Err(invalid("requested length too large"));
+            }
+        }
+        memory::claim(bytes.len()).map(|()| Datum::Bytea(bytes.into()))
+    })
+}
+
+fn read_text(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Bytea(bytes) = read_bytes(env, context, args)? else { return Ok(Datum::Null) };
+    Encoding::UTF8.decode(&bytes).map(Datum::text)
+}
+
+/// `pg_read_file_old`, on which everybody has EXECUTE.
+fn read_text_as_superuser(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    if !env.facts.superuser() {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            "must be superuser to read files with adminpack 1.0",
+        ));
+    }
+    read_text(env, context, args)
+}
+
+fn stat(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let name = args[0].as_str()?;
+    let found = unless_missing(
+        fs::metadata(permitted_path(env, name)?),
+        args.get(1),
+        &format!("stat file \"{name}\""),
+    )?;
+    Ok(found.map_or(Datum::Null, |file| {
+        record([
+            ("size", INT8, Datum::Int8(file.len().cast_signed())),
+            ("access", TIMESTAMPTZ, time(file.atime())),
+            ("modification", TIMESTAMPTZ, time(file.mtime())),
+            ("change", TIMESTAMPTZ, time(file.ctime())),
+            ("creation", TIMESTAMPTZ, Datum::Null),
+            ("isdir", BOOL, Datum::Bool(file.is_dir())),
+        ])
+    }))
+}
+
+fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
+fn list(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let name = args[0].as_str()?;
+    let mut names = unless_missing(
+        names_in(&permitted_path(env, name)?),
+        args.get(1),
+        &format!("open directory \"{name}\""),
+    )?;
+    if let (Some(names), Some(Datum::Bool(true))) = (&mut names, args.get(2)) {
+        names.extend([".", ".."].map(String::from));
+    }
+    Ok(all_rows(names.into_iter().flatten().map(Datum::text).collect()))
+}
+
+/// The server logs to standard error, which an operator may send to this directory.
+fn list_logs(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let directory = log_directory(env);
+    let names = unless_missing(names_in(&directory), Some(&Datum::Bool(true)), "open the log directory")?;
+    let rows = names.into_iter().flatten().filter(|name| !name.starts_with('.')).filter_map(|name| {
+        let file = fs::metadata(directory.join(&name)).ok().filter(fs::Metadata::is_file)?;
+        Some(record([
+            ("name", TEXT, Datum::text(name)),
+            ("size", INT8, Datum::Int8(file.len().cast_signed())),
+            ("modification", TIMESTAMPTZ, time(file.mtime())),
+        ]))
+    });
+    Ok(all_rows(rows.collect()))
+}

@@ -1,0 +1,89 @@
+//! A superuser's UPDATE and DELETE on system catalogs. The engine trusts its catalogs to describe what is stored, so
+//! only columns that no stored value depends on can be changed.
+
+use crate::scope::StatementScope;
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgEnum, PgIndex, PgTrigger};
+use redoubt_catalog::{Relation, SystemCatalog, WriteStore};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_plan::node::Permission;
+
+const UPDATABLE: &[(&str, &[&str])] = &[
+    ("pg_cast", &["castcontext"]),
+    ("pg_class", &["relpages", "reltuples", "relallvisible"]),
+    ("pg_constraint", &["convalidated"]),
+    ("pg_database", &["datistemplate", "datallowconn", "datconnlimit"]),
+    ("pg_enum", &["enumlabel", "enumsortorder"]),
+    ("pg_extension", &["extrelocatable"]),
+    ("pg_index", &["indisvalid"]),
+    ("pg_trigger", &["tgenabled"]),
+];
+
+/// Whether a statement changes no more of a catalog than it may.
+pub(crate) fn is_allowed(catalog: &Relation, permission: &Permission) -> bool {
+    let wanted = Privileges(permission.perms.0);
+    let Some((name, columns)) = UPDATABLE.iter().find(|(name, _)| *name == &*catalog.name) else {
+        return false;
+    };
+    let is_updatable = |attnum: &i16| {
+        catalog.attributes.iter().any(|row| row.attnum == *attnum && columns.contains(&&*row.attname))
+    };
+    !wanted.contains(Privileges::INSERT)
+        && (!wanted.contains(Privileges::DELETE) || *name == "pg_enum")
+        && permission.modified.iter().chain(&permission.also_updated).all(is_updatable)
+}
+
+impl StatementScope<'_> {
+    /// Checks a catalog row that the executor has changed, and invalidates what is cached of it.
+    pub(crate) fn catalog_row_changed(
+        &self,
+        catalog: &SystemCatalog,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+    ) -> PgResult<()> {
+        if let (Some(old), Some(new)) = (old, new)
+            && !self.is_valid_update(catalog, old, new)?
+        {
+            let message = format!("new row is not valid for system catalog \"{}\"", catalog.name);
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+        old.into_iter().chain(new).try_for_each(|row| self.store().invalidate(catalog, row))
+    }
+
+    fn is_valid_update(&self, catalog: &SystemCatalog, old: &[Datum], new: &[Datum]) -> PgResult<bool> {
+        Ok(match catalog.name {
+            "pg_cast" => "eai".contains(PgCast::from_datums(new)?.castcontext),
+            "pg_trigger" => "ODRA".contains(PgTrigger::from_datums(new)?.tgenabled),
+            "pg_class" => PgClass::from_datums(new)
+                .map(|row| row.reltuples.is_finite() && row.relpages >= -1 && row.relallvisible >= 0)?,
+            "pg_index" => PgIndex::from_datums(new).map(|row| row.indisready || !row.indisvalid)?,
+            "pg_enum" => {
+                let (old, new) = (PgEnum::from_datums(old)?, PgEnum::from_datums(new)?);
+                if old.enumsortorder.to_bits() != new.enumsortorder.to_bits() {
+                    self.check_unused(ObjectAddress::type_(new.enumtypid))?;
+                }
+                new.enumsortorder.is_finite()
+            }
+            _ => true,
+        })
+    }
+
+    /// A stored enum value has its position in it, in rows and in definitions.
+    fn check_unused(&self, enum_type: ObjectAddress) -> PgResult<()> {
+        self.store().lock_for_drop(enum_type)?;
+        let scope = StatementScope::latest(self.tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        for row in ddl.dependents_of(enum_type)? {
+            let user = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
+            if row.classid != class::TYPE || row.deptype != 'i' {
+                return Err(PgError::unsupported("reordering the labels of an enum type that is in use")
+                    .detail(format!("{} depends on it.", ddl.describe(user)?))
+                    .hint("Create a type with the new order, and change the columns to it."));
+            }
+            self.check_unused(user)?;
+        }
+        Ok(())
+    }
+}
