@@ -1,9 +1,11 @@
 # Prometheus's postgres_exporter, unmodified, as a member of pg_monitor.
 set -eu
+exporter=$("$(dirname "$0")/../../../tools/fetch-postgresql" exporter)/usr/bin/prometheus-postgres-exporter
 psql -Xq -c 'CREATE TABLE counted AS SELECT generate_series(1, 5)' \
     -c 'DROP ROLE IF EXISTS redoubt_exporter' -c 'CREATE ROLE redoubt_exporter LOGIN IN ROLE pg_monitor'
 DATA_SOURCE_NAME="postgresql://redoubt_exporter@$PGHOST:$PGPORT/$PGDATABASE?sslmode=disable" \
-    usr/bin/prometheus-postgres-exporter --web.listen-address="127.0.0.1:$FREE_PORT" 2>log &
+    "$exporter" --collector.{database_wraparound,long_running_transactions,postmaster,process_idle} \
+    --collector.{stat_activity_autovacuum,stat_wal_receiver,statio_user_indexes} --web.listen-address="127.0.0.1:$FREE_PORT" 2>log &
 trap 'kill $!; cat log; psql -Xqc "DROP ROLE redoubt_exporter"' EXIT
 curl -sf --noproxy '*' --retry 6 --retry-connrefused -o metrics "http://127.0.0.1:$FREE_PORT/metrics"
 for line in 'pg_up 1' 'pg_exporter_last_scrape_error 0' "pg_stat_database_tup_inserted{.*$PGDATABASE.*} [1-9]" \
@@ -11,4 +13,4 @@ for line in 'pg_up 1' 'pg_exporter_last_scrape_error 0' "pg_stat_database_tup_in
     pg_database_size_bytes pg_stat_bgwriter_buffers_alloc; do
     grep -q "^$line" metrics || { echo "missing: $line"; exit 1; }
 done
-! grep -q level=error log
+! grep '^pg_scrape_collector_success.* 0$' metrics && ! grep -qi level=error log

@@ -3,6 +3,7 @@
 mod configuration;
 mod neighbours;
 mod newer_dumps;
+mod online_changes;
 mod origins;
 mod outdated;
 mod plans;
@@ -10,6 +11,7 @@ mod protocol;
 mod released_sql;
 mod replication;
 mod serializable;
+mod system_views;
 mod two_phase;
 
 use redoubt_conformance::raw_client::{Message, RawClient};

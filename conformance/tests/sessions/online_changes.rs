@@ -1,0 +1,137 @@
+//! Schema changes beside sessions that go on working. The script `online_changes` has the locks of each statement.
+
+use super::{ask, begin, gist, start, wait_until};
+use redoubt_conformance::raw_client::RawClient;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+const WAITERS: &str = "SELECT count(*) FROM pg_locks WHERE NOT granted";
+
+#[test]
+fn concurrent_index_commands_end_while_the_table_is_always_in_use() {
+    let server = start("always-in-use", &[]);
+    let [mut admin, mut old, mut new] = [(); 3].map(|()| RawClient::session(server.port));
+    server.psql("CREATE TABLE t (n int); CREATE INDEX i ON t (n)");
+    let enter = "BEGIN; LOCK t IN ROW EXCLUSIVE MODE NOWAIT; INSERT INTO t VALUES (1)";
+    assert_eq!(ask(&mut old, enter), "");
+    for command in ["REINDEX INDEX CONCURRENTLY i", "DROP INDEX CONCURRENTLY i"] {
+        begin(&mut admin, command);
+        let state = format!("SELECT state FROM pg_stat_activity WHERE query = '{command}'");
+        let is_done = || server.psql(&state) == "idle";
+        while !is_done() {
+            wait_until("it waits or ends", || server.psql(WAITERS) == "1" || is_done());
+            assert_eq!(ask(&mut new, enter), "", "{command}");
+            ask(&mut old, "COMMIT");
+            std::mem::swap(&mut old, &mut new);
+        }
+        assert_eq!(gist(&admin.until_ready()), "");
+    }
+}
+
+#[test]
+fn queries_stay_right_while_indexes_come_and_go() {
+    let server = start("indexes-come-and-go", &["-c", "enable_seqscan=off"]);
+    server.psql(
+        "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 20) g",
+    );
+    let (is_done, port) = (&AtomicBool::new(false), server.port);
+    std::thread::scope(|threads| {
+        for id in 1..3 {
+            threads.spawn(move || {
+                let mut client = RawClient::session(port);
+                while !is_done.load(Relaxed) {
+                    let sql = format!(
+                        "UPDATE t SET n = n + 1 WHERE id = {id}; SELECT count(*) FROM t WHERE n >= 0"
+                    );
+                    assert_eq!(ask(&mut client, &sql), "20");
+                }
+            });
+        }
+        let round = [
+            "CREATE INDEX CONCURRENTLY i ON t (n)",
+            "REINDEX TABLE CONCURRENTLY t",
+            "VACUUM t",
+            "DROP INDEX CONCURRENTLY i",
+        ];
+        let mut admin = RawClient::session(port);
+        let errors = String::from_iter(round.repeat(10).into_iter().map(|sql| ask(&mut admin, sql)));
+        is_done.store(true, Relaxed);
+        assert_eq!(errors, "");
+    });
+}
+
+#[test]
+fn a_cancelled_concurrent_reindex_can_be_retried() {
+    let server = start("reindex-retried", &[]);
+    let [admin, user] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    // A writer holds it up before the build, a reader after it.
+    for work in ["INSERT INTO t VALUES (2)", "TABLE t"] {
+        ask(user, &format!("BEGIN; {work}"));
+        begin(admin, "REINDEX TABLE CONCURRENTLY t");
+        wait_until("it waits", || server.psql(WAITERS) == "1");
+        server.psql("SELECT pg_cancel_backend(pid) FROM pg_locks WHERE NOT granted");
+        assert_eq!(gist(&admin.until_ready()), "57014");
+        ask(user, "COMMIT");
+        assert_eq!(ask(admin, "REINDEX TABLE CONCURRENTLY t"), "");
+        let left = ask(admin, "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid");
+        assert_eq!(ask(admin, &format!("DROP INDEX CONCURRENTLY {left}")), "");
+        assert_eq!(ask(user, "INSERT INTO t VALUES (2)"), "23505");
+    }
+}
+
+#[test]
+fn a_partition_is_attached_beside_writers() {
+    let server = start("attach-online", &[]);
+    let [admin, user] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    server.psql(
+        "CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE one PARTITION OF t FOR VALUES IN (1);
+         CREATE TABLE two (n int); CREATE TABLE three (n int); CREATE TABLE four (n int)",
+    );
+    ask(
+        user,
+        "SET plan_cache_mode = force_generic_plan; PREPARE put AS INSERT INTO t VALUES ($1) RETURNING tableoid::regclass",
+    );
+    assert_eq!(ask(user, "BEGIN; EXECUTE put(1)"), "one");
+    assert_eq!(
+        ask(admin, "SET lock_timeout = '20s'; ALTER TABLE t ATTACH PARTITION two FOR VALUES IN (2)"),
+        ""
+    );
+    assert_eq!(ask(user, "EXECUTE put(2); COMMIT"), "two");
+    // A row never goes to the default partition by a plan that is older than the partition it belongs to.
+    assert_eq!(ask(user, "CREATE TABLE rest PARTITION OF t DEFAULT"), "");
+    for (name, n, sql) in [("three", 3, "EXECUTE put(3)"), ("four", 4, "COPY t FROM STDIN")] {
+        assert_eq!(ask(user, "EXECUTE put(9)"), "rest");
+        assert_eq!(
+            ask(admin, &format!("BEGIN; ALTER TABLE t ATTACH PARTITION {name} FOR VALUES IN ({n})")),
+            ""
+        );
+        begin(user, sql);
+        assert!(n == 3 || user.send(b'd', b"4\n") && user.send(b'c', b""));
+        wait_until("the writer waits", || server.psql(WAITERS) == "1");
+        ask(admin, "COMMIT");
+        user.until_ready();
+        assert_eq!(ask(user, &format!("TABLE {name}")), n.to_string());
+    }
+}
+
+#[test]
+fn a_superusers_edit_of_a_catalog_reaches_other_sessions() {
+    let server = start("catalog-edits", &[]);
+    let [admin, user] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    server.psql("CREATE TYPE e AS ENUM ('a', 'b'); CREATE TABLE t AS SELECT '{a}'::e[] AS v");
+    assert_eq!(ask(admin, "BEGIN; UPDATE pg_enum SET enumlabel = 'c' WHERE enumlabel = 'a'; TABLE t"), "{c}");
+    assert_eq!(ask(user, "TABLE t"), "{a}");
+    ask(admin, "COMMIT");
+    assert_eq!(ask(user, "TABLE t"), "{c}");
+    for (sql, error) in [
+        ("UPDATE pg_enum SET enumsortorder = -enumsortorder", "0A000"),
+        ("UPDATE pg_class SET relfilenode = 1", "42501"),
+        ("DELETE FROM pg_database", "42501"),
+        ("CREATE VIEW v AS SELECT relname, relpages FROM pg_class; UPDATE v SET relname = 'x'", "42501"),
+        ("UPDATE pg_cast SET castcontext = 'x'", "22023"),
+        ("UPDATE pg_database SET datallowconn = NULL", "23502"),
+        ("SET ROLE pg_write_all_data; UPDATE pg_database SET datallowconn = true", "42501"),
+    ] {
+        assert_eq!(ask(admin, sql), error, "{sql}");
+    }
+}

@@ -1,0 +1,45 @@
+//! What monitoring reads while the server works.
+
+use super::{ask, begin, start, wait_until};
+use redoubt_conformance::raw_client::{RawClient, startup};
+
+const LOGICAL: [&str; 2] = ["-c", "wal_level=logical"];
+
+#[test]
+fn a_slots_lag_is_told_in_bytes_and_in_time() {
+    let server = start("slot-lag", &LOGICAL);
+    server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+    server.psql("CREATE TABLE t (v text); INSERT INTO t SELECT repeat(md5(g::text), 32) FROM generate_series(1, 1000) g");
+    let megabytes = "SELECT redoubt_slot_lag_bytes(slot_name) / 1000000 FROM pg_replication_slots";
+    assert_eq!(server.psql(megabytes), "1");
+    server.psql("SELECT pg_replication_slot_advance('s', pg_current_wal_lsn())");
+    assert_eq!(server.psql(megabytes), "0");
+
+    server.psql("INSERT INTO t VALUES ('')");
+    let mut follower = RawClient::connect(server.port);
+    assert!(follower.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0")));
+    follower.until_ready();
+    begin(&mut follower, "START_REPLICATION SLOT s LOGICAL 0/0");
+    wait_until("all is sent", || server.psql("SELECT state FROM pg_stat_replication") == "streaming");
+    assert!(follower.send(b'd', &[&b"r"[..], &1_u64.to_be_bytes().repeat(4), &[0]].concat()));
+    wait_until("the lag shows", || server.psql("SELECT flush_lag > '0' FROM pg_stat_replication") == "t");
+}
+
+/// `filled.txt` is what the query prints on PostgreSQL 15 under this load, less what `docs/monitoring.md` explains.
+#[test]
+fn columns_that_postgresql_fills_are_filled() {
+    let server = start("filled-columns", &[LOGICAL, ["-c", "max_prepared_transactions=1"]].concat());
+    let [main, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    server.psql(include_str!("../sql/catalog_functions/objects.sql"));
+    for sql in include_str!("system_views/load.sql").lines() {
+        assert!(main.query(sql).iter().all(|message| message.kind != b'E'), "{sql}");
+    }
+    begin(waiter, "UPDATE busy SET n = 0 WHERE id = 1");
+    wait_until("it waits", || server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    let filled = ask(main, include_str!("system_views/filled.sql"));
+    let wanted = include_str!("system_views/filled.txt").lines().filter_map(|line| line.split_once(": "));
+    let wanted =
+        wanted.flat_map(|(view, columns)| columns.split(' ').map(move |column| format!("{view}.{column}")));
+    let empty = Vec::from_iter(wanted.filter(|column| !filled.split(' ').any(|own| own == column)));
+    assert!(empty.is_empty(), "NULL or zero in every row: {empty:?}");
+}

@@ -1,0 +1,17 @@
+set track_functions = 'all'; set compute_query_id = on; set work_mem = '64kB'; set application_name = 'load';
+select pg_create_logical_replication_slot('s', 'test_decoding');
+create table busy (id serial primary key, n int, body text) with (autovacuum_enabled = off, fillfactor = 50);
+insert into busy (n, body) select g % 7, nullif(g % 3, 0) from generate_series(1, 5000) g;
+insert into busy (body) select string_agg(md5(g::text), '') from generate_series(1, 500) g;
+create statistics spread on n, body, (nullif(n, 1)) from busy;
+vacuum analyze busy;
+select sum(length(body)) from (select * from busy order by md5(id::text)) s;
+update busy set n = 1 where id = 2; delete from busy where id = 3; insert into busy default values;
+create function slow() returns void language plpgsql as 'begin perform pg_sleep(0.002); end'; select slow();
+select count(*) from pg_logical_slot_get_changes('s', null, null);
+select pg_replication_origin_create('o'), pg_replication_origin_advance('o', '0/1');
+begin; insert into busy default values; rollback;
+begin; insert into busy default values; prepare transaction 'p';
+prepare one(int) as select $1; execute one(1); select pg_advisory_lock(1, 2);
+select pg_stat_force_next_flush();
+begin; declare c cursor for select; update busy set n = 1 where id = 1; delete from busy where id = 4; select slow(), count(n) from busy;
