@@ -6,6 +6,7 @@ mod concurrent_ddl;
 mod databases;
 mod differential;
 mod executors;
+mod extension_indexes;
 mod extensions;
 mod fuzz;
 mod index_methods;

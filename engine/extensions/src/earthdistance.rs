@@ -17,6 +17,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     define,
 };
 
+const RADIUS_METRES: f64 = 6_378_168.0;
 const RADIUS_MILES: f64 = 3958.747716;
 
 const CHECKS: &[(&str, &str)] = &[
@@ -28,7 +29,7 @@ const CHECKS: &[(&str, &str)] = &[
 fn define(x: &mut Definition) {
     x.requires = &["cube"];
     x.domains.push(Domain { name: "earth", base: "cube", checks: CHECKS });
-    x.sql_function("earth() float8", "6378168::float8");
+    x.function("earth() float8", scalar!(|| RADIUS_METRES));
     // From a chord to its arc, and back.
     x.sql_function(
         "sec_to_gc(float8) float8",

@@ -92,17 +92,7 @@ impl LevelPlanner<'_, '_> {
         } else {
             pages * settings.random_page_cost
         };
-        let mut arguments = Cost::default();
-        for condition in conditions {
-            if let IndexClauseTest::Compare { value, .. } | IndexClauseTest::AnyOf { array: value } =
-                &condition.test
-            {
-                let cost = self.expr_cost(value)?;
-                arguments.startup += cost.startup;
-                arguments.total += cost.total;
-            }
-        }
-        let mut startup = arguments.startup + arguments.total;
+        let mut startup = self.operands_cost(conditions)?;
         let operators = settings.cpu_operator_cost * conditions.len() as f64;
         total += startup + tuples * scans * (settings.cpu_index_tuple_cost + operators);
         let correlation = match index.form {
@@ -130,6 +120,21 @@ impl LevelPlanner<'_, '_> {
         startup += descent;
         total += scans * descent;
         Ok(IndexCost { startup, total, selectivity, correlation })
+    }
+
+    /// The cost of computing, once, the values that the conditions compare with.
+    fn operands_cost(&self, conditions: &[IndexClause]) -> PgResult<f64> {
+        let mut arguments = Cost::default();
+        for condition in conditions {
+            if let IndexClauseTest::Compare { value, .. } | IndexClauseTest::AnyOf { array: value } =
+                &condition.test
+            {
+                let cost = self.expr_cost(value)?;
+                arguments.startup += cost.startup;
+                arguments.total += cost.total;
+            }
+        }
+        Ok(arguments.startup + arguments.total)
     }
 
     /// A block range index is read whole. The less a column follows the table's order, the more ranges match.

@@ -1,0 +1,147 @@
+//! The indexes of `cube`, `bloom` and the types of `vector` against sequential scans, and updating `vector`.
+
+use redoubt_conformance::{Server, scratch_dir};
+
+const BY_INDEX: &str = "SET enable_seqscan = off; SET enable_sort = off";
+const BY_TABLE: &str = "SET enable_indexscan = off; SET enable_bitmapscan = off";
+
+/// Compares the queries' answers after the indexes are built, and after changes, a vacuum and a crash. `setup` makes a table
+/// `t` with its indexes, and a function `row_for(id)`.
+fn check(name: &str, setup: &str, columns: &str, queries: &[String]) -> Server {
+    let compare = |server: &Server| {
+        let all = |settings: &str, prefix: &str| {
+            let statements =
+                Vec::from_iter(queries.iter().map(|query| format!("SELECT 'next'; {prefix} {query}")));
+            let output = server.psql(&format!("{settings}; {}", statements.join(";")));
+            Vec::from_iter(output.split("next").skip(1).map(str::to_owned))
+        };
+        let (plans, found, expected) = (all(BY_INDEX, "EXPLAIN"), all(BY_INDEX, ""), all(BY_TABLE, ""));
+        for (at, query) in queries.iter().enumerate() {
+            assert!(
+                plans[at].contains("Index Cond") || plans[at].contains("Order By"),
+                "{query}: {}",
+                plans[at]
+            );
+            assert_eq!(found[at], expected[at], "{query}");
+        }
+    };
+    let server = Server::start(&scratch_dir(name).join("data"));
+    server.psql(setup);
+    compare(&server);
+    server
+        .psql(&format!("UPDATE t SET ({columns}) = (SELECT {columns} FROM row_for(-t.id)) WHERE id % 5 = 0"));
+    server.psql("DELETE FROM t WHERE id % 3 = 0");
+    server.psql("VACUUM t");
+    server.psql("INSERT INTO t SELECT new.* FROM t, row_for(t.id + 100000) new WHERE t.id % 4 = 0");
+    let server = Server::start(&server.kill());
+    compare(&server);
+    server
+}
+
+#[test]
+fn cubes_of_mixed_dimensions() {
+    let setup = "CREATE EXTENSION cube; CREATE TABLE t (id int, c cube);
+        CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql AS $$
+            SELECT id, cube(array_agg(at), array_agg(at + id % 2 * hashint4(at) % 9))
+            FROM generate_series(1, CASE WHEN id % 97 = 0 THEN 100 ELSE abs(id) % 7 END) d,
+                 int4mod(hashint4(id * 100 + d), 50) at $$;
+        INSERT INTO t SELECT new.* FROM generate_series(1, 1500) i, row_for(i) new;
+        INSERT INTO t VALUES (1, '()'), (2, 'NaN, 3'), (7, '(NaN),(4)'), (11, '(-inf, 1),(inf, 2)'), (13, 'inf');
+        CREATE INDEX ON t USING gist (c)";
+    let mut queries = Vec::new();
+    for cube in ["()", "7", "NaN, 3", "(30, 5),(-20, 40)", "(-40, 9, 9, 9),(40, 50, 50, 50)", "inf"] {
+        queries.extend(
+            ["&&", "=", "@>", "<@"]
+                .map(|operator| format!("SELECT count(*), sum(id) FROM t WHERE c {operator} '{cube}'")),
+        );
+        queries.extend(
+            ["<->", "<#>", "<=>"]
+                .map(|operator| format!("SELECT c {operator} '{cube}' FROM t ORDER BY 1 LIMIT 200")),
+        );
+    }
+    queries.extend(
+        [1, -1, 4, -4].map(|bound| format!("SELECT (c ~> ({bound})) + 0 FROM t ORDER BY c ~> ({bound})")),
+    );
+    let server = check("indexes-cube", setup, "c", &queries);
+
+    // Each row fits into an entry, but the box around all of them fits into no page.
+    let columns = [0, 1, 2, 3, 4, 5]
+        .map(|at| format!("cube(array_fill(hashint4(id + {at}), ARRAY[1 + 99 * (id % 6 = {at})::int]))"));
+    let refused = server.try_psql(&format!("CREATE INDEX ON t USING gist ({})", columns.join(", ")));
+    assert!(refused.as_ref().is_err_and(|error| error.contains("too large")), "{refused:?}");
+}
+
+#[test]
+fn bloom_filters_of_changing_parameters() {
+    let setup = "CREATE EXTENSION bloom; CREATE TABLE t (id int, a int, b text);
+        CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql
+            AS 'SELECT id, nullif(hashint4(id) % 50, 0), nullif(id % 13, 0)::text';
+        INSERT INTO t SELECT new.* FROM generate_series(1, 3000) i, row_for(i) new;
+        CREATE INDEX i ON t USING bloom (a, b); ALTER INDEX i SET (length = 130, col2 = 7)";
+    let queries = ["a = 7", "b = '-3'", "b = '3' AND a = -1", "a = 1 OR b = '1'"]
+        .map(|condition| format!("SELECT count(*), sum(id) FROM t WHERE {condition}"));
+    let server = check("indexes-bloom", setup, "a, b", &queries);
+    let plan = server.psql(&format!("{BY_INDEX}; EXPLAIN ANALYZE SELECT FROM t WHERE a = 99 AND b = 'x'"));
+    assert!(!plan.contains("Rows Removed"), "the signatures rule out every row: {plan}");
+}
+
+/// The searches are wide enough to be exact.
+#[test]
+fn vectors_of_each_type() {
+    let mut setup = "CREATE EXTENSION vector; ALTER ROLE postgres SET hnsw.ef_search = 1000;
+        ALTER ROLE postgres SET ivfflat.probes = 4;
+        CREATE TABLE t (id int, h halfvec(20), s sparsevec(20), b bit(77), listed_h halfvec(20), listed_b bit(77));
+        CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql STABLE AS $$
+            SELECT id, v[:20], v[:20], binary_quantize(v::vector), v[:20], binary_quantize(v::vector)
+            FROM CAST(ARRAY(SELECT hashint4(id * 100 + d) % 3 * 0.37 FROM generate_series(1, 77) d) AS real[]) v $$;
+        INSERT INTO t SELECT new.* FROM generate_series(1, 120) i, row_for(i) new".to_owned();
+    let numbers = [("l2", "<->"), ("ip", "<#>"), ("cosine", "<=>"), ("l1", "<+>")];
+    let bits = [("hamming", "<~>"), ("jaccard", "<%>")];
+    let (graph, lists) = (("hnsw", "m = 8, ef_construction = 16"), ("ivfflat", "lists = 4"));
+    let mut queries = Vec::new();
+    for (column, name, (method, options), classes) in [
+        ("h", "halfvec", graph, &numbers[..]),
+        ("s", "sparsevec", graph, &numbers[..]),
+        ("b", "bit", graph, &bits[..]),
+        ("listed_h", "halfvec", lists, &numbers[..3]),
+        ("listed_b", "bit", lists, &bits[..1]),
+    ] {
+        for (class, operator) in classes {
+            setup +=
+                &format!("; CREATE INDEX ON t USING {method} ({column} {name}_{class}_ops) WITH ({options})");
+            queries.push(format!(
+                "SELECT {column} {operator} (SELECT {column} FROM row_for(0)) FROM t ORDER BY 1 LIMIT 999"
+            ));
+        }
+    }
+    let server = check("indexes-vectors", &setup, "h, s, b, listed_h, listed_b", &queries);
+    for query in queries.iter().filter(|query| query.contains("listed")) {
+        let one_list = "SET ivfflat.probes = 1; SET ivfflat.iterative_scan = off";
+        let divided = server
+            .psql(&format!("{BY_INDEX}; {one_list}; SELECT count(*) BETWEEN 1 AND 80 FROM ({query}) s"));
+        assert_eq!(divided.lines().last(), Some("t"), "{query}");
+    }
+}
+
+#[test]
+fn an_update_adds_what_vector_lacks() {
+    let server = Server::start(&scratch_dir("vector-update").join("data"));
+    server.psql("CREATE EXTENSION vector");
+    let members = server.psql("\\dx+ vector");
+    for member in [
+        "OPERATOR CLASS halfvec_l1_ops USING hnsw",
+        "OPERATOR FAMILY halfvec_l1_ops USING hnsw",
+        "FUNCTION hnsw_halfvec_l1_support",
+        "OPERATOR <+> (halfvec, halfvec)",
+        "FUNCTION l1_distance(halfvec, halfvec)",
+        "AGGREGATE avg(halfvec)",
+        "CAST (vector AS halfvec)",
+        "FUNCTION vector_to_halfvec",
+    ] {
+        server.psql(&format!("ALTER EXTENSION vector DROP {member}; DROP {member}"));
+    }
+    for _ in 0..2 {
+        server.psql("ALTER EXTENSION vector UPDATE");
+        assert_eq!(server.psql("\\dx+ vector"), members);
+    }
+}
