@@ -19,6 +19,7 @@ use crate::growth::Growth;
 use crate::membership::{Changes, Unreachable};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::reads::Reads;
+use crate::stock::Stock;
 use crate::tail::Tail;
 use crate::transport::{Load, Transport};
 use crate::waiters::{Due, Waiters};
@@ -41,6 +42,7 @@ pub(crate) struct Core {
     pub(crate) reads: Reads,
     pub(crate) confirmation: Confirmation,
     pub(crate) writing: Mutex<Writing>,
+    pub(crate) stock: Stock,
     /// Room may have become free for another mini-transaction.
     pub(crate) room: Condvar,
     /// The position that nodes wait to hear has been reached; the highest number when none does.
@@ -80,6 +82,8 @@ struct Dirty {
 /// The writer's machine and which groups have something to send.
 pub(crate) struct Writing {
     pub(crate) writer: WriterCore,
+    /// The budgets of [`Core::stock`].
+    pub(crate) stocked: Vec<Budget>,
     /// Where each segment is.
     pub(crate) nodes: HashMap<SegmentId, NodeId>,
     /// Groups with something to send, and which those are.
@@ -107,13 +111,6 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    /// Leave to append, unless too much is not durable yet or disks are full.
-    pub(crate) fn reserve(&mut self, records: u32, bytes: u32) -> Option<Budget> {
-        self.disk_full
-            .admits(self.writer.unacked_bytes())
-            .then(|| self.writer.reserve(records, bytes.into()))?
-    }
-
     /// A group has something to send, records perhaps.
     pub(crate) fn mark(&mut self, pg: PgId, has_records: bool) {
         let at = pg.get() as usize;
@@ -204,6 +201,7 @@ impl Core {
         let (vdl, floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
         let mut writing = Writing {
             writer,
+            stocked: Vec::new(),
             nodes: HashMap::new(),
             dirty: VecDeque::new(),
             is_dirty: Vec::new(),
@@ -227,6 +225,7 @@ impl Core {
             reads: Reads::default(),
             confirmation: Confirmation::new(),
             writing: Mutex::new(writing),
+            stock: Stock::default(),
             room: Condvar::new(),
             wanted: AtomicU64::new(u64::MAX),
             read_floor: AtomicU64::new(floor.get()),

@@ -86,6 +86,11 @@ impl DiskFull {
             && (unacked_bytes < LOW_UNACKED_BYTES || self.low_at.is_none_or(|at| at.elapsed() > LOW_FOR))
     }
 
+    /// Whether any thread may append any amount.
+    pub(crate) fn admits_all(&self) -> bool {
+        !self.is_short() && self.reserve_asked_at.is_none()
+    }
+
     /// Whether a node has lately said that its disk is full, or nearly so.
     pub(crate) fn is_short(&self) -> bool {
         self.since.is_some() || self.low_at.is_some_and(|at| at.elapsed() <= LOW_FOR)
@@ -119,7 +124,9 @@ pub(crate) fn is_low_notice(message: &Message) -> bool {
 impl Core {
     /// A node has little room. It says so once a second.
     pub(crate) fn note_disk_low(&self) {
-        self.writing.lock().disk_full.low_at = Some(Instant::now());
+        let mut writing = self.writing.lock();
+        self.stock.release(&mut writing);
+        writing.disk_full.low_at = Some(Instant::now());
     }
 
     /// The node of this segment has no room for records. It says so once a second.
@@ -129,6 +136,7 @@ impl Core {
             return;
         }
         let (vdl, node) = (writing.writer.vdl(), writing.nodes.get(&from.segment).copied());
+        self.stock.release(&mut writing);
         let full = &mut writing.disk_full;
         full.since.get_or_insert_with(Instant::now);
         full.freeing.take_if(|(lsn, _)| *lsn <= vdl);

@@ -21,6 +21,7 @@ mod placement;
 mod ranges;
 mod read_only;
 mod reads;
+mod stock;
 mod tail;
 mod transport;
 mod volume;

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Budget, ChangeStatus, NewRecord, NodeId, SegmentView};
+use redoubt_protocol::{Address, ChangeStatus, NewRecord, NodeId, SegmentView};
 
 use crate::core::Core;
 use crate::error::VolumeError;
 use crate::following::Follower;
 use crate::ranges::{self, Filtering};
 use crate::reads::Source;
+use crate::stock::Reserved;
 
 pub use redoubt_protocol::AppendedMtr;
 
@@ -34,7 +35,7 @@ pub struct PendingRecord {
 #[must_use = "a reservation is used by `append`"]
 pub struct Reservation {
     core: Arc<Core>,
-    budget: Option<Budget>,
+    budget: Option<Reserved>,
 }
 
 impl Reservation {
@@ -48,7 +49,10 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         if let Some(budget) = self.budget.take() {
-            self.core.writing.lock().writer.release(budget);
+            let mut writing = self.core.writing.lock();
+            let budget = budget.into_budget(&mut writing);
+            writing.writer.release(budget);
+            drop(writing);
             self.core.room.notify_all();
         }
     }
@@ -131,7 +135,8 @@ impl Volume {
             if let Some(error) = self.core.waiters.ended() {
                 return Err(error);
             }
-            if let Some(budget) = writing.reserve(records, self.room_bytes(records, bytes)) {
+            let budget = self.core.stock.reserve(&mut writing, records, self.room_bytes(records, bytes));
+            if let Some(budget) = budget.map(Reserved::Own) {
                 return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
             }
             writing.disk_full.note_need(self.vdl().next());
@@ -159,7 +164,11 @@ impl Volume {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
         }
-        let budget = self.core.writing.lock().reserve(records, self.room_bytes(records, bytes));
+        let (stock, bytes) = (&self.core.stock, self.room_bytes(records, bytes));
+        let budget = match stock.claim(records, bytes) {
+            true => Some(Reserved::Claim),
+            false => stock.reserve(&mut self.core.writing.lock(), records, bytes).map(Reserved::Own),
+        };
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
 
@@ -203,7 +212,9 @@ impl Volume {
             prev_page_lsn: record.prev_page_lsn,
             ops: record.ops.as_bytes(),
         });
+        let budget = budget.into_budget(&mut writing);
         let appended = writing.writer.append(budget, new, stamp);
+        self.core.stock.refill(&mut writing);
         writing.disk_full.note_need(appended.cpl);
         if !writing.tail.followers.is_empty() {
             let last = writing.before(appended.first);

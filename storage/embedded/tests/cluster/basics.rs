@@ -41,6 +41,24 @@ fn what_was_appended_is_read_back_after_reopening() {
     cluster.shutdown().expect("a clean end");
 }
 
+#[test]
+fn small_reservations_do_not_wait_for_an_append() {
+    let (volume, cluster) =
+        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+    Model::default().put(&volume, &[PageId::new(0)], b"first");
+    let mut record = redoubt_client::PendingRecord { page: PageId::new(1), ..Default::default() };
+    record.ops.push(&redoubt_page::Op::Discard);
+    let ((sender, receiver), mut reserved) = (std::sync::mpsc::channel(), None);
+    std::thread::scope(|scope| {
+        volume.append(volume.reserve(1, 100).expect("room"), &mut [record], |_, _| {
+            scope.spawn(|| sender.send(volume.try_reserve(2, 500)).is_ok());
+            reserved = receiver.recv_timeout(std::time::Duration::from_secs(60)).ok();
+        });
+    });
+    assert!(matches!(reserved, Some(Ok(Some(_)))));
+    cluster.shutdown().expect("a clean end");
+}
+
 /// A transaction is several mini-transactions and one wait, and costs one write of the log.
 #[test]
 fn what_nobody_waits_for_goes_with_what_somebody_waits_for() {
