@@ -100,6 +100,40 @@ fn copy_to_a_file_waits_for_the_commits_that_its_query_meets() {
     assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "2\n");
 }
 
+#[test]
+fn a_dependent_transaction_waits_before_data_leaves_by_another_way() {
+    let home = scratch_dir("dependent-exports");
+    let (mut machine, remote) = (Machine::create(&home), Machine::create(&home));
+    let setup = format!(
+        "CREATE EXTENSION postgres_fdw;
+         CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{}');
+         CREATE USER MAPPING FOR postgres SERVER s;
+         CREATE FOREIGN TABLE far (id int) SERVER s OPTIONS (table_name 't');
+         INSERT INTO hot SELECT generate_series(0, 3), 0;
+         SELECT pg_advisory_lock(1)",
+        remote.running.server.port
+    );
+    ask(&mut machine.client, &setup);
+    let copy = format!("COPY hot TO '{}'", home.join("hot").display());
+    let ways = ["NULL", &copy, "PERFORM pg_export_snapshot()", "INSERT INTO far VALUES (1)"];
+    for (number, way) in ways.into_iter().enumerate() {
+        let [mut first, mut second] = [(); 2].map(|()| machine.connect(Protocol::Simple, &[]));
+        machine.storage.hold_flushes();
+        first.send(&statements(DEPEND, number));
+        wait_until("it has committed", || machine.waits(first.pid));
+        // Waiting for the advisory lock shows that the data has left.
+        let block = format!("DO $$ BEGIN {DEPEND}; {way}; PERFORM pg_advisory_lock(1); END $$");
+        second.send(&statements(&block, number));
+        let has_left = || machine.running.host.instance.wait_event(second.pid) == Some(("Lock", "advisory"));
+        wait_until(way, || machine.waits(second.pid) || has_left());
+        assert_eq!(has_left(), way == "NULL", "{way}");
+        machine.storage.release_flushes();
+        wait_until(way, has_left);
+        ask(&mut machine.client, &format!("SELECT pg_cancel_backend({})", second.pid));
+        wait_until(way, || first.is_answered() && second.is_answered());
+    }
+}
+
 fn run(home: &Path, seed: u64) -> Vec<String> {
     let (mut dice, mut machine, mut publisher) =
         (Dice::new(seed), Machine::create(home), Machine::create(home));

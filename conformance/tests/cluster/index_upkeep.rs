@@ -1,7 +1,7 @@
 //! Indexes that shed dead entries beside readers, and autovacuum over restarts and failovers.
 
 use crate::{Client, Cluster, wait};
-use redoubt_conformance::{Server, scratch_dir, unused_port};
+use redoubt_conformance::{Server, members, scratch_dir, unused_port};
 
 const CHANGED: &str = "
     CREATE TABLE t (n int) WITH (autovacuum_enabled = off);
@@ -62,6 +62,30 @@ fn counters_survive_a_stop_and_leave_out_pruned_versions() {
     let dir = server.dir.clone();
     assert_eq!(server.stop(), Some(0));
     assert_eq!(Server::start(&dir).psql(COUNTERS), "300|100|200");
+}
+
+#[test]
+fn counters_survive_a_pause() {
+    let cluster = Cluster::start(0, &["redoubt.pause_after_s=2", "autovacuum_naptime=1h"]);
+    cluster.writer().run(CHANGED);
+    wait("no instance runs", || members::status(&cluster.server.dir)["instances"] == serde_json::json!([]));
+    cluster.writer().check(COUNTERS, "300|100|200");
+}
+
+#[test]
+fn write_skew_is_found_in_a_range_whose_entries_were_deleted() {
+    let (server, client) = start(&["-cautovacuum=off", "-cenable_seqscan=off", "-cenable_bitmapscan=off"]);
+    let _client = client
+        .after("CREATE TABLE t (k int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 2000)")
+        .after("DELETE FROM t");
+    let [mut low, mut high] = ["k <= 1000", "k > 1000"].map(|range| {
+        let client = Client::connect(server.port).after("BEGIN ISOLATION LEVEL SERIALIZABLE");
+        client.after(&format!("SELECT FROM t WHERE {range}"))
+    });
+    low.run("INSERT INTO t SELECT generate_series(1001, 2000)");
+    high.run("INSERT INTO t SELECT generate_series(1, 1000)");
+    low.run("COMMIT");
+    assert!(high.attempt("COMMIT").is_err_and(|error| error.starts_with("40001")));
 }
 
 #[test]
