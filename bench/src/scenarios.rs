@@ -1,7 +1,10 @@
-//! Measurements of Redoubt's own features. Each runs when `--only` names it.
+//! Measurements that are not cells, mostly of Redoubt's own features. Each runs when `--only` names it.
 
 mod archive;
+mod bulk;
 mod costs;
+mod hnsw;
+mod pair;
 mod readers;
 mod serverless;
 mod storage;
@@ -18,8 +21,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 5] =
-    [archive::SCENARIO, costs::SCENARIO, readers::SCENARIO, serverless::SCENARIO, storage::SCENARIO];
+pub const SCENARIOS: [Scenario; 7] = [
+    archive::SCENARIO,
+    bulk::SCENARIO,
+    costs::SCENARIO,
+    hnsw::SCENARIO,
+    readers::SCENARIO,
+    serverless::SCENARIO,
+    storage::SCENARIO,
+];
 
 const TPCB: &str = "--builtin=tpcb-like";
 const SELECT_ONLY: &str = "--builtin=select-only";

@@ -1,0 +1,60 @@
+//! Statements over a whole table, index builds and PL/pgSQL loops, on PostgreSQL and Redoubt in turns.
+
+use super::pair::Pair;
+use super::{Run, Scenario, Size};
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "bulk", size: Size { seconds: 1, rounds: 3, scale: 10 }, measure };
+
+const ROWS_PER_SCALE: u32 = 30_000;
+const SETUP: &str = "DROP TABLE IF EXISTS items, copied;
+    CREATE TABLE items (id int PRIMARY KEY, amount int, label text) WITH (autovacuum_enabled = off)";
+const CHECKSUM: &str = "SELECT count(*), sum(amount), max(label) FROM (TABLE items UNION ALL TABLE copied) t";
+
+/// In their order. `$rows` is the size of the table, and `$file` a file of the client's.
+const STATEMENTS: [(&str, &str); 12] = [
+    (
+        "INSERT SELECT",
+        "INSERT INTO items SELECT n, n * 7919::int8 % 1000003, md5(n::text) FROM generate_series(1, $rows) n",
+    ),
+    ("CREATE TABLE AS", "CREATE TABLE copied WITH (autovacuum_enabled = off) AS TABLE items"),
+    ("B-tree on integers", "CREATE INDEX ON copied (amount)"),
+    ("B-tree on text", "CREATE INDEX ON copied (label)"),
+    ("trigram index", "CREATE INDEX ON copied USING gin (label gin_trgm_ops)"),
+    ("COPY TO", "\\copy items TO '$file'"),
+    ("UPDATE", "UPDATE items SET amount = amount + 1"),
+    ("DELETE", "DELETE FROM items"),
+    ("VACUUM", "VACUUM items"),
+    ("COPY FROM", "\\copy items FROM '$file'"),
+    (
+        "PL/pgSQL arithmetic",
+        "DO 'DECLARE total int8 := 0; BEGIN
+            FOR n IN 1..10 * $rows LOOP total := (total * 31 + n) % 1000003; END LOOP;
+            INSERT INTO items VALUES (0, total);
+        END'",
+    ),
+    (
+        "PL/pgSQL statements",
+        "DO 'BEGIN FOR n IN 1..$rows / 5 LOOP UPDATE items SET amount = amount + n WHERE id = n; END LOOP; END'",
+    ),
+];
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let pair = Pair::start(run, &[])?;
+    let (rows, file) = ((run.size.scale * ROWS_PER_SCALE).to_string(), run.home.join("items.tsv"));
+    pair.sql(run, "CREATE EXTENSION pg_trgm")?;
+    let mut times = STATEMENTS.map(|_| Vec::new());
+    for round in 0..run.size.rounds {
+        pair.sql(run, SETUP)?;
+        for ((_, sql), times) in STATEMENTS.iter().zip(&mut times) {
+            let sql = sql.replace("$rows", &rows).replace("$file", &file.to_string_lossy());
+            times.push(pair.time_ms(run, round, &sql)?);
+        }
+        let [theirs, ours] = pair.sql(run, CHECKSUM)?;
+        if theirs != ours {
+            return Err(format!("PostgreSQL's tables add up to {theirs}, Redoubt's to {ours}"));
+        }
+    }
+    STATEMENTS.iter().zip(times).for_each(|((name, _), times)| run.note_turns(name, "ms", &times));
+    Ok(())
+}

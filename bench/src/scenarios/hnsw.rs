@@ -1,0 +1,139 @@
+//! HNSW beside pgvector: the build, and searches with the least `hnsw.ef_search` that gives each the same recall.
+
+use super::pair::Pair;
+use super::{Run, Scenario, Size};
+use crate::peer::output_of;
+use redoubt_conformance::{project_path, shown};
+use std::process::Command;
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "hnsw", size: Size { seconds: 3, rounds: 3, scale: 10 }, measure };
+
+const VECTORS_PER_SCALE: usize = 2000;
+const QUERIES: usize = 100;
+const NEIGHBOURS: usize = 10;
+const DIMENSIONS: usize = 128;
+/// The vectors lie in a subspace of so many dimensions. Independent coordinates would make all about equally near.
+const INTRINSIC_DIMENSIONS: usize = 24;
+const RECALLS_PERCENT: [f64; 2] = [95.0, 99.0];
+const MAX_EF_SEARCH: usize = 1000;
+
+type Vector = [f32; DIMENSIONS];
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let pair = Pair::start(run, &["maintenance_work_mem=1GB", "enable_seqscan=off", "jit=off"])?;
+    install_pgvector(run, pair.0[0].port())?;
+    run.sql(pair.0[1].port(), "CREATE EXTENSION vector")?;
+    load(run, &pair)?;
+    let mut builds = Vec::new();
+    for round in 0..run.size.rounds {
+        pair.sql(run, "DROP INDEX IF EXISTS graph")?;
+        builds.push(pair.time_ms(run, round, "CREATE INDEX graph ON items USING hnsw (v vector_l2_ops)")?);
+    }
+    run.note_turns("build", "ms", &builds);
+    let sizes = pair.in_turns(0, |port| number(run, port, "SELECT pg_relation_size('graph') / 1e6"))?;
+    run.note("index, PostgreSQL and Redoubt, MB", &sizes);
+    for sql in [search("1"), recall_query()] {
+        let plans = pair.sql(run, &format!("EXPLAIN {sql}"))?;
+        if let Some(plan) = plans.iter().find(|plan| !plan.contains("using graph")) {
+            return Err(format!("a search does not use the index:\n{plan}"));
+        }
+    }
+    let script = write(run, "search.sql", &format!("\\set id random(1, {QUERIES})\n{}", search(":id")))?;
+    for percent in RECALLS_PERCENT {
+        let name = format!("at a recall of {percent} %");
+        let widths = pair.in_turns(0, |port| tune(run, port, percent))?;
+        run.note(&format!("{name}, PostgreSQL and Redoubt, ef_search"), &widths);
+        let reached = pair.in_turns(0, |port| number(run, port, &recall_query()))?;
+        run.note(&format!("{name}, PostgreSQL and Redoubt, % found"), &reached);
+        let rates =
+            (0..run.size.rounds).map(|round| pair.in_turns(round, |port| run.tps(port, &["-f", &script])));
+        let rates = rates.collect::<Result<Vec<_>, _>>()?;
+        run.note_turns(&name, "searches a second", &rates);
+    }
+    Ok(())
+}
+
+fn search(query_id: &str) -> String {
+    format!(
+        "SELECT id FROM items ORDER BY v <-> (SELECT v FROM queries WHERE id = {query_id}) LIMIT {NEIGHBOURS}"
+    )
+}
+
+fn recall_query() -> String {
+    let (all, found) = (QUERIES * NEIGHBOURS, search("q.id"));
+    format!(
+        "SELECT 100.0 * count(*) / {all} FROM queries q, LATERAL ({found}) f WHERE f.id = ANY (q.nearest)"
+    )
+}
+
+/// Gives new sessions the least `hnsw.ef_search` that reaches the recall, to within 5 %, and returns it.
+fn tune(run: &Run<'_>, port: u16, percent: f64) -> Result<f64, String> {
+    let mut width = NEIGHBOURS;
+    while width <= MAX_EF_SEARCH {
+        run.sql(port, &format!("ALTER ROLE postgres SET hnsw.ef_search = {width}"))?;
+        if number(run, port, &recall_query())? >= percent {
+            return Ok(width as f64);
+        }
+        width += (width / 20).max(1);
+    }
+    Err(format!("no hnsw.ef_search reaches a recall of {percent} %"))
+}
+
+/// Runs pgvector's script by hand, so that the PostgreSQL of the tests stays without it.
+fn install_pgvector(run: &Run<'_>, port: u16) -> Result<(), String> {
+    let root = output_of(Command::new(project_path("tools/fetch-postgresql")).arg("pgvector"))?;
+    let explain = |error| format!("{root}: {error}");
+    // The server may run as a user who cannot read the cache.
+    let library = run.home.join("vector.so");
+    std::fs::copy(format!("{root}/vector.so"), &library).map_err(explain)?;
+    let script = std::fs::read_to_string(format!("{root}/vector.sql")).map_err(explain)?;
+    println!("  pgvector {}", std::fs::read_to_string(format!("{root}/VERSION")).map_err(explain)?.trim());
+    run.sql(port, &script.replace("MODULE_PATHNAME", &shown(&library))).map(drop)
+}
+
+/// Fills `items`, and `queries` with each one's true neighbours.
+fn load(run: &Run<'_>, pair: &Pair) -> Result<(), String> {
+    let vectors = generate(QUERIES + run.size.scale as usize * VECTORS_PER_SCALE);
+    let (queries, items) = vectors.split_at(QUERIES);
+    let queries =
+        (1..).zip(queries).map(|(id, v)| format!("{id}\t{v:?}\t{{{}}}\n", nearest(items, v).join(",")));
+    let items = items.iter().enumerate().map(|(id, v)| format!("{id}\t{v:?}\n"));
+    let tables =
+        [("items", "", String::from_iter(items)), ("queries", ", nearest int[]", String::from_iter(queries))];
+    for (table, more, rows) in tables {
+        pair.sql(run, &format!("CREATE TABLE {table} (id int PRIMARY KEY, v vector({DIMENSIONS}){more})"))?;
+        pair.sql(run, &format!("\\copy {table} FROM '{}'", write(run, table, &rows)?))?;
+        pair.sql(run, &format!("VACUUM ANALYZE {table}"))?;
+    }
+    Ok(())
+}
+
+/// The same vectors in every run.
+fn generate(count: usize) -> Vec<Vector> {
+    let mut state = 1_u64;
+    let mut random = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 40) as f32 / (1 << 23) as f32 - 1.0
+    };
+    let basis = [(); DIMENSIONS].map(|()| [(); INTRINSIC_DIMENSIONS].map(|()| random()));
+    let points = (0..count).map(|_| [(); INTRINSIC_DIMENSIONS].map(|()| random()));
+    points.map(|point| basis.map(|row| row.iter().zip(point).map(|(a, b)| a * b).sum())).collect()
+}
+
+fn nearest(items: &[Vector], query: &Vector) -> Vec<String> {
+    let distance = |item: &Vector| item.iter().zip(query).map(|(a, b)| (a - b) * (a - b)).sum::<f32>();
+    let mut distances = Vec::from_iter(items.iter().map(distance).enumerate());
+    let (nearer, ..) = distances.select_nth_unstable_by(NEIGHBOURS, |a, b| a.1.total_cmp(&b.1));
+    nearer.iter().map(|(id, _)| id.to_string()).collect()
+}
+
+fn number(run: &Run<'_>, port: u16, sql: &str) -> Result<f64, String> {
+    run.sql(port, sql)?.parse().map_err(|error| format!("{sql}: {error}"))
+}
+
+fn write(run: &Run<'_>, name: &str, text: &str) -> Result<String, String> {
+    let path = shown(&run.home.join(name));
+    std::fs::write(&path, text).map_err(|error| format!("{path}: {error}"))?;
+    Ok(path)
+}
