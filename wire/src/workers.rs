@@ -29,6 +29,8 @@ const CALM_LOOK: Duration = Duration::from_millis(4);
 const ALERT: Duration = Duration::from_secs(1);
 /// How often long turns are looked after, and how long the server counts as busy after a turn has begun.
 const ROUND: Duration = Duration::from_millis(20);
+/// So many threads are looked after in one round, so that thousands of waiting ones cost no more.
+const THREADS_PER_ROUND: usize = 128;
 /// A turn of this length is worth waking another thread for the sockets meanwhile.
 const WORTH_A_THREAD: Duration = Duration::from_micros(100);
 /// The sockets are asked after so many turns, even if the queue is never empty.
@@ -47,7 +49,7 @@ struct Job {
     id: u64,
     /// Its last turn took [`WORTH_A_THREAD`] or more.
     was_slow: AtomicBool,
-    /// Called every [`ROUND`] during a long turn, with how long that has lasted.
+    /// Called at most every [`ROUND`] during a long turn, with how long that has lasted.
     look_after: Box<dyn Fn(Duration) + Send + Sync>,
 }
 
@@ -81,7 +83,8 @@ struct State {
     /// Threads that wait for a seat; the last is the warmest.
     idle: Vec<(usize, Thread)>,
     seats: usize,
-    seats_taken: usize,
+    /// Numbers of the threads that have one.
+    seated: Vec<usize>,
     /// Turns that began while others waited.
     queued_turns: u64,
     /// A thread has been given a seat and has not looked at the queue yet.
@@ -236,8 +239,11 @@ impl State {
     }
 
     fn set_seated(&mut self, number: usize, seated: bool) {
-        let was = std::mem::replace(&mut self.slots[number].seated, seated);
-        self.seats_taken = self.seats_taken + usize::from(seated) - usize::from(was);
+        match (std::mem::replace(&mut self.slots[number].seated, seated), seated) {
+            (false, true) => self.seated.push(number),
+            (true, false) => self.seated.retain(|other| *other != number),
+            _ => {}
+        }
     }
 
     /// Whether several connections have had turns lately.
@@ -274,7 +280,7 @@ impl Pool {
         if state.polling {
             return state.poller.take_if(|_| has_work).map(Call::Poller);
         }
-        if !(has_work || for_sockets) || state.arriving || state.seats_taken >= state.seats {
+        if !(has_work || for_sockets) || state.arriving || state.seated.len() >= state.seats {
             return None;
         }
         let (number, call) = match state.idle.pop() {
@@ -327,8 +333,8 @@ impl Pool {
         let mut state = self.state.lock();
         state.arriving = false;
         while !state.over {
-            if state.seats_taken != state.seats {
-                let has_room = state.seats_taken < state.seats;
+            if state.seated.len() != state.seats {
+                let has_room = state.seated.len() < state.seats;
                 state.set_seated(number, has_room);
             }
             let seated = state.slots[number].seated;
@@ -419,7 +425,7 @@ impl Pool {
     /// The watcher: takes the seats of long turns, and looks after those.
     fn watch(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        let (mut long, mut last_round) = (Vec::new(), Instant::now());
+        let (mut long, mut last_round, mut first) = (Vec::new(), Instant::now(), 0);
         while !state.over {
             match state.pace {
                 Pace::Never => self.pace_changed.wait(&mut state),
@@ -427,22 +433,26 @@ impl Pool {
                 Pace::Calm => _ = self.pace_changed.wait_for(&mut state, CALM_LOOK),
                 Pace::EverySlice => _ = self.pace_changed.wait_for(&mut state, SLICE),
             }
-            let (now, before) = (Instant::now(), state.seats_taken);
-            for number in 0..state.slots.len() {
+            let (now, before) = (Instant::now(), state.seated.len());
+            for place in (0..before).rev() {
+                let number = state.seated[place];
                 if state.slots[number].turn.as_ref().is_some_and(|(_, since)| now - *since >= SLICE) {
                     state.set_seated(number, false);
                 }
             }
             if now - last_round >= ROUND {
                 last_round = now;
-                long.extend(state.turns().filter(|(_, since)| now - *since >= SLICE).cloned());
+                first =
+                    if first + THREADS_PER_ROUND < state.slots.len() { first + THREADS_PER_ROUND } else { 0 };
+                let turns = state.slots[first..].iter().take(THREADS_PER_ROUND).flat_map(|slot| &slot.turn);
+                long.extend(turns.filter(|(_, since)| now - *since >= SLICE).cloned());
             }
             state.pace = match state.last_turn {
                 Some((_, at)) if now - at < ROUND => state.pace_of_turns(now),
                 _ if state.turns().next().is_some() => Pace::EveryRound,
                 _ => Pace::Never,
             };
-            let for_sockets = !state.over && (state.seats_taken < before || state.seats_taken == 0);
+            let for_sockets = !state.over && (state.seated.len() < before || state.seated.len() == 0);
             let call = self.find_help(&mut state, for_sockets);
             MutexGuard::unlocked(&mut state, || {
                 self.call(call);

@@ -16,6 +16,7 @@ mod readers;
 mod regression;
 mod replication;
 mod routers;
+mod row_queues;
 mod serverless;
 mod space;
 mod supervision;

@@ -28,7 +28,7 @@ pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
 pub use liveness::Liveness;
 pub use lock::LockedRow;
-pub use modify::TmResult;
+pub use modify::{RowQueue, TmResult};
 pub use overflow::LongValues;
 pub use pushdown::{Condition, Pushdown};
 pub use redoubt_txn::TableId;

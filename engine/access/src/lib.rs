@@ -50,7 +50,7 @@ pub use gist::{
 pub use heap::block_rows::BlockRows;
 pub use heap::{
     Condition, Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues,
-    MAX_TUPLE_BYTES, Pushdown, RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated,
+    MAX_TUPLE_BYTES, Pushdown, RowChain, RowQueue, RowVersions, TableId, TmResult, UpdateOptions, Updated,
     VacuumOptions, VacuumStats,
 };
 pub use nearest::{GraphBuilder, Nearest, NearestSearch};

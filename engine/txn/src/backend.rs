@@ -15,7 +15,7 @@ use crate::combo::ComboCommands;
 use crate::dependencies::Dependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::Effects;
-use crate::locks::{HeldLocks, LockMode, LockTag};
+use crate::locks::{HeldLocks, LastWait, LockTag};
 use crate::rowlocks::HeldRowLock;
 use crate::xid::Xid;
 
@@ -67,8 +67,7 @@ pub struct Backend {
     lock_timeout_ms: AtomicU64,
     pub(crate) held: Mutex<HeldLocks>,
     pub(crate) granted: AtomicBool,
-    /// Changed only under the lock of the shard that has the tag.
-    pub(crate) waiting_for: Mutex<Option<(LockTag, LockMode)>>,
+    pub(crate) wait: Mutex<LastWait>,
     pub(crate) row_locks: Mutex<Vec<HeldRowLock>>,
     /// What its next commit has to tell readers.
     pub(crate) effects: Mutex<Effects>,
@@ -99,7 +98,7 @@ impl Backend {
             lock_timeout_ms: AtomicU64::new(0),
             held: Mutex::default(),
             granted: AtomicBool::new(false),
-            waiting_for: Mutex::new(None),
+            wait: Mutex::default(),
             row_locks: Mutex::default(),
             effects: Mutex::default(),
             logs_changes: AtomicBool::new(false),
@@ -150,7 +149,7 @@ impl Backend {
 
     /// The lock that it waits for, if it waits for one.
     pub fn waits_for(&self) -> Option<LockTag> {
-        self.waiting_for.lock().map(|(tag, _)| tag)
+        self.waiting_for().map(|(tag, _)| tag)
     }
 
     /// Whether one of its last transactions has waited for a lock.

@@ -54,7 +54,7 @@ pub use combo::RowCommand;
 pub use commit_record::{commit_time_us, last_commit_time_us};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
-pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait};
+pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, TupleLock};
 pub use manager::TxnManager;
 pub use prepared::PreparedInfo;
 pub use replay::ReplayLocks;

@@ -8,11 +8,15 @@ mod contention;
 mod deadlock;
 mod held;
 mod manager;
+mod row_queue;
 mod shard;
+mod waiting;
 
 pub use manager::{LockInfo, LockManager};
+pub use row_queue::TupleLock;
 
 pub(crate) use held::HeldLocks;
+pub(crate) use waiting::LastWait;
 
 use std::fmt;
 

@@ -16,21 +16,29 @@ impl Heap {
     /// # Errors
     /// Deadlock, `lock_timeout` or an interrupt while waiting; what the volume says.
     pub fn delete(&self, txn: &Txn, tid: Tid, wait: LockWait) -> PgResult<TmResult> {
-        self.end_row(txn, tid, Tid::INVALID, wait)
+        self.delete_in_queue(&mut RowQueue::for_version(self, txn, tid, RowLockMode::Update), wait)
+    }
+
+    /// The same for the row of a queue, whose mode is [`RowLockMode::Update`].
+    ///
+    /// # Errors
+    /// As [`Heap::delete`].
+    pub fn delete_in_queue(&self, queue: &mut RowQueue<'_>, wait: LockWait) -> PgResult<TmResult> {
+        self.end_row(queue, Tid::INVALID, wait)
     }
 
     /// The same of a row that goes on in another partition: whoever waits for it learns that.
     ///
     /// # Errors
     /// As [`Heap::delete`].
-    pub fn move_away(&self, txn: &Txn, tid: Tid, wait: LockWait) -> PgResult<TmResult> {
-        self.end_row(txn, tid, Tid::MOVED, wait)
+    pub fn move_away(&self, queue: &mut RowQueue<'_>, wait: LockWait) -> PgResult<TmResult> {
+        self.end_row(queue, Tid::MOVED, wait)
     }
 
-    fn end_row(&self, txn: &Txn, tid: Tid, successor: Tid, wait: LockWait) -> PgResult<TmResult> {
+    fn end_row(&self, queue: &mut RowQueue<'_>, successor: Tid, wait: LockWait) -> PgResult<TmResult> {
+        let RowQueue { txn, tid, .. } = *queue;
         let xid = txn.xid()?;
-        let mut queue = RowQueue::new(self, txn, tid, RowLockMode::Update);
-        match self.drive(&mut queue, wait, || self.try_delete(txn, tid, successor, xid))? {
+        match self.drive(queue, wait, || self.try_delete(txn, tid, successor, xid))? {
             Ok(references) => {
                 self.note_write(txn, Write::Row(self.row_key(tid)))?;
                 self.end_external(txn, &references)?;

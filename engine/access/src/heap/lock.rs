@@ -41,19 +41,22 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
-        self.lock_in_queue(txn, &mut RowQueue::new(self, txn, tid, mode), mode, wait, buf)
+        self.lock_in_queue(&mut RowQueue::for_version(self, txn, tid, mode), wait, buf)
     }
 
-    fn lock_in_queue(
+    /// The same for the row of a queue.
+    ///
+    /// # Errors
+    /// As [`Heap::lock_tuple`].
+    pub fn lock_in_queue(
         &self,
-        txn: &Txn,
         queue: &mut RowQueue<'_>,
-        mode: RowLockMode,
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
         redoubt_functions::memory::keep(ROW_LOCK_BYTES)?;
-        let (xid, tid) = (txn.xid()?, queue.tid);
+        let RowQueue { txn, tid, mode, .. } = *queue;
+        let xid = txn.xid()?;
         let outcome = self.drive(queue, wait, || {
             let successor = self.try_lock(txn, tid, xid, mode, wait, buf)?;
             // Somebody is replacing it without touching its key: the lock has to hold for what follows, too.
@@ -81,13 +84,25 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<LockedRow> {
-        let mut at = tid;
-        // Those who queue behind us at older versions sleep until we have the row. Otherwise every commit would wake
-        // them all, only to queue again at the next version.
-        let mut led = Vec::new();
+        self.lock_latest_in_queue(RowQueue::for_row(self, txn, tid, mode), wait, buf)
+    }
+
+    /// The same for the row of a queue.
+    ///
+    /// # Errors
+    /// As [`Heap::lock_latest`].
+    pub fn lock_latest_in_queue(
+        &self,
+        mut queue: RowQueue<'_>,
+        wait: LockWait,
+        buf: &mut FetchBuf,
+    ) -> PgResult<LockedRow> {
+        let RowQueue { txn, tid, mode, .. } = queue;
         loop {
-            let mut queue = RowQueue::new(self, txn, at, mode);
-            let mut result = self.lock_in_queue(txn, &mut queue, mode, wait, buf)?;
+            // The versions in between were replaced by transactions that have committed.
+            queue.tid = queue.moved_to.take().unwrap_or(queue.tid);
+            let at = queue.tid;
+            let mut result = self.lock_in_queue(&mut queue, wait, buf)?;
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
                 result = self.newest_own(txn, at, buf)?;
             }
@@ -114,10 +129,7 @@ impl Heap {
                 let result = TmResult::Deleted { xmax };
                 return Ok(LockedRow { result, tid: at, moved: at != tid });
             }
-            if queue.has_followers() {
-                led.push(queue);
-            }
-            at = ctid;
+            queue.tid = ctid;
         }
     }
 

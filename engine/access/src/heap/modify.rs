@@ -2,8 +2,8 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{
-    CommandId, LockMode, LockOutcome, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, Txn, Write, Xid,
-    XidState,
+    CommandId, Isolation, LockMode, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, TupleLock, Txn,
+    Write, Xid, XidState,
 };
 
 use crate::heap::Heap;
@@ -123,43 +123,62 @@ pub(super) fn check_end(
 
 /// Queueing for one row: whoever has waited gets it before whoever comes later, because all of them hold or
 /// queue for the row's heavyweight lock while they wait for transactions (PostgreSQL's `README.tuplock`).
-pub(super) struct RowQueue<'a> {
-    heap: &'a Heap,
-    txn: &'a Txn,
+pub struct RowQueue<'a> {
+    pub(super) heap: &'a Heap,
+    pub(super) txn: &'a Txn,
     pub(super) tid: Tid,
-    tag: LockTag,
-    mode: LockMode,
-    is_acquired: bool,
+    pub(super) mode: RowLockMode,
+    /// The later version that it was moved to while it slept.
+    pub(super) moved_to: Option<Tid>,
+    lock: TupleLock<'a>,
 }
 
 impl<'a> RowQueue<'a> {
-    pub(super) fn new(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
-        let (database, relation) = (heap.table.database, heap.table.relation);
-        let tag = LockTag::Tuple { database, relation, block: tid.block, slot: tid.slot };
-        let mode = match mode {
-            RowLockMode::KeyShare => LockMode::AccessShare,
-            RowLockMode::Share => LockMode::RowShare,
-            RowLockMode::NoKeyUpdate => LockMode::Exclusive,
-            RowLockMode::Update => LockMode::AccessExclusive,
-        };
-        Self { heap, txn, tid, tag, mode, is_acquired: false }
+    /// For a caller that under READ COMMITTED answers [`TmResult::Updated`] with [`Heap::lock_latest_in_queue`], and keeps its
+    /// place in between.
+    pub fn for_row(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
+        // FOR KEY SHARE may be content with a version that was replaced.
+        let follows_updates = txn.isolation() == Isolation::ReadCommitted && mode != RowLockMode::KeyShare;
+        Self {
+            heap,
+            txn,
+            tid,
+            mode,
+            moved_to: None,
+            lock: TupleLock::new(txn, tuple_lock_mode(mode), follows_updates),
+        }
     }
 
-    /// Whether others queue behind this transaction, all for what it wants itself.
-    pub(super) fn has_followers(&self) -> bool {
-        self.is_acquired && self.heap.txns.locks().is_wanted_only_in(self.tag, self.mode)
+    /// For a caller that wants this version or none.
+    pub(super) fn for_version(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
+        Self { heap, txn, tid, mode, moved_to: None, lock: TupleLock::new(txn, tuple_lock_mode(mode), false) }
     }
 
-    /// Waits until `busy` have ended; false when the caller does not want to wait.
-    pub(super) fn wait(&mut self, busy: &[Xid], wait: LockWait) -> PgResult<bool> {
+    /// The version whose queue it heads.
+    fn headed_version(&self) -> Option<Tid> {
+        let LockTag::Tuple { block, slot, .. } = self.lock.held()? else { return None };
+        Some(Tid::new(block, slot))
+    }
+
+    fn tag(&self) -> LockTag {
+        let (database, relation) = (self.heap.table.database, self.heap.table.relation);
+        LockTag::Tuple { database, relation, block: self.tid.block, slot: self.tid.slot }
+    }
+
+    /// Waits until `busy` have ended, or the version has; false when the caller does not want to wait.
+    fn wait(&mut self, busy: &[Xid], wait: LockWait) -> PgResult<bool> {
         if wait == LockWait::NoWait {
             return Ok(false);
         }
         // Who has the row locked already, and wants more of it, must not stand behind somebody who waits for him.
-        let has_row = self.heap.txns.row_locks().held_by(self.txn, self.heap.row_key(self.tid)).is_some();
-        if !self.is_acquired && !has_row {
-            let outcome = self.txn.lock(self.tag, self.mode, LockWait::Block)?;
-            self.is_acquired = outcome == LockOutcome::Acquired;
+        if self.heap.txns.row_locks().held_by(self.txn, self.heap.row_key(self.tid)).is_none() {
+            self.lock.acquire(self.tag())?;
+            if self.lock.held() != Some(self.tag()) {
+                self.moved_to = self.headed_version();
+                return Ok(true);
+            }
+        } else if self.lock.held() != Some(self.tag()) {
+            self.lock.release();
         }
         for &xid in busy {
             self.txn.wait_for(xid)?;
@@ -168,12 +187,12 @@ impl<'a> RowQueue<'a> {
     }
 }
 
-impl Drop for RowQueue<'_> {
-    fn drop(&mut self) {
-        if self.is_acquired {
-            let backend = self.txn.backend();
-            self.heap.txns.locks().release_early(backend, self.tag, self.mode);
-        }
+fn tuple_lock_mode(mode: RowLockMode) -> LockMode {
+    match mode {
+        RowLockMode::KeyShare => LockMode::AccessShare,
+        RowLockMode::Share => LockMode::RowShare,
+        RowLockMode::NoKeyUpdate => LockMode::Exclusive,
+        RowLockMode::Update => LockMode::AccessExclusive,
     }
 }
 
@@ -188,7 +207,10 @@ impl Heap {
     ) -> PgResult<Result<T, TmResult>> {
         loop {
             match attempt() {
-                Ok(value) => return Ok(Ok(value)),
+                Ok(value) => {
+                    queue.lock.pass_on(queue.tag());
+                    return Ok(Ok(value));
+                }
                 Err(Stop::Never(result)) => return Ok(Err(result)),
                 Err(Stop::Again) => (),
                 Err(Stop::Status(missing)) => self.txns.load_status(missing)?,

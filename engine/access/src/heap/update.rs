@@ -48,6 +48,13 @@ enum Place {
     Other(BlockNo),
 }
 
+impl UpdateOptions<'_> {
+    /// How such an update locks its row.
+    pub fn lock_mode(&self) -> RowLockMode {
+        if self.key_changed { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
+    }
+}
+
 impl Heap {
     /// Replaces the row version at `tid` by `row`, made by [`crate::form_tuple`], waiting (or not) for those who are
     /// changing or have locked it. Fills in the new row's header.
@@ -60,9 +67,29 @@ impl Heap {
         txn: &Txn,
         tid: Tid,
         row: &mut [u8],
+        options: UpdateOptions,
+        wait: LockWait,
+    ) -> PgResult<Updated> {
+        self.update_in_queue(
+            &mut RowQueue::for_version(self, txn, tid, options.lock_mode()),
+            row,
+            options,
+            wait,
+        )
+    }
+
+    /// The same for the row of a queue, whose mode is [`UpdateOptions::lock_mode`].
+    ///
+    /// # Errors
+    /// As [`Heap::update`].
+    pub fn update_in_queue(
+        &self,
+        queue: &mut RowQueue<'_>,
+        row: &mut [u8],
         mut options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<Updated> {
+        let RowQueue { txn, tid, .. } = *queue;
         let xid = txn.xid()?;
         let held = self.txns.row_locks().held_by(txn, self.row_key(tid));
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
@@ -78,11 +105,10 @@ impl Heap {
         let mut short = shortened.row;
         let row = short.as_deref_mut().unwrap_or(row);
         check_size(row)?;
-        let mode = if options.key_changed { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
-        let mut queue = RowQueue::new(self, txn, tid, mode);
+        let mode = options.lock_mode();
         let mut update = Update { heap: self, txn, tid, xid, mode, options, infomask };
         let mut place = Place::Same;
-        let outcome = self.drive(&mut queue, wait, || match place {
+        let outcome = self.drive(queue, wait, || match place {
             Place::Same => match update.on_same_page(row)? {
                 Some(done) => Ok(done),
                 None => {

@@ -415,5 +415,9 @@ fn lock_fields(lock: &LockInfo) -> Vec<Datum> {
     fields[12] = Datum::text(format!("{:?}Lock", lock.mode));
     fields[13] = Datum::Bool(lock.granted);
     fields[14] = Datum::Bool(lock.fast_path);
+    if let Some(start) = lock.wait_start {
+        fields[15] =
+            Datum::TimestampTz(redoubt_functions::timestamp::now_us() - start.elapsed().as_micros() as i64);
+    }
     fields
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// A wait stops counting when no other has ended for so long,
 const STANDSTILL: Duration = Duration::from_millis(100);
-/// or when it has lasted so long.
+/// or when its own queue has not moved for so long.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -38,14 +38,15 @@ impl Contention {
 }
 
 impl CountedWait<'_> {
-    pub(super) fn review(&mut self, now: Instant) {
+    /// `moved` is when it began, or last followed its row to a new version.
+    pub(super) fn review(&mut self, now: Instant, moved: Instant) {
         if self.review_at.take_if(|at| *at <= now).is_none() {
             return;
         }
         let (ended, waited) = (self.contention.ended.load(Ordering::Relaxed), now - self.start);
-        if std::mem::replace(&mut self.ended_before, ended) != ended && waited < MAX_WAIT {
+        if std::mem::replace(&mut self.ended_before, ended) != ended && now < moved + MAX_WAIT {
             // Ever more seldom, as each review wakes a thread.
-            self.review_at = Some((now + waited).min(self.start + MAX_WAIT));
+            self.review_at = Some((now + waited).min(moved + MAX_WAIT));
         } else {
             self.contention.waiting.fetch_sub(1, Ordering::Relaxed);
         }
@@ -71,9 +72,13 @@ mod tests {
         {
             let mut wait = contention.count(start);
             drop(others_end.then(|| contention.count(start)));
-            wait.review(start + after);
+            wait.review(start + after, start);
             assert_eq!(contention.waiting(), counted);
         }
         assert_eq!(contention.waiting(), 0);
+        let mut wait = contention.count(start);
+        drop(contention.count(start));
+        wait.review(start + 9 * MAX_WAIT, start + 9 * MAX_WAIT - STANDSTILL);
+        assert_eq!(contention.waiting(), 1, "a long queue that moves");
     }
 }

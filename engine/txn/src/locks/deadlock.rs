@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use parking_lot::MutexGuard;
 use redoubt_error::{PgError, code};
+use rustc_hash::FxHashSet;
 
-use crate::backend::Backend;
+use crate::backend::{Backend, BackendId};
 use crate::locks::manager::Shard;
 use crate::locks::shard::Waiter;
 use crate::locks::{LockMode, LockTag};
@@ -31,6 +32,9 @@ struct Edge {
 /// Looks for a deadlock that `start` is part of, and resolves it by reordering queues if that can be done.
 /// The answer is the error for `start`, or nothing when it may wait on.
 pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<PgError> {
+    if !leads_back(shards, start.waits_for()?) {
+        return None;
+    }
     let cycle = find_cycle(shards, start)?;
     let mut rearrangement = Rearrangement { shards, start, reversed: Vec::new(), originals: Vec::new() };
     if !rearrangement.breaks(&cycle) {
@@ -38,6 +42,19 @@ pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Ba
     }
     rearrangement.wake();
     None
+}
+
+/// Whether a holder of `start` waits for it, itself or through the holders of other locks. Every cycle through one of its
+/// waiters needs that, and finding it out takes no look at any queue, however long.
+fn leads_back(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
+    let (mut reached, mut open) = (FxHashSet::default(), vec![start]);
+    while let Some(tag) = open.pop() {
+        let holders = shards.iter().filter_map(|shard| shard.get(&tag)).flat_map(|lock| lock.holders());
+        open.extend(
+            holders.filter_map(|(holder, _)| holder.waits_for()).filter(|next| reached.insert(*next)),
+        );
+    }
+    reached.contains(&start)
 }
 
 /// Queues put into another order for as long as it is not known whether that helps.
@@ -115,7 +132,7 @@ fn queue_of<'a>(shards: &'a mut [MutexGuard<'_, Shard>], tag: LockTag) -> &'a mu
 
 /// A cycle through `start`, as the waits in order.
 fn find_cycle(shards: &[MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<Vec<Edge>> {
-    let mut visited = vec![start.clone()];
+    let mut visited = FxHashSet::default();
     let mut path = Vec::new();
     if follow(shards, start, start, &mut visited, &mut path) { Some(path) } else { None }
 }
@@ -124,29 +141,26 @@ fn follow(
     shards: &[MutexGuard<'_, Shard>],
     from: &Arc<Backend>,
     start: &Arc<Backend>,
-    visited: &mut Vec<Arc<Backend>>,
+    visited: &mut FxHashSet<BackendId>,
     path: &mut Vec<Edge>,
 ) -> bool {
-    for edge in edges_of(shards, from) {
+    for edge in edges_of(shards, from, start) {
         let next = edge.blocker.clone();
         path.push(edge);
         if Arc::ptr_eq(&next, start) {
             return true;
         }
-        if !visited.iter().any(|seen| Arc::ptr_eq(seen, &next)) {
-            visited.push(next.clone());
-            if follow(shards, &next, start, visited, path) {
-                return true;
-            }
+        if visited.insert(next.id()) && follow(shards, &next, start, visited, path) {
+            return true;
         }
         path.pop();
     }
     false
 }
 
-/// Whom `waiter` waits for.
-fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>) -> Vec<Edge> {
-    let Some((tag, mode)) = *waiter.waiting_for.lock() else { return Vec::new() };
+/// Whom `waiter` waits for, as far as that can lead to `start`.
+fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>, start: &Arc<Backend>) -> Vec<Edge> {
+    let Some((tag, mode)) = waiter.waiting_for() else { return Vec::new() };
     let Some(lock) = shards.iter().find_map(|shard| shard.get(&tag)) else { return Vec::new() };
     let edge = |blocker: &Arc<Backend>, soft| Edge {
         waiter: waiter.clone(),
@@ -157,6 +171,9 @@ fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>) -> Vec<Edge
     };
     let mut edges: Vec<Edge> = lock.in_the_way(waiter, mode).map(|blocker| edge(blocker, false)).collect();
     let ahead = lock.queue.iter().take_while(|other| !Arc::ptr_eq(&other.backend, waiter));
+    // One ahead in the same mode waits for nobody that this one does not wait for, except for this one as a holder.
+    let is_holder = !lock.modes_of(waiter).is_empty();
+    let ahead = ahead.filter(|other| other.mode != mode || is_holder || Arc::ptr_eq(&other.backend, start));
     edges.extend(
         ahead.filter(|other| mode.conflicts_with(other.mode)).map(|other| edge(&other.backend, true)),
     );

@@ -6,15 +6,14 @@ use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
 use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
-use redoubt_buffer::{Lsn, blocking};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_buffer::Lsn;
+use redoubt_error::PgResult;
 use rustc_hash::{FxHashMap, FxHasher};
 
 use crate::active::Holding;
 use crate::backend::{Backend, Backends};
 use crate::interrupts::Interrupt;
 use crate::locks::contention::Contention;
-use crate::locks::deadlock::find_deadlock;
 use crate::locks::held::Released;
 use crate::locks::shard::{Lock, start_waiting};
 use crate::locks::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
@@ -35,7 +34,9 @@ pub struct LockManager {
     strong: Box<[StrongSlot]>,
     /// Backends waiting, or about to, for a transaction to end.
     transaction_waits: AtomicUsize,
-    contention: Contention,
+    pub(super) contention: Contention,
+    /// Numbers the waits for rows in the order of their arrival.
+    pub(super) tickets: AtomicU64,
     last_commit: AtomicU64,
 }
 
@@ -61,6 +62,8 @@ pub struct LockInfo {
     pub granted: bool,
     /// Whether it is with the backend only.
     pub fast_path: bool,
+    /// Since when it is waited for.
+    pub wait_start: Option<Instant>,
     /// Whose it is.
     pub backend: Arc<Backend>,
 }
@@ -73,6 +76,7 @@ impl LockManager {
             strong: (0..STRONG_SLOTS).map(|_| StrongSlot::default()).collect(),
             transaction_waits: AtomicUsize::new(0),
             contention: Contention::default(),
+            tickets: AtomicU64::new(0),
             last_commit: AtomicU64::new(0),
         }
     }
@@ -88,13 +92,6 @@ impl LockManager {
     /// How many backends wait for a lock in a queue that moves: a measure of contention.
     pub fn short_waits(&self) -> usize {
         self.contention.waiting()
-    }
-
-    /// Whether some queue for `tag`, and all of them in this mode.
-    pub fn is_wanted_only_in(&self, tag: LockTag, mode: LockMode) -> bool {
-        let is_uniform =
-            |lock: &Lock| !lock.queue.is_empty() && lock.queue.iter().all(|waiter| waiter.mode == mode);
-        self.shard(tag).get(&tag).is_some_and(is_uniform)
     }
 
     /// Acquires a lock. Not to be called under a latch.
@@ -158,7 +155,7 @@ impl LockManager {
             let granted = lock.join_queue(backend, mode);
             let is_stuck = !granted && lock.is_stuck(backend, mode);
             if !granted && wait == LockWait::Block {
-                start_waiting(backend, tag, mode);
+                start_waiting(backend, tag, mode, Instant::now());
             }
             if !granted && wait == LockWait::NoWait {
                 lock.leave_queue(backend);
@@ -176,7 +173,7 @@ impl LockManager {
         }
         let waited = match wait {
             LockWait::NoWait => Ok(false),
-            LockWait::Block => self.wait(backend, tag, is_stuck).map(|()| true),
+            LockWait::Block => self.wait(backend, is_stuck).map(|()| true),
         };
         match waited {
             Ok(true) => {
@@ -217,61 +214,6 @@ impl LockManager {
         });
     }
 
-    /// Waits until the backend, which is in the queue of `tag`, has got the lock. Looks for a deadlock at once if there
-    /// is one as far as anybody can see.
-    fn wait(&self, backend: &Arc<Backend>, tag: LockTag, is_stuck: bool) -> PgResult<()> {
-        let start = Instant::now();
-        let give_up = backend.lock_timeout().map(|timeout| start + timeout);
-        let mut look = Some(if is_stuck { start } else { start + backend.deadlock_timeout() });
-        let awaited = *backend.waiting_for.lock();
-        let log = |what: &str| {
-            if let (Some(log), Some((_, mode))) = (&*backend.wait_log.lock(), awaited) {
-                let (pid, mode, waited_ms) =
-                    (backend.pid(), mode.name(), start.elapsed().as_secs_f64() * 1e3);
-                log(format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms"));
-            }
-        };
-        backend.last_waited_in.store(backend.local_xid(), Ordering::Relaxed);
-        let mut counted = self.contention.count(start);
-        let failure = blocking(|| {
-            loop {
-                let until = [look, give_up, counted.review_at].into_iter().flatten().min();
-                if backend.interrupts().wait(until, || backend.granted.load(Ordering::SeqCst)) {
-                    if look.is_none() {
-                        log("acquired");
-                    }
-                    return None;
-                }
-                if let Err(interrupt) = backend.check_for_interrupts() {
-                    return Some(interrupt);
-                }
-                let now = Instant::now();
-                counted.review(now);
-                if give_up.is_some_and(|at| at <= now) {
-                    let message = "canceling statement due to lock timeout";
-                    return Some(PgError::new(code::LOCK_NOT_AVAILABLE, message));
-                }
-                if look.is_some_and(|at| at <= now) {
-                    look = None;
-                    if let Some(deadlock) = find_deadlock(&mut self.all_shards(), backend) {
-                        return Some(deadlock);
-                    }
-                    log("still waiting for");
-                }
-            }
-        });
-        let Some(failure) = failure else { return Ok(()) };
-        let mut shard = self.shard(tag);
-        let left = shard.get_mut(&tag).is_some_and(|lock| lock.leave_queue(backend));
-        // A transaction's lock on itself is in the table only for those who wait for it.
-        let for_waiters = matches!(tag, LockTag::Transaction(_) | LockTag::VirtualTransaction { .. });
-        if shard.get(&tag).is_some_and(|lock| lock.is_unused() || for_waiters && lock.queue.is_empty()) {
-            shard.remove(&tag);
-        }
-        // Out of the queue already means that the lock was granted while we gave up; then we have it.
-        if left { Err(failure) } else { Ok(()) }
-    }
-
     /// Waits until a transaction has ended. Its lock on itself gets into the table only now, by us.
     pub(crate) fn wait_for_transaction(
         &self,
@@ -292,7 +234,7 @@ impl LockManager {
                         lock.grant(&owner, LockMode::Exclusive);
                         let granted = lock.join_queue(backend, LockMode::Share);
                         assert!(!granted, "a running transaction has itself locked");
-                        start_waiting(backend, tag, LockMode::Share);
+                        start_waiting(backend, tag, LockMode::Share, Instant::now());
                         true
                     }
                     None => false,
@@ -301,7 +243,7 @@ impl LockManager {
                 _ => false,
             }
         };
-        let result = if waits { self.wait(backend, tag, false) } else { Ok(()) };
+        let result = if waits { self.wait(backend, false) } else { Ok(()) };
         self.transaction_waits.fetch_sub(1, Ordering::SeqCst);
         result
     }
@@ -367,11 +309,11 @@ impl LockManager {
                 lock.grant(other, LockMode::Exclusive);
                 let granted = lock.join_queue(backend, LockMode::Share);
                 assert!(!granted, "a running transaction has itself locked");
-                start_waiting(backend, ends, LockMode::Share);
+                start_waiting(backend, ends, LockMode::Share, Instant::now());
             }
             waits
         };
-        let result = if waits { self.wait(backend, ends, false) } else { Ok(()) };
+        let result = if waits { self.wait(backend, false) } else { Ok(()) };
         self.transaction_waits.fetch_sub(1, Ordering::SeqCst);
         result
     }
@@ -395,7 +337,7 @@ impl LockManager {
         true
     }
 
-    /// Releases a lock before its transaction's end; for locks that order queues (on rows) or that turned out to
+    /// Releases a lock before its transaction's end; for locks on speculative insertions, or that turned out to
     /// be on the wrong thing. Only for what answered [`LockOutcome::Acquired`].
     pub fn release_early(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         let released = backend.held.lock().release_early(tag, mode);
@@ -447,25 +389,24 @@ impl LockManager {
             }
         }
         if released == Released::Shared {
-            let mut shard = self.shard(tag);
-            let lock = shard.get_mut(&tag).expect("a shared lock is in the table");
-            lock.release(backend, mode);
-            if lock.is_unused() {
-                shard.remove(&tag);
-            }
+            Self::release_in(&mut self.shard(tag), backend, tag, mode);
         }
         if mode.is_strong() && tag.has_fast_path() {
             slot.count.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
+    pub(super) fn release_in(shard: &mut Shard, backend: &Backend, tag: LockTag, mode: LockMode) {
+        let lock = shard.get_mut(&tag).expect("a shared lock is in the table");
+        lock.release(backend, mode);
+        if lock.is_unused() {
+            shard.remove(&tag);
+        }
+    }
+
     /// Locks are released when a commit is appended, not when it is durable: whoever gets one depends on
     /// the commits that released it. A strong lock may follow many weak ones, so it depends on all there are.
     fn inherit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
-        // This one only orders a queue. The row itself says whose commit is built on.
-        if matches!(tag, LockTag::Tuple { .. }) {
-            return;
-        }
         let slot = self.strong_slot(tag);
         let released =
             if mode == LockMode::AccessShare { &slot.access_exclusive_lsn } else { &slot.released_lsn };
@@ -483,7 +424,7 @@ impl LockManager {
     /// The backends whose end would let `backend` go on (`pg_blocking_pids`): holders first, then those
     /// ahead in the queue.
     pub fn blockers(&self, backend: &Backend) -> Vec<Arc<Backend>> {
-        let Some((tag, mode)) = *backend.waiting_for.lock() else { return Vec::new() };
+        let Some((tag, mode)) = backend.waiting_for() else { return Vec::new() };
         let shard = self.shard(tag);
         let Some(lock) = shard.get(&tag) else { return Vec::new() };
         let mut found: Vec<_> = lock.in_the_way(backend, mode).cloned().collect();
@@ -502,6 +443,7 @@ impl LockManager {
             for (&tag, lock) in shard.iter() {
                 let waits = lock.queue.iter().map(|waiter| LockInfo {
                     granted: false,
+                    wait_start: Some(waiter.backend.last_wait().since),
                     ..held(tag, waiter.mode, &waiter.backend, false)
                 });
                 list.extend(waits);
@@ -521,18 +463,34 @@ impl LockManager {
         &self.strong[hash(tag) as usize % STRONG_SLOTS]
     }
 
-    fn shard(&self, tag: LockTag) -> MutexGuard<'_, Shard> {
-        self.shards[(hash(tag) >> 32) as usize % SHARDS].lock()
+    pub(super) fn shard(&self, tag: LockTag) -> MutexGuard<'_, Shard> {
+        self.shards[shard_index(tag)].lock()
+    }
+
+    /// The shard of `tag`, and that of `other` if it is another; README, rule 4.
+    pub(super) fn shard_pair(
+        &self,
+        tag: LockTag,
+        other: LockTag,
+    ) -> (MutexGuard<'_, Shard>, Option<MutexGuard<'_, Shard>>) {
+        let lower = (shard_index(other) < shard_index(tag)).then(|| self.shard(other));
+        let shard = self.shard(tag);
+        let higher = (shard_index(other) > shard_index(tag)).then(|| self.shard(other));
+        (shard, lower.or(higher))
     }
 
     /// All shards, in order; README, rule 4.
-    fn all_shards(&self) -> Vec<MutexGuard<'_, Shard>> {
+    pub(super) fn all_shards(&self) -> Vec<MutexGuard<'_, Shard>> {
         self.shards.iter().map(|shard| shard.lock()).collect()
     }
 }
 
 fn held(tag: LockTag, mode: LockMode, backend: &Arc<Backend>, fast_path: bool) -> LockInfo {
-    LockInfo { tag, mode, granted: true, fast_path, backend: backend.clone() }
+    LockInfo { tag, mode, granted: true, fast_path, wait_start: None, backend: backend.clone() }
+}
+
+fn shard_index(tag: LockTag) -> usize {
+    (hash(tag) >> 32) as usize % SHARDS
 }
 
 fn hash(tag: LockTag) -> u64 {

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use crate::backend::Backend;
-use crate::locks::{LockMode, LockTag, Modes};
+use crate::locks::{LastWait, LockMode, LockTag, Modes};
 
 #[derive(Default)]
 pub(super) struct Lock {
@@ -24,6 +25,9 @@ struct Holder {
 pub(super) struct Waiter {
     pub(super) backend: Arc<Backend>,
     pub(super) mode: LockMode,
+    /// These two count only in the queue for a row; see [`crate::TupleLock`].
+    pub(super) ticket: u64,
+    pub(super) follows_updates: bool,
 }
 
 impl Lock {
@@ -119,7 +123,8 @@ impl Lock {
             self.grant(backend, mode);
             return true;
         }
-        self.queue.insert(place, Waiter { backend: backend.clone(), mode });
+        self.queue
+            .insert(place, Waiter { backend: backend.clone(), mode, ticket: 0, follows_updates: false });
         false
     }
 
@@ -134,15 +139,14 @@ impl Lock {
         })
     }
 
-    /// Gives up waiting. Returns whether the backend was still in the queue.
-    pub(super) fn leave_queue(&mut self, backend: &Backend) -> bool {
+    /// Gives up waiting.
+    pub(super) fn leave_queue(&mut self, backend: &Backend) {
         let place = self.queue.iter().position(|waiter| std::ptr::eq(&*waiter.backend, backend));
         if let Some(place) = place {
             self.queue.remove(place);
-            *backend.waiting_for.lock() = None;
+            backend.wait.lock().is_over = true;
             self.wake_queue();
         }
-        place.is_some()
     }
 
     /// Grants what can be granted, in the queue's order; nobody overtakes a conflicting waiter.
@@ -150,13 +154,13 @@ impl Lock {
         let mut ahead = Modes::default();
         let mut at = 0;
         while at < self.queue.len() {
-            let Waiter { backend, mode } = &self.queue[at];
-            let (backend, mode) = (backend.clone(), *mode);
-            if !mode.conflicts().and(ahead).is_empty() || self.conflicts(&backend, mode) {
+            let Waiter { ref backend, mode, .. } = self.queue[at];
+            if !mode.conflicts().and(ahead).is_empty() || self.conflicts(backend, mode) {
                 ahead = ahead.or(Modes::of(mode));
                 at += 1;
                 continue;
             }
+            let backend = backend.clone();
             self.queue.remove(at);
             self.grant(&backend, mode);
             tell_granted(&backend);
@@ -170,13 +174,14 @@ impl Lock {
 }
 
 /// Makes a backend a waiter for `tag`; called under the shard's lock.
-pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode) {
+pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, since: Instant) {
     backend.granted.store(false, Ordering::SeqCst);
-    *backend.waiting_for.lock() = Some((tag, mode));
+    *backend.wait.lock() =
+        LastWait { tag, mode, since, is_suspect: false, is_checked: false, is_over: false };
 }
 
 fn tell_granted(backend: &Backend) {
-    *backend.waiting_for.lock() = None;
+    backend.wait.lock().is_over = true;
     backend.granted.store(true, Ordering::SeqCst);
     backend.interrupts().wake();
 }

@@ -7,7 +7,7 @@ use crate::recheck::Candidate;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
-use redoubt_access::{FetchBuf, Heap, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
+use redoubt_access::{FetchBuf, Heap, RowQueue, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -59,7 +59,8 @@ impl ModifyTableState {
                     return Ok(false);
                 }
                 let heap = target.table.table.heap.clone();
-                let result = heap.move_away(x.ctx.storage.txn, tid, LockWait::Block)?;
+                let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+                let result = heap.move_away(&mut queue, LockWait::Block)?;
                 if result == TmResult::Ok {
                     crosscheck(x, &heap, tid)?;
                     x.count_changes(&heap, Changes::deleted(1));
@@ -67,7 +68,7 @@ impl ModifyTableState {
                     row_changed(x, node, Change::MovedAway(tid))?;
                     return Ok(true);
                 }
-                match self.after_failure(x, node, target, tid, result, RowLockMode::Update)? {
+                match self.after_failure(x, node, target, queue, result)? {
                     Next::Skip => return Ok(false),
                     Next::Retry(newer) => {
                         tid = newer;
@@ -87,7 +88,8 @@ impl ModifyTableState {
                 insert: target.table.table.insert_options(),
             };
             let heap = target.table.table.heap.clone();
-            let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
+            let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, options.lock_mode());
+            let updated = heap.update_in_queue(&mut queue, &mut target.tuple, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
                 crosscheck(x, &heap, tid)?;
                 x.count_changes(&heap, Changes::update(updated.hot));
@@ -99,8 +101,7 @@ impl ModifyTableState {
                 deliver_system(x, node, updated.tid, &target.tuple)?;
                 return Ok(true);
             }
-            let mode = if options.key_changed { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
-            match self.after_failure(x, node, target, tid, updated.result, mode)? {
+            match self.after_failure(x, node, target, queue, updated.result)? {
                 Next::Skip => return Ok(false),
                 Next::Retry(newer) => tid = newer,
             }
@@ -131,7 +132,8 @@ impl ModifyTableState {
                 }
             }
             let heap = target.table.table.heap.clone();
-            let result = heap.delete(x.ctx.storage.txn, tid, LockWait::Block)?;
+            let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+            let result = heap.delete_in_queue(&mut queue, LockWait::Block)?;
             if result == TmResult::Ok {
                 crosscheck(x, &heap, tid)?;
                 x.count_changes(&heap, Changes::deleted(1));
@@ -149,7 +151,7 @@ impl ModifyTableState {
                 deliver_system(x, node, tid, &bytes)?;
                 return Ok(true);
             }
-            match self.after_failure(x, node, target, tid, result, RowLockMode::Update)? {
+            match self.after_failure(x, node, target, queue, result)? {
                 Next::Skip => return Ok(false),
                 Next::Retry(newer) => tid = newer,
             }
@@ -175,9 +177,10 @@ impl ModifyTableState {
             update_lock_mode(node, &node.assigned)
         };
         let heap = target.table.table.heap.clone();
-        match heap.lock_tuple(x.ctx.storage.txn, tid, mode, LockWait::Block, &mut target.old)? {
+        let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, mode);
+        match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.old)? {
             TmResult::Ok => Ok(None),
-            other => self.after_failure(x, node, target, tid, other, mode).map(Some),
+            other => self.after_failure(x, node, target, queue, other).map(Some),
         }
     }
 
@@ -232,11 +235,10 @@ impl ModifyTableState {
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         target: &mut Target,
-        tid: Tid,
+        queue: RowQueue<'_>,
         result: TmResult,
-        mode: RowLockMode,
     ) -> PgResult<Next> {
-        let next = self.judge_failure(x, node, target, tid, result, mode)?;
+        let next = self.judge_failure(x, node, target, queue, result)?;
         if node.operation != CommandType::Merge {
             return Ok(next);
         }
@@ -249,9 +251,8 @@ impl ModifyTableState {
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         target: &mut Target,
-        tid: Tid,
+        queue: RowQueue<'_>,
         result: TmResult,
-        mode: RowLockMode,
     ) -> PgResult<Next> {
         let txn = x.ctx.storage.txn;
         match result {
@@ -271,7 +272,7 @@ impl ModifyTableState {
             TmResult::Updated { .. } => {
                 let heap = target.table.table.heap.clone();
                 let mut newest = FetchBuf::default();
-                let locked = heap.lock_latest(txn, tid, mode, LockWait::Block, &mut newest)?;
+                let locked = heap.lock_latest_in_queue(queue, LockWait::Block, &mut newest)?;
                 match locked.result {
                     TmResult::Ok => self.recheck_row(x, node, locked.tid, &newest),
                     TmResult::SelfModified { cmax }

@@ -1,0 +1,154 @@
+//! Sessions that wait for one row: their order, their ways out, and the queue before their transactions.
+
+use crate::{Client, wait};
+use redoubt_conformance::raw_client::{RawClient, packet};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 1";
+const OTHER_UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 2";
+const FOR_UPDATE: &str = "SELECT FROM t WHERE id = 1 FOR UPDATE";
+const CANCELED: &str = "57014 canceling statement due to user request";
+
+struct Rows {
+    server: Server,
+    observer: Client,
+}
+
+impl Rows {
+    fn start(arguments: &[&str]) -> Self {
+        let server = Server::start_with(&scratch_dir("row-queues").join("data"), unused_port(), arguments);
+        let observer = Client::connect(server.port)
+            .after("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
+        Self { server, observer }
+    }
+
+    fn begin(&self, sql: &str) -> Client {
+        Client::connect(self.server.port).after("BEGIN").after(sql)
+    }
+
+    /// A new transaction that waits for a lock in `sql`.
+    fn queue(&mut self, sql: &str) -> Client {
+        let mut client = self.begin("");
+        client.send(sql);
+        self.wait_until_blocked(&client);
+        client
+    }
+
+    fn wait_until_blocked(&mut self, client: &Client) {
+        let is_blocked = format!("SELECT pg_blocking_pids({}) <> '{{}}'", pid(client));
+        wait("it waits", || self.observer.run(&is_blocked) == "t");
+    }
+
+    fn cancel(&self, client: &Client) {
+        let mut request = RawClient::connect(self.server.port);
+        request.send_bytes(&packet(80_877_102, &client.cancel_key));
+        request.until_closed();
+    }
+}
+
+fn pid(client: &Client) -> i32 {
+    i32::from_be_bytes(*client.cancel_key.first_chunk().expect("a process id"))
+}
+
+#[test]
+fn waiters_get_a_row_in_the_order_of_their_arrival() {
+    let mut rows = Rows::start(&[]);
+    let merge = "MERGE INTO t USING (SELECT) s ON id = 1 WHEN MATCHED THEN UPDATE SET n = n + 1";
+    let mut statements = [UPDATE, UPDATE, FOR_UPDATE, merge].into_iter().cycle();
+    let mut holder = rows.begin(UPDATE);
+    let mut waiters = VecDeque::from_iter(statements.by_ref().take(8).map(|sql| rows.queue(sql)));
+    let served = "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'";
+    for (turn, sql) in statements.take(24).enumerate() {
+        holder.run(if turn % 5 == 4 { "ROLLBACK" } else { "COMMIT" });
+        holder = waiters.pop_front().expect("eight wait");
+        wait("one has the row", || !rows.observer.run(served).is_empty());
+        rows.observer.check(served, &pid(&holder).to_string());
+        holder.answer().expect("no error");
+        waiters.push_back(rows.queue(sql));
+    }
+    rows.observer.check("SELECT n FROM t WHERE id = 1", "15");
+}
+
+#[test]
+fn waiters_leave_a_queue_that_has_moved() {
+    let mut rows = Rows::start(&[]);
+    let mut holder = rows.begin(UPDATE);
+    let repeatable = format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {UPDATE}");
+    let [mut first, mut second, mut repeatable, mut canceled, mut last] =
+        [UPDATE, "DELETE FROM t WHERE id = 1", &repeatable, UPDATE, FOR_UPDATE].map(|sql| rows.queue(sql));
+    holder.run("COMMIT");
+    first.answer().expect("it has the row");
+    assert!(repeatable.answer().is_err_and(|error| error.starts_with("40001")));
+    rows.cancel(&canceled);
+    assert_eq!(canceled.answer(), Err(CANCELED.into()));
+    first.run("COMMIT");
+    second.answer().expect("it has the row");
+    second.run("COMMIT");
+    last.answer().expect("the row has gone");
+    rows.observer.check("SELECT count(*) FROM pg_locks WHERE locktype = 'tuple'; TABLE t", "0\n2|0");
+}
+
+#[test]
+fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
+    let mut rows = Rows::start(&[]);
+    let mut sharer = rows.begin("SELECT FROM t WHERE id = 1 FOR KEY SHARE");
+    let mut holder = rows.begin(UPDATE);
+    let [mut strong, mut weak] = [FOR_UPDATE, UPDATE].map(|sql| rows.queue(sql));
+    holder.run("COMMIT");
+    weak.answer().expect("it passes");
+    weak.run("COMMIT");
+    sharer.run("COMMIT");
+    strong.answer().expect("it has the row");
+}
+
+#[test]
+fn a_moved_waiter_looks_for_a_deadlock_again() {
+    let mut rows = Rows::start(&["-cdeadlock_timeout=1h", "-clog_lock_waits=on"]);
+    let mut holder = rows.begin(UPDATE);
+    let [mut first, second] = [UPDATE; 2].map(|sql| rows.queue(sql));
+    let _last = rows.queue(&format!("SET deadlock_timeout = 1; {OTHER_UPDATE}; {UPDATE}"));
+    let checks = || Server::log(&rows.server.dir).matches("still waiting for ExclusiveLock on tuple").count();
+    wait("it has looked", || checks() == 1);
+    holder.run("COMMIT");
+    first.answer().expect("it has the row");
+    wait("it has looked again", || checks() == 2);
+    let is_behind = format!("SELECT {} = ANY (pg_blocking_pids({}))", pid(&first), pid(&second));
+    wait("the next waits", || rows.observer.run(&is_behind) == "t");
+    first.after("SET deadlock_timeout = 1").check(OTHER_UPDATE, "40P01 deadlock detected");
+}
+
+/// The queue moves by itself, so a cancel may come too late. One of many does not.
+#[test]
+fn a_transaction_that_waits_for_admission_can_be_canceled() {
+    let crowd = 16 * std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)) + 40;
+    let mut rows = Rows::start(&[&format!("-cmax_connections={}", crowd + 10)]);
+    rows.observer.run("CREATE SEQUENCE begun");
+    let (port, is_over) = (rows.server.port, Arc::new(AtomicBool::new(false)));
+    let crowd = Vec::from_iter((0..crowd).map(|number| {
+        // Those with a timeout never queue, and keep the queue of the others slow.
+        let timeout = format!("SET lock_timeout = '{}h'", u8::from(number >= 20));
+        let (mut client, is_over) = (Client::connect(port).after(&timeout), is_over.clone());
+        move || {
+            while !is_over.load(Ordering::Relaxed) {
+                client.run("SELECT pg_advisory_xact_lock(1), pg_sleep(0.002)");
+            }
+        }
+    }));
+    let crowd = Vec::from_iter(crowd.into_iter().map(std::thread::spawn));
+    let mut client = Client::connect(port);
+    let is_queued =
+        format!("SELECT wait_event = 'Admission' FROM pg_stat_activity WHERE pid = {}", pid(&client));
+    wait("a statement is canceled before it has begun", || {
+        client.run("SELECT pg_advisory_xact_lock(1), setval('begun', 1)");
+        client.send("SELECT nextval('begun')");
+        if rows.observer.run(&is_queued) == "t" {
+            rows.cancel(&client);
+        }
+        client.answer() == Err(CANCELED.into()) && client.run("SELECT last_value FROM begun") == "1"
+    });
+    is_over.store(true, Ordering::Relaxed);
+    crowd.into_iter().for_each(|thread| thread.join().expect("no error"));
+}

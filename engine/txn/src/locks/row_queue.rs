@@ -1,0 +1,114 @@
+//! The queue for a row. It is the tuple lock of the version that is waited for, as in PostgreSQL. When that version has
+//! been replaced, the first waiter moves the others to the newest one, asleep and in their order.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use redoubt_error::PgResult;
+
+use crate::backend::Backend;
+use crate::locks::shard::{Waiter, start_waiting};
+use crate::locks::{LockManager, LockMode, LockTag};
+use crate::transaction::Txn;
+
+/// One statement's place in the queue for a row. Dropping it lets the next waiter go on.
+pub struct TupleLock<'a> {
+    locks: &'a LockManager,
+    backend: &'a Arc<Backend>,
+    mode: LockMode,
+    follows_updates: bool,
+    /// Drawn at the first wait, and kept from version to version.
+    ticket: Option<u64>,
+    held: Option<LockTag>,
+}
+
+impl<'a> TupleLock<'a> {
+    /// Does not queue yet. With `follows_updates`, others may move it to a later version of the row while it waits.
+    #[inline]
+    pub fn new(txn: &'a Txn, mode: LockMode, follows_updates: bool) -> Self {
+        let (locks, backend) = (txn.manager().locks(), txn.backend());
+        Self { locks, backend, mode, follows_updates, ticket: None, held: None }
+    }
+
+    /// The version whose queue it heads.
+    #[inline]
+    pub fn held(&self) -> Option<LockTag> {
+        self.held
+    }
+
+    /// Waits until it heads the queue of the version `tag`, which is locked by others, or that of a later one.
+    ///
+    /// # Errors
+    /// As [`LockManager::acquire`].
+    pub fn acquire(&mut self, tag: LockTag) -> PgResult<()> {
+        if self.held == Some(tag) {
+            return Ok(());
+        }
+        let Self { locks, backend, mode, follows_updates, .. } = *self;
+        let ticket = *self.ticket.get_or_insert_with(|| locks.tickets.fetch_add(1, Ordering::Relaxed));
+        let own = Waiter { backend: backend.clone(), mode, ticket, follows_updates };
+        // What blocks this mode need not block a weaker one. Those waiters wake and look for themselves.
+        self.requeue(tag, Some(own), |other| other >= mode);
+        if !backend.granted.load(Ordering::SeqCst) {
+            locks.wait(backend, false)?;
+        }
+        self.held = Some(backend.last_wait().tag);
+        Ok(())
+    }
+
+    /// The transaction has locked the version `tag`. The waiters that this blocks queue there from now on.
+    #[inline]
+    pub fn pass_on(&mut self, tag: LockTag) {
+        let mode = self.mode;
+        if self.held.is_some_and(|held| held != tag) {
+            self.requeue(tag, None, |other| other.conflicts_with(mode));
+        }
+        self.release();
+    }
+
+    /// Lets the next waiter go on.
+    #[inline]
+    pub fn release(&mut self) {
+        if let Some(tag) = self.held.take() {
+            LockManager::release_in(&mut self.locks.shard(tag), self.backend, tag, self.mode);
+        }
+    }
+
+    /// Releases what it holds, and puts `own` and the blocked waiters from there into the queue of `to`. Both shards
+    /// are locked throughout, so a waiter is in some queue whenever anybody looks.
+    fn requeue(&mut self, to: LockTag, own: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
+        let from = self.held.take();
+        let (mut target, mut source) = self.locks.shard_pair(to, from.unwrap_or(to));
+        let mut moved = Vec::new();
+        if let Some(from) = from {
+            let source = source.as_deref_mut().unwrap_or(&mut target);
+            let queue = &mut source.get_mut(&from).expect("a held lock is in the table").queue;
+            moved = Vec::from(std::mem::take(queue));
+            queue.extend(moved.extract_if(.., |waiter| !(waiter.follows_updates && is_blocked(waiter.mode))));
+            LockManager::release_in(source, self.backend, from, self.mode);
+        }
+        if own.is_none() && moved.is_empty() {
+            return;
+        }
+        let (lock, now) = (target.entry(to).or_default(), Instant::now());
+        lock.queue.reserve(moved.len() + 1);
+        for waiter in own.into_iter().chain(moved) {
+            let has_no_timer = waiter.backend.last_wait().is_checked;
+            start_waiting(&waiter.backend, to, waiter.mode, now);
+            if has_no_timer {
+                waiter.backend.interrupts().wake();
+            }
+            let ahead = lock.queue.iter().rposition(|other| other.ticket < waiter.ticket);
+            lock.queue.insert(ahead.map_or(0, |place| place + 1), waiter);
+        }
+        lock.wake_queue();
+    }
+}
+
+impl Drop for TupleLock<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.release();
+    }
+}

@@ -1,0 +1,189 @@
+//! A backend's sleep in the queue of a lock, with its timeouts.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use redoubt_buffer::blocking;
+use redoubt_error::{PgError, PgResult, code};
+
+use crate::backend::Backend;
+use crate::locks::deadlock::find_deadlock;
+use crate::locks::{LockManager, LockMode, LockTag};
+use crate::xid::Xid;
+
+/// While so many backends wait, a deadlock among rows is not left standing for the default `deadlock_timeout`.
+const CROWD: usize = 8;
+const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many waits are followed to find one.
+const MAX_CHAIN: usize = 24;
+
+/// A backend's current wait, or its last. It begins and ends under the lock of the tag's shard. A move to a later
+/// version of a row is a new wait: in PostgreSQL too, the timeouts start again at each version.
+#[derive(Clone, Copy)]
+pub(crate) struct LastWait {
+    pub(super) tag: LockTag,
+    pub(super) mode: LockMode,
+    pub(super) since: Instant,
+    /// It seems to be part of a deadlock, and is to look at once.
+    pub(super) is_suspect: bool,
+    /// It was found to be part of no deadlock.
+    pub(super) is_checked: bool,
+    pub(super) is_over: bool,
+}
+
+impl Default for LastWait {
+    fn default() -> Self {
+        let tag = LockTag::Transaction(Xid::INVALID);
+        Self {
+            tag,
+            mode: LockMode::Share,
+            since: Instant::now(),
+            is_suspect: false,
+            is_checked: false,
+            is_over: true,
+        }
+    }
+}
+
+impl Backend {
+    pub(super) fn last_wait(&self) -> LastWait {
+        *self.wait.lock()
+    }
+
+    pub(crate) fn waiting_for(&self) -> Option<(LockTag, LockMode)> {
+        let wait = self.last_wait();
+        (!wait.is_over).then_some((wait.tag, wait.mode))
+    }
+
+    fn log_wait(&self, what: &str) {
+        let LastWait { tag, mode, since, .. } = self.last_wait();
+        if let Some(log) = &*self.wait_log.lock() {
+            let (pid, mode, waited_ms) = (self.pid(), mode.name(), since.elapsed().as_secs_f64() * 1e3);
+            log(format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms"));
+        }
+    }
+}
+
+impl LockManager {
+    /// Waits until the backend, which is in a queue, has got the lock. Looks for a deadlock at once if `is_stuck`.
+    pub(super) fn wait(&self, backend: &Arc<Backend>, is_stuck: bool) -> PgResult<()> {
+        backend.last_waited_in.store(backend.local_xid(), Ordering::Relaxed);
+        backend.wait.lock().is_suspect |= is_stuck;
+        if self.short_waits() >= CROWD
+            && let Some(victim) = self.likely_victim(backend)
+        {
+            victim.wait.lock().is_suspect = true;
+            victim.interrupts().wake();
+        }
+        while let Err(failure) = blocking(|| self.sleep(backend)) {
+            // An interrupt is consumed only under the shard's lock, so a grant at the same moment cannot swallow it.
+            self.give_up(backend, || failure.map_or_else(|| backend.check_for_interrupts(), Err))?;
+        }
+        Ok(())
+    }
+
+    /// If the waits for rows lead from `start` into a cycle: the member whose `deadlock_timeout` would find it. This
+    /// locks one shard at a time, so it may be wrong; that member's own search decides.
+    fn likely_victim(&self, start: &Arc<Backend>) -> Option<Arc<Backend>> {
+        let mut chain = vec![start.clone()];
+        while chain.len() < MAX_CHAIN {
+            let waiter = chain.last()?;
+            let (tag, mode) = waiter.waiting_for()?;
+            let has_defaults =
+                waiter.deadlock_timeout() == DEFAULT_DEADLOCK_TIMEOUT && waiter.lock_timeout().is_none();
+            if !has_defaults || !matches!(tag, LockTag::Tuple { .. } | LockTag::Transaction(_)) {
+                return None;
+            }
+            let holder = self.shard(tag).get(&tag)?.in_the_way(waiter, mode).next()?.clone();
+            if let Some(first) = chain.iter().position(|member| Arc::ptr_eq(member, &holder)) {
+                let unchecked = chain.into_iter().skip(first).filter(|member| !member.last_wait().is_checked);
+                return unchecked.min_by_key(|member| member.last_wait().since);
+            }
+            chain.push(holder);
+        }
+        None
+    }
+
+    /// Leaves the queue with the error of `reason`, unless there is none or the lock has been granted meanwhile.
+    fn give_up(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
+        let (tag, mut shard) = loop {
+            let tag = backend.last_wait().tag;
+            let shard = self.shard(tag);
+            if backend.last_wait().tag == tag {
+                break (tag, shard);
+            }
+        };
+        if backend.last_wait().is_over {
+            return Ok(());
+        }
+        let Err(failure) = reason() else { return Ok(()) };
+        shard.get_mut(&tag).expect("the lock is waited for").leave_queue(backend);
+        // A transaction's lock on itself is in the table only for those who wait for it.
+        let for_waiters = matches!(tag, LockTag::Transaction(_) | LockTag::VirtualTransaction { .. });
+        if shard.get(&tag).is_some_and(|lock| lock.is_unused() || for_waiters && lock.queue.is_empty()) {
+            shard.remove(&tag);
+        }
+        Err(failure)
+    }
+
+    /// Fails without an error when an interrupt is pending.
+    fn sleep(&self, backend: &Arc<Backend>) -> Result<(), Option<PgError>> {
+        let is_granted = || backend.granted.load(Ordering::SeqCst);
+        let mut counted = self.contention.count(backend.last_wait().since);
+        while !is_granted() {
+            if backend.interrupts().is_pending() {
+                return Err(None);
+            }
+            let (LastWait { since, is_suspect, is_checked, .. }, now) = (backend.last_wait(), Instant::now());
+            counted.review(now, since);
+            let give_up = backend.lock_timeout().map(|timeout| since + timeout);
+            if give_up.is_some_and(|at| at <= now) {
+                let message = "canceling statement due to lock timeout";
+                return Err(Some(PgError::new(code::LOCK_NOT_AVAILABLE, message)));
+            }
+            let check = (!is_checked).then(|| since + backend.deadlock_timeout());
+            if check.is_some_and(|at| is_suspect || at <= now) {
+                let mut shards = self.all_shards();
+                backend.wait.lock().is_checked = true;
+                find_deadlock(&mut shards, backend).map_or(Ok(()), Err)?;
+                drop(shards);
+                backend.log_wait("still waiting for");
+                continue;
+            }
+            let until = [check, give_up, counted.review_at].into_iter().flatten().min();
+            let has_changed = |wait: LastWait| (wait.is_suspect, wait.is_checked) != (is_suspect, is_checked);
+            backend.interrupts().wait(until, || is_granted() || has_changed(backend.last_wait()));
+        }
+        if backend.last_wait().is_checked {
+            backend.log_wait("acquired");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::Backends;
+    use crate::locks::shard::start_waiting;
+
+    #[test]
+    fn the_likely_victim_is_the_member_of_the_cycle_whose_timer_ends_first() {
+        let backends = Arc::<Backends>::default();
+        let (locks, start) = (LockManager::new(backends.clone()), Instant::now());
+        let all = [0, 1, 2].map(|pid| backends.add(pid));
+        let victim = || locks.likely_victim(&all[0]).map(|victim| victim.pid());
+        for (waiter, holder) in [(0, 2), (1, 2), (2, 1)] {
+            assert_eq!(victim(), None);
+            let tag = LockTag::Transaction(Xid::new(holder as u64));
+            locks.shard(tag).entry(tag).or_default().grant(&all[holder], LockMode::Exclusive);
+            start_waiting(&all[waiter], tag, LockMode::Share, start + Duration::from_millis(waiter as u64));
+        }
+        assert_eq!(victim(), Some(1));
+        all[1].wait.lock().is_checked = true;
+        assert_eq!(victim(), Some(2));
+        all[1].set_deadlock_timeout(Duration::from_millis(1001));
+        assert_eq!(victim(), None);
+    }
+}
