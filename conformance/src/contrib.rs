@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Not `postgres_fdw`: PostgreSQL itself fails that suite in this harness.
 const EXTENSIONS: &[&str] = &[
+    "amcheck",
     "bloom",
     "btree_gin",
     "btree_gist",
@@ -27,6 +28,7 @@ const EXTENSIONS: &[&str] = &[
     "pg_stat_statements",
     "pg_trgm",
     "pgcrypto",
+    "pgstattuple",
     "plpgsql",
     "tablefunc",
     "tsm_system_rows",

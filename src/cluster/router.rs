@@ -230,10 +230,12 @@ impl Router {
         loop {
             self.listen(&door, inbox);
             self.direct();
+            // A session may begin and end between two heartbeats, so it counts before it is handed over.
+            let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
             if !self.is_suspending {
                 self.route();
             }
-            self.scale();
+            self.scale(clients_wait);
             self.announce();
             self.peers.iter().for_each(|peers| peers.expire_parked());
             if self.prepare_handover(inbox) {
@@ -410,9 +412,8 @@ impl Router {
         }
     }
 
-    fn scale(&mut self) {
+    fn scale(&mut self, clients_wait: bool) {
         if let Some(mut scaler) = self.scaler.take() {
-            let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
             scaler.step(self.now_ms, &self.members(), clients_wait);
             self.scaler = Some(scaler);
         }

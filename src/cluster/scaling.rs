@@ -6,7 +6,7 @@
 use crate::backup::archiving;
 use crate::error::Result;
 use parking_lot::Mutex;
-use redoubt_session::cluster::{Member, Role};
+use redoubt_session::cluster::{Member, Role, now_us};
 use redoubt_session::settings::{Parameter, Settings};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,9 @@ use std::thread::Thread;
 
 /// By then the last client that a reader was given shows in its heartbeats.
 const DRAIN_MS: u64 = 2000;
+
+/// So long before a scheduled job a writer is started, or kept.
+const WAKE_US: i64 = 2_000_000;
 
 /// The instances that should run.
 pub(crate) type Wanted = Arc<Mutex<BTreeSet<u16>>>;
@@ -31,6 +34,10 @@ pub(super) struct Scaler {
     scale_down_after_ms: u64,
     /// When there last was a client.
     used_ms: u64,
+    /// The same by the clock of heartbeats.
+    used_us: i64,
+    /// What the last writer has said of its jobs.
+    next_job_us: Option<i64>,
     /// When all readers were last needed.
     needed_ms: u64,
     /// A reader that stops when its clients have left, and since when it gets none.
@@ -54,6 +61,8 @@ impl Scaler {
             pause_after_ms: settings.int(Parameter::PauseAfter) as u64 * 1000,
             scale_down_after_ms: settings.int(Parameter::ScaleDownAfter) as u64 * 1000,
             used_ms: 0,
+            used_us: 0,
+            next_job_us: None,
             needed_ms: 0,
             draining: None,
         })
@@ -74,10 +83,14 @@ impl Scaler {
         let find = |id: &u16| members.iter().find(|member| member.id == *id && member.role != Role::Starting);
         let settled: Option<Vec<&Member>> = wanted.iter().map(find).collect();
         let writer = members.iter().find(|member| member.role == Role::Writer && self.takes_clients(member));
-        let is_used =
-            clients_wait || members.iter().any(|member| member.connections > 0 || !self.is_own(member));
+        if let Some(writer) = members.iter().find(|member| member.role == Role::Writer) {
+            self.next_job_us = writer.next_job_us;
+        }
+        let is_used = clients_wait
+            || self.next_job_us.is_some_and(|at_us| at_us <= now_us() + WAKE_US)
+            || members.iter().any(|member| member.connections > 0 || !self.is_own(member));
         if is_used || settled.is_none() {
-            self.used_ms = now_ms;
+            (self.used_ms, self.used_us) = (now_ms, now_us());
         }
         match settled.zip(writer) {
             _ if wanted.is_empty() => {
@@ -85,8 +98,11 @@ impl Scaler {
                 wanted.extend((is_needed && !members.iter().any(|member| self.is_own(member))).then_some(1))
             }
             None => {}
-            // The writer goes last, or a reader would be promoted.
-            Some((_, writer)) if (1..=now_ms - self.used_ms).contains(&self.pause_after_ms) => {
+            // The writer goes last, or a reader would be promoted. It must have told of the last client's jobs.
+            Some((_, writer))
+                if (1..=now_ms - self.used_ms).contains(&self.pause_after_ms)
+                    && writer.at_us > self.used_us =>
+            {
                 wanted.retain(|id| *id == writer.id && members.len() > 1)
             }
             Some(_) => self.fit_readers(now_ms, members, &mut wanted),

@@ -169,6 +169,7 @@ impl State {
             at_us,
             lag_us: unapplied.map_or(lag_us, |receiver| at_us.abs_diff(receiver.sent_us)),
             connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
+            next_job_us: self.server.get().and_then(|(instance, _)| instance.next_job_us()),
             ..status.own
         }
     }

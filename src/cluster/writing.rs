@@ -47,6 +47,7 @@ impl Writing {
         volume.wait_durable_blocking(engine.txns().last_commit())?;
         instance.start_autovacuum().map_err(Error::Threads)?;
         instance.start_subscriptions().map_err(Error::Threads)?;
+        instance.start_cron().map_err(Error::Threads)?;
         if instance.cluster().is_some() {
             reload::adopt_archive_settings(start, instance);
         }

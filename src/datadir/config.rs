@@ -3,6 +3,8 @@
 
 use crate::datadir::directory::write_durably;
 use redoubt_session::SystemChange;
+use redoubt_session::settings::file::parse_line;
+pub use redoubt_session::settings::file::{Assignment, lines};
 use std::fs;
 use std::path::Path;
 
@@ -11,24 +13,9 @@ pub const AUTO_FILE: &str = "postgresql.auto.conf";
 /// What one instance has otherwise than its cluster. It is read last, and is neither shared nor archived.
 pub const LOCAL_FILE: &str = "postgresql.local.conf";
 
-/// One assignment of the file.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Assignment {
-    /// Parameter name.
-    pub name: String,
-    /// Value, unquoted.
-    pub value: String,
-}
-
 /// Reads the whole file. An error names the line.
 pub fn parse(text: &str) -> Result<Vec<Assignment>, String> {
     lines(text).map(|(number, line)| line.map_err(|error| format!("line {number}: {error}"))).collect()
-}
-
-/// What each line says that says something, with its number from 1.
-pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
-    let numbered = text.lines().enumerate();
-    numbered.filter_map(|(index, line)| Some((index as i32 + 1, parse_line(line).transpose()?)))
 }
 
 /// Reads `name=value` of a `-c` argument.
@@ -71,59 +58,6 @@ pub fn with_setting(text: &str, name: &str, value: Option<&str>) -> Result<Strin
         return Err("invalid parameter name".into());
     }
     Ok(kept + &line)
-}
-
-fn parse_line(line: &str) -> Result<Option<Assignment>, String> {
-    let line = line.trim_start();
-    if line.is_empty() || line.starts_with('#') {
-        return Ok(None);
-    }
-    let end = line.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == '.')).unwrap_or(line.len());
-    let name = &line[..end];
-    if name.is_empty() {
-        return Err("syntax error".into());
-    }
-    if name.eq_ignore_ascii_case("include") || name.eq_ignore_ascii_case("include_dir") {
-        return Err(format!("{name} is not supported yet"));
-    }
-    let rest = line[end..].trim_start();
-    let rest = rest.strip_prefix('=').unwrap_or(rest).trim_start();
-    let (value, after) = match rest.strip_prefix('\'') {
-        Some(quoted) => unquote(quoted)?,
-        None => {
-            let end = rest.find(|c: char| c.is_whitespace() || c == '#').unwrap_or(rest.len());
-            (rest[..end].to_string(), &rest[end..])
-        }
-    };
-    let after = after.trim_start();
-    if (value.is_empty() && !rest.starts_with('\'')) || !(after.is_empty() || after.starts_with('#')) {
-        return Err("syntax error".into());
-    }
-    Ok(Some(Assignment { name: name.to_string(), value }))
-}
-
-/// The content of a quoted value whose opening quote is gone, and what follows its end. A quote is
-/// written twice or behind a backslash.
-fn unquote(text: &str) -> Result<(String, &str), String> {
-    let mut value = String::new();
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '\'' if text[at + 1..].starts_with('\'') => {
-                value.push('\'');
-                chars.next();
-            }
-            '\'' => return Ok((value, &text[at + 1..])),
-            '\\' => match chars.next() {
-                Some((_, 'n')) => value.push('\n'),
-                Some((_, 't')) => value.push('\t'),
-                Some((_, other)) => value.push(other),
-                None => break,
-            },
-            other => value.push(other),
-        }
-    }
-    Err("unterminated quoted string".into())
 }
 
 #[cfg(test)]

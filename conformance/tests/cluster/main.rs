@@ -4,6 +4,7 @@ mod addresses;
 mod archive;
 mod configuration;
 mod divided;
+mod extensions;
 mod failover;
 mod health;
 mod histories;

@@ -3,7 +3,8 @@
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use std::process::Command;
 
-const INSTALL_ALL: &str = "DO $$ DECLARE e name; BEGIN FOR e IN SELECT name FROM pg_available_extensions LOOP
+const INSTALL_ALL: &str = "SET redoubt.extension_path = '';
+    DO $$ DECLARE e name; BEGIN FOR e IN SELECT name FROM pg_available_extensions WHERE name <> 'pg_cron' LOOP
     EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I CASCADE', e); END LOOP; END $$";
 
 const SCHEMA: &str = "
@@ -17,13 +18,13 @@ const SCHEMA: &str = "
     INSERT INTO t VALUES (DEFAULT, 'Änn', 'a=>NULL, b=>ü', 'top.x', '*.x@', 'a & !b', '[-0,1.5]',
         '[-0,0.1]', '{2:-1,9:0.5}/9', '(3,-0),(1,2)', ll_to_earth(1, 2))";
 
-fn succeed(command: &mut Command) -> String {
+pub(super) fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("the client is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("clients print UTF-8")
 }
 
-fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
+pub(super) fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
     let mut command = Command::new(program);
     command
         .args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"])
@@ -32,7 +33,7 @@ fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
 }
 
 /// Without the lines that have a random key.
-fn dump(server: &Server) -> String {
+pub(super) fn dump(server: &Server) -> String {
     let dump = succeed(&mut client("pg_dump", server));
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }

@@ -1,5 +1,6 @@
 //! What statements answer, through real clients.
 
+mod administration;
 mod catalog_functions;
 mod concurrency;
 mod concurrent_ddl;

@@ -5,7 +5,7 @@
 //! See `README.md` for the node, the splits, and the locking rules.
 
 mod build;
-mod check;
+pub(crate) mod check;
 mod cleanup;
 mod descend;
 mod insert;

@@ -4,6 +4,7 @@
 
 mod ahead;
 pub(crate) mod block_rows;
+mod check;
 mod delete;
 mod fetch;
 mod free_space;
@@ -24,6 +25,7 @@ mod versions;
 mod visibility_map;
 
 pub(crate) use ahead::most_ahead;
+pub use check::{Damage, HeapCheck};
 pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
 pub use liveness::Liveness;

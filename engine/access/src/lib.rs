@@ -23,6 +23,7 @@
 mod access_method;
 mod brin;
 mod btree;
+mod census;
 pub mod compression;
 mod engine;
 mod free_blocks;
@@ -37,10 +38,12 @@ mod workers;
 
 pub use access_method::{AccessMethod, IndexKind};
 pub use brin::Brin;
+pub use btree::check::TreeCheck;
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, IndexEntry, IndexVacuum, Inserted, KeyRange, LongKey, MAX_ENTRY_BYTES,
     ScanMark, Unique,
 };
+pub use census::{Census, Items, visit_blocks};
 pub use engine::Engine;
 pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
 pub use gist::{
@@ -49,9 +52,9 @@ pub use gist::{
 };
 pub use heap::block_rows::BlockRows;
 pub use heap::{
-    Condition, Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues,
-    MAX_TUPLE_BYTES, Pushdown, RowChain, RowQueue, RowVersions, TableId, TmResult, UpdateOptions, Updated,
-    VacuumOptions, VacuumStats,
+    Condition, Damage, Direction, FetchBuf, Heap, HeapCheck, HeapScan, InsertOptions, Liveness, LockedRow,
+    LongValues, MAX_TUPLE_BYTES, Pushdown, RowChain, RowQueue, RowVersions, TableId, TmResult, UpdateOptions,
+    Updated, VacuumOptions, VacuumStats,
 };
 pub use nearest::{GraphBuilder, Nearest, NearestSearch};
 pub use saved_counters::{CounterRecord, SavedCounters};

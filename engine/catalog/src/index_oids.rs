@@ -37,6 +37,7 @@ pub const DESCRIPTION_OBJECT: Oid = 2675;
 pub const ENUM_OID: Oid = 3502;
 pub const ENUM_TYPE: Oid = 3503;
 pub const EVENT_TRIGGER_OID: Oid = 3468;
+pub const EXTENSION_OID: Oid = 3080;
 pub const FOREIGN_DATA_WRAPPER_OID: Oid = 112;
 pub const FOREIGN_SERVER_OID: Oid = 113;
 pub const FOREIGN_TABLE_RELID: Oid = 3119;

@@ -247,6 +247,9 @@ impl WriteStore for PageStore<'_> {
         let tid = heap.insert(self.txn, &mut tuple, InsertOptions::default())?;
         page_index::insert(self, catalog, &heap, row, tid)?;
         self.note_written(catalog, row, true);
+        if let Some(script) = &mut *self.session.extension_script().lock() {
+            script.note_inserted(catalog.oid, row);
+        }
         self.changed(catalog, &[row])?;
         Ok(row_id(tid))
     }
@@ -357,6 +360,10 @@ impl WriteStore for PageStore<'_> {
 
     fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
         Some(self.session.journal())
+    }
+
+    fn extension_script(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>> {
+        Some(self.session.extension_script())
     }
 
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()> {

@@ -42,6 +42,11 @@ pub trait WriteStore: Store {
         None
     }
 
+    /// Where new objects are noted for an extension's script.
+    fn extension_script(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>> {
+        None
+    }
+
     /// Adds a row.
     ///
     /// # Errors

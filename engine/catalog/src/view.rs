@@ -101,6 +101,11 @@ impl SessionCatalog {
         &self.local.journal
     }
 
+    /// The statement of an extension's script that is running.
+    pub fn extension_script(&self) -> &parking_lot::Mutex<Option<crate::ddl::ExtensionScript>> {
+        &self.local.extension_script
+    }
+
     /// The session's database.
     pub fn database(&self) -> Oid {
         self.database
@@ -182,6 +187,7 @@ pub struct CatalogState {
 #[derive(Debug, Default)]
 struct LocalCatalog {
     journal: parking_lot::Mutex<Option<crate::ddl::Journal>>,
+    extension_script: parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>,
     touched: AtomicBool,
     /// Counts changes of what the session's transactions see of themselves.
     generation: AtomicU64,

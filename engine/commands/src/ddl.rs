@@ -127,7 +127,9 @@ pub use database_settings::{alter_database_set, alter_role_set};
 pub use default_privileges::alter_default_privileges;
 pub use domain::{alter_domain, create_domain};
 pub use drop::drop_objects;
-pub use extension::{alter_extension, create_extension};
+pub use extension::{
+    Control, Package, RunUtility, Versions, alter_extension, create_extension, mark_configuration_table,
+};
 pub use grant::grant;
 pub use library::{load_library, no_label_provider};
 pub use materialized_view::refresh_materialized_view;
@@ -198,7 +200,7 @@ pub(crate) fn place_for(
         return Err(wrong("cannot create temporary relation in non-temporary schema"));
     }
     const PG_CATALOG: Oid = 11;
-    if namespace == PG_CATALOG {
+    if namespace == PG_CATALOG && scope.tx.catalog.extension_script().lock().is_none() {
         let message = format!("permission denied to create \"pg_catalog.{}\"", name.last().name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
             .detail("System catalog modifications are currently disallowed."));

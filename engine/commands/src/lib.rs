@@ -3,6 +3,7 @@
 
 pub mod copy;
 pub mod ddl;
+pub mod inspect;
 mod maintenance;
 pub mod options;
 pub mod postgres_fdw;

@@ -138,8 +138,10 @@ fn lock_table(tx: Transaction<'_>, relation: &Relation, wanted: Wanted) -> PgRes
 }
 
 /// What relations of a kind are called.
-fn kinds(kind: char) -> &'static str {
+pub(crate) fn kinds(kind: char) -> &'static str {
     match kind {
+        'p' => "partitioned tables",
+        'v' => "views",
         'i' => "indexes",
         'I' => "partitioned indexes",
         'S' => "sequences",

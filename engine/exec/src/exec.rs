@@ -20,6 +20,7 @@ use redoubt_plan::modify::RowLock;
 use redoubt_plan::{Plan, Slot};
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// What an execution keeps besides its nodes' own state.
 #[derive(Default)]
@@ -150,6 +151,8 @@ pub struct Execution {
     kept: Option<Box<(TupleStore, usize)>>,
     /// The parameters, until the plans that rules have made of the statement have run.
     for_rules: Option<Box<[Datum]>>,
+    /// The time that it has taken, while its clock runs.
+    spent: Option<Duration>,
 }
 
 impl Execution {
@@ -178,15 +181,43 @@ impl Execution {
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
         let runtime = Runtime { frame, arrays, subplans, ctes, work_tables, ..Runtime::default() };
         let for_rules = plan.rewritten.as_ref().map(|_| params.into());
-        Execution { plan, runtime, root, done: false, kept: None, for_rules }
+        Execution { plan, runtime, root, done: false, kept: None, for_rules, spent: None }
     }
 
     /// As [`Execution::new`], measuring rows and loops of every node and, with `timing`, times.
     pub fn measured(plan: Arc<Plan>, params: &[Datum], timing: bool) -> Execution {
-        let meter = Box::new(Meter::new(plan.nodes.len(), timing));
         let mut execution = Execution::new(plan, params);
-        execution.runtime.meter = Some(meter);
+        execution.measure(timing);
         execution
+    }
+
+    /// Makes a new execution a [measured](Execution::measured) one.
+    pub fn measure(&mut self, timing: bool) {
+        self.runtime.meter = Some(Box::new(Meter::new(self.plan.nodes.len(), timing)));
+    }
+
+    /// Whether it is one.
+    pub fn is_measured(&self) -> bool {
+        self.runtime.meter.is_some()
+    }
+
+    /// Adds up the time of [`Execution::next`] from now on.
+    pub fn start_clock(&mut self) {
+        self.spent = Some(Duration::ZERO);
+    }
+
+    /// That time, if the clock was running.
+    #[inline]
+    pub fn stop_clock(&mut self) -> Option<Duration> {
+        self.spent.take()
+    }
+
+    #[cold]
+    fn timed_next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+        let (spent, began) = (self.spent.take(), Instant::now());
+        let found = self.next(ctx);
+        self.spent = spent.map(|spent| spent + began.elapsed());
+        found
     }
 
     /// As [`Execution::new`], but the first fetch runs the plan to its end, constraints and triggers included, and keeps
@@ -225,6 +256,9 @@ impl Execution {
     /// # Errors
     /// Those of the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+        if self.spent.is_some() {
+            return self.timed_next(ctx);
+        }
         if self.for_rules.is_some() {
             self.run_rewritten(ctx, &mut |_| Ok(()))?;
         }

@@ -6,6 +6,7 @@ mod btree_gin;
 mod btree_gist;
 mod calls;
 mod citext;
+mod cron_schedule;
 mod cube;
 mod definition;
 mod earthdistance;
@@ -22,6 +23,7 @@ mod pg_trgm;
 mod pgcrypto;
 mod postgres_fdw;
 mod regress;
+mod scripted;
 mod tablefunc;
 mod triggers;
 mod tsm_system_rows;
@@ -29,8 +31,10 @@ mod unaccent;
 mod uuid_ossp;
 mod vector;
 
+pub use cron_schedule::CronSchedule;
 pub use install::Placement;
 pub use pg_stat_statements::{StatementRun, StatementStatistics, normalized_statement};
+pub use scripted::{SCRIPTED, Scripted};
 
 use definition::Definition;
 use redoubt_functions::extension::{self, Code};
@@ -50,7 +54,7 @@ pub struct Extension {
     define: fn(&mut Definition),
 }
 
-/// Every extension but `plpgsql`, which is part of each database.
+/// The built-in extensions other than [`SCRIPTED`].
 pub static EXTENSIONS: &[Extension] = &[
     triggers::AUTOINC,
     bloom::EXTENSION,

@@ -177,6 +177,8 @@ pub struct Report<'a> {
     pub settings: &'a [(&'static str, String)],
     /// The statement's number in `pg_stat_statements`.
     pub query_id: Option<i64>,
+    /// For the log: the statement. It comes first, and there is no list of queries around the whole.
+    pub query_text: Option<&'a str>,
 }
 
 /// The lines of an explanation; the formats for programs are one row with line breaks in it.
@@ -232,6 +234,7 @@ fn explain_one(
         analyzed: measured.is_some(),
         settings: report.settings,
         query_id: report.query_id,
+        query_text: report.query_text,
     };
     Ok(match options.format {
         ExplainFormat::Text => text::write(&root, &summary),

@@ -51,6 +51,9 @@ pub struct Member {
     pub lag_us: u64,
     /// Its sessions.
     pub connections: usize,
+    /// When a scheduled job needs a writer next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_job_us: Option<i64>,
     /// When it said so.
     pub at_us: i64,
 }

@@ -70,6 +70,7 @@ impl Session {
             planning_ms: Some(planning_ms),
             planning,
             settings: &settings,
+            query_text: None,
             query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.shown.verbose),
         };
         // All formats are text already.

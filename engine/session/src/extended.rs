@@ -470,10 +470,11 @@ impl Session {
             None => {
                 // The transaction may have become read-only since Bind.
                 self.tx().check_read_only(&planned.plan)?;
-                let execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
+                let mut execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
                     true => Execution::new(planned.plan.clone(), &portal.params),
                     false => Execution::at_once(planned.plan.clone(), &portal.params, &self.tx().work()),
                 };
+                self.tx().begin_auto_explain(&mut execution);
                 (execution, self.tx().txn().statement_snapshot()?)
             }
         };

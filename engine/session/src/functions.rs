@@ -21,6 +21,7 @@ mod control;
 mod definitions;
 mod extensions;
 mod index_properties;
+mod inspection;
 mod languages;
 pub(crate) mod large_objects;
 mod objects;
@@ -112,6 +113,7 @@ static FAMILIES: &[Family] = &[
     extensions::BUILTINS,
     class_validation::BUILTINS,
     index_properties::BUILTINS,
+    inspection::BUILTINS,
     large_objects::BUILTINS,
     objects::BUILTINS,
     parameters::BUILTINS,
@@ -130,6 +132,7 @@ static FAMILIES: &[Family] = &[
     visibility::BUILTINS,
     xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
+    crate::cron::functions::BUILTINS,
     crate::notify::BUILTINS,
     crate::replication_origins::BUILTINS,
     crate::subscriber::BUILTINS,
@@ -145,6 +148,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     column_cache::SETS,
     definitions::SETS,
     extensions::SETS,
+    inspection::SETS,
     objects::SETS,
     parameters::SETS,
     partitions::SETS,

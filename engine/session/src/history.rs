@@ -153,6 +153,7 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
         planning_ms: None,
         planning: NodeUsage::default(),
         settings: &[],
+        query_text: None,
         query_id: None,
     };
     Ok(all_rows(

@@ -61,6 +61,7 @@ pub struct Instance {
     started_us: i64,
     pub(crate) autovacuum: Arc<Autovacuum>,
     pub(crate) subscriptions: Arc<crate::subscriber::Subscriptions>,
+    pub(crate) cron: crate::cron::Scheduler,
     pub(crate) notifications: Notifications,
     pub(crate) asynchronous_commits: crate::commit::AsynchronousCommits,
     pub(crate) timekeeper: Timekeeper,
@@ -164,6 +165,7 @@ impl Instance {
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
             subscriptions: Arc::default(),
+            cron: Default::default(),
             notifications: Notifications::default(),
             asynchronous_commits: Default::default(),
             timekeeper: Timekeeper::default(),
@@ -327,6 +329,10 @@ impl Instance {
         {
             wake();
         }
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::SeqCst)
     }
 
     /// Ends all sessions and admits no more.

@@ -54,6 +54,10 @@ impl Connection for Session {
         Session::notice(self, report);
     }
 
+    fn sent_text(&self) -> String {
+        Session::sent_text(self)
+    }
+
     fn counts_nested(&self) -> bool {
         self.tracks(|level| level == "all")
     }

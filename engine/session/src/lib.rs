@@ -12,6 +12,7 @@ pub mod cluster;
 mod column_cache;
 mod commit;
 mod configuration_files;
+mod cron;
 mod cursor;
 mod event_triggers;
 mod explain;

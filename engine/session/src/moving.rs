@@ -33,6 +33,8 @@ pub struct MovedSession {
     /// Sequence, its storage, `currval`.
     sequences: Vec<(Oid, u32, i64)>,
     last_sequence: Option<Oid>,
+    #[serde(default)]
+    has_loaded_auto_explain: bool,
 }
 
 /// It is planned again when it is used, and must then have the columns that the client was told.
@@ -172,6 +174,7 @@ impl Session {
                 .map(|(sequence, node, value)| (sequence, node.0, value))
                 .collect(),
             last_sequence: sequences.last,
+            has_loaded_auto_explain: self.state.has_loaded_auto_explain.get(),
         })
     }
 
@@ -202,6 +205,7 @@ impl Session {
             session.sequences.get_mut().of(sequence, RelNode(node)).current = Some(value);
         }
         session.sequences.get_mut().last = moved.last_sequence;
+        session.state.has_loaded_auto_explain.set(moved.has_loaded_auto_explain);
         Ok(session)
     }
 

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 /// The counters of a server that starts with these settings.
 pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
-    let is_loaded = !settings.text(Parameter::SharedPreloadLibraries).is_empty();
+    let is_loaded = settings.preloads("pg_stat_statements");
     is_loaded.then(|| StatementStatistics::new(settings.int(Parameter::PgStatStatementsMax) as usize))
 }
 

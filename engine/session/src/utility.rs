@@ -125,10 +125,18 @@ impl Session {
                 self.tx().set_constraints(names, *deferred)?
             }
             UtilityStatement::AlterExtension { name, action } => {
-                ddl::alter_extension(self.tx(), name.as_str(), action)?
+                ddl::alter_extension(self.tx(), name.as_str(), action, &|utility, text| {
+                    self.run_in_script(utility, text)
+                })?
             }
             UtilityStatement::CreateExtension { name, if_not_exists, options } => {
-                ddl::create_extension(self.tx(), name.as_str(), *if_not_exists, options)?;
+                ddl::create_extension(
+                    self.tx(),
+                    name.as_str(),
+                    *if_not_exists,
+                    options,
+                    &|utility, text| self.run_in_script(utility, text),
+                )?;
             }
             UtilityStatement::Truncate { relations, restart_identity, behavior } => {
                 ddl::truncate(self.tx(), relations, *restart_identity, *behavior)?;
@@ -298,6 +306,11 @@ impl Session {
             self.tx().txn().advance_command()?;
         }
         Ok(utility.tag())
+    }
+
+    /// Runs one of an extension's script, whose rows nobody gets.
+    fn run_in_script(&self, utility: &UtilityStatement, text: &str) -> PgResult<()> {
+        self.run_utility(utility, text, &mut redoubt_statement::captured::Captured::default()).map(drop)
     }
 
     /// DISCARD PLANS. Those of prepared statements are tested each time anyway.

@@ -16,6 +16,8 @@ pub trait Host: Any + Connection + Functions + TransactionControl {}
 pub trait Connection {
     /// Logs a notice or a warning and tells the client.
     fn notice(&self, report: PgError);
+    /// The text that the client has sent.
+    fn sent_text(&self) -> String;
     /// Settings have changed: puts the timeouts among them into effect.
     fn apply_timeouts(&self);
     /// A transaction has begun: `transaction_timeout` runs.

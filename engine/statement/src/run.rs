@@ -337,6 +337,7 @@ impl<'s> Transaction<'s> {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         let mut execution = Execution::new(planned.plan.clone(), params);
+        self.begin_auto_explain(&mut execution);
         let rows = fetch(self, scope, &mut execution, Some(columns), u64::MAX, client)?;
         Ok(tag(&planned.plan, rows.0, execution.processed()))
     }
@@ -383,6 +384,7 @@ fn fetch_rows(
     let columns = columns.filter(|columns| !columns.is_empty() || is_query);
     while rows < limit {
         if !execution.next(&context)? {
+            scope.end_auto_explain(execution, None);
             return Ok((rows, false));
         }
         rows += 1;

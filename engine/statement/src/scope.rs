@@ -285,7 +285,9 @@ impl<'a> StatementScope<'a> {
                 && self.may_use_schema(&namespace)?
             {
                 path.push(namespace.oid);
-                if matches!(creation, Creation::Nowhere) && namespace.oid != PG_CATALOG {
+                if matches!(creation, Creation::Nowhere)
+                    && (namespace.oid != PG_CATALOG || self.tx.catalog.extension_script().lock().is_some())
+                {
                     creation = Creation::Schema(namespace.oid);
                 }
             }

@@ -124,7 +124,7 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// `0A000`.
-    pub(crate) fn check_not_others_temporary(
+    pub fn check_not_others_temporary(
         self,
         scope: &StatementScope<'_>,
         relation: &redoubt_catalog::Relation,

@@ -67,6 +67,8 @@ pub struct StatementState {
     pub call_depth: Cell<u32>,
     /// The client's statements that run now: one, unless functions have cursors.
     pub running: RefCell<Vec<Arc<Plan>>>,
+    /// `LOAD 'auto_explain'` has run.
+    pub has_loaded_auto_explain: Cell<bool>,
     /// The generator behind `random()`.
     pub random: RefCell<Prng>,
     /// The temporary schema.
@@ -96,6 +98,7 @@ impl StatementState {
             dropped_notice: Cell::new(None),
             call_depth: Cell::new(0),
             running: RefCell::default(),
+            has_loaded_auto_explain: Cell::new(false),
             random: RefCell::new(Prng::from_entropy()),
             temporary: Temporary::default(),
             triggers: TriggerState::default(),

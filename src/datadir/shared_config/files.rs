@@ -27,6 +27,7 @@ const OF_A_MACHINE: &[&str] = &[
     "effective_cache_size",
     "redoubt.column_cache_file_size",
     "redoubt.data_api_port",
+    "redoubt.extension_path",
     "redoubt.file_cache_size",
     "redoubt.io_method",
     "redoubt.max_capacity",

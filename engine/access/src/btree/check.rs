@@ -1,93 +1,189 @@
-//! Checking a whole index, as PostgreSQL's amcheck does.
+//! Checking a whole index beside writers, as PostgreSQL's amcheck does, and counting its pages.
+//!
+//! Nodes are copied one at a time. What one says of another holds only until it changes, so a contradiction is damage
+//! only if the node that was copied first is still the same. The caller's snapshot keeps blocks from being used again.
 
-use redoubt_buffer::BlockNo;
+use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
-use redoubt_page::Page;
+use redoubt_functions::interrupts;
+use redoubt_page::{Page, PageId};
 
 use crate::btree::node::{FIRST, NONE, Node};
 use crate::btree::{BTree, TID_BYTES, corrupted};
+use crate::census::{Census, visit_blocks};
 use crate::tuple::Tid;
 
-/// One level, as found by following right links.
-struct Level {
-    /// Blocks from left to right, with lower bounds.
-    nodes: Vec<(BlockNo, Vec<u8>)>,
-    /// Nodes that the level above need not know yet: right of an incomplete split.
-    unknown: Vec<BlockNo>,
+/// What to check beyond each node and its left sibling.
+#[derive(Clone, Copy, Debug)]
+pub struct TreeCheck {
+    /// That each inner node names exactly the nodes below it, with their bounds.
+    pub parents: bool,
+    /// That a search from the root finds each item.
+    pub descents: bool,
+}
+
+struct Copied {
+    block: BlockNo,
+    page: Page,
 }
 
 impl BTree {
-    /// Checks order, bounds and links of every node, and returns all entries in order. Nobody may change the index
-    /// meanwhile.
+    /// Checks order, bounds and links of every node, and returns all entries in order.
     ///
     /// # Errors
-    /// `XX002` for the first thing found wrong, or what the volume says.
+    /// As for [`BTree::verify`].
     pub fn check(&self) -> PgResult<Vec<(Vec<u8>, Tid)>> {
-        let (root, top) = self.reload_root()?;
         let mut entries = Vec::new();
-        let mut first = root;
-        let mut above: Option<Vec<(BlockNo, Vec<u8>)>> = None;
-        for level in (0..=top).rev() {
-            let mut children = Vec::new();
-            let found = self.check_level(first, level, &mut children, &mut entries)?;
-            if let Some(known) = above {
-                let expect: Vec<_> =
-                    found.nodes.iter().filter(|(block, _)| !found.unknown.contains(block)).cloned().collect();
-                if known != expect {
-                    let pin = self.pin(first)?;
-                    return Err(corrupted(&pin.read(), "the level above it knows other children"));
-                }
-            }
-            first = children.first().map_or(NONE, |(child, _)| *child);
-            above = Some(children);
-        }
+        self.verify(TreeCheck { parents: true, descents: false }, &mut |key, tid| {
+            entries.push((key.to_vec(), tid))
+        })?;
         Ok(entries)
     }
 
-    fn check_level(
-        &self,
-        first: BlockNo,
-        level: u16,
-        children: &mut Vec<(BlockNo, Vec<u8>)>,
-        entries: &mut Vec<(Vec<u8>, Tid)>,
-    ) -> PgResult<Level> {
-        let mut found = Level { nodes: Vec::new(), unknown: Vec::new() };
-        let (mut block, mut low) = (first, Vec::new());
-        while block != NONE {
-            let pin = self.pin(block)?;
-            let page = pin.read();
-            let node = Node::new(&page)?;
-            if node.level() != level || node.is_deleted() || node.is_free() {
-                return Err(corrupted(&page, "it does not belong to its level"));
-            }
-            check_order(&page, node, &low)?;
-            for slot in FIRST..node.end() {
-                if level > 0 {
-                    // A node's first bound is the node's own.
-                    let bound = if slot == FIRST { &low[..] } else { node.bound(slot) };
-                    children.push((node.child(slot), bound.to_vec()));
-                } else {
-                    let item = node.leaf_item(slot);
-                    let tids: Vec<Tid> = item.tids().collect();
-                    if item.with_tids(&tids).as_deref() != Some(node.item(slot)) {
-                        return Err(corrupted(&page, "a posting list is malformed"));
-                    }
-                    entries.extend(tids.into_iter().map(|tid| (item.key.to_vec(), tid)));
+    /// Goes through each level from left to right, and shows `visit` the entries.
+    ///
+    /// # Errors
+    /// `XX002` for the first thing found wrong, or what the volume says.
+    pub fn verify(&self, check: TreeCheck, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
+        let (mut first, top) = self.reload_root()?;
+        for level in (0..=top).rev() {
+            let (mut block, mut left) = (first, None::<Copied>);
+            for steps in 0.. {
+                let copied = self.copy(block, steps)?;
+                let node = Node::new(&copied.page)?;
+                check_node(&copied.page, node, level)?;
+                if let Some(left) = &left {
+                    self.unless_changed(&[left], self.check_sibling(&left.page, &copied.page))?;
                 }
-            }
-            found.nodes.push((block, low.clone()));
-            if node.has_incomplete_split() {
-                found.unknown.push(node.right());
-            }
-            block = node.right();
-            match node.high() {
-                Some(high) => low = high.to_vec(),
-                None if block != NONE => return Err(corrupted(&page, "it has a sibling and no high key")),
-                None => (),
+                if level == 0 {
+                    self.check_leaf(&copied, check, visit)?;
+                } else if check.parents {
+                    self.check_children(&copied)?;
+                }
+                if steps == 0 {
+                    first = node.child(FIRST);
+                }
+                block = node.right();
+                if block == NONE {
+                    break;
+                }
+                left = (!node.is_deleted()).then_some(copied);
             }
         }
-        Ok(found)
+        Ok(())
     }
+
+    /// Counts pages and entries.
+    ///
+    /// # Errors
+    /// `XX002` when the index is damaged, or what the volume says.
+    pub fn census(&self) -> PgResult<Census> {
+        let mut census = Census { blocks: self.nblocks(), root: self.reload_root()?, ..Census::default() };
+        visit_blocks(&self.space, &self.main, 1..census.blocks, Access::Once, |block, page| {
+            match Node::new(page)? {
+                node if node.is_deleted() || node.is_free() => census.deleted_pages += 1,
+                node if node.level() > 0 => census.inner_pages += 1,
+                node => {
+                    census.add_leaf(page, (FIRST..node.end()).map(|slot| node.item(slot)));
+                    census.entries += node.leaf_items(FIRST).flat_map(|item| item.tids()).count() as u64;
+                    census.leaves_out_of_order += u64::from(node.right() != NONE && node.right() < block);
+                }
+            }
+            Ok(())
+        })?;
+        Ok(census)
+    }
+
+    /// A node that so many right links have led to.
+    fn copy(&self, block: BlockNo, steps: BlockNo) -> PgResult<Copied> {
+        interrupts::check()?;
+        let mut page = Page::absent(PageId::new(0));
+        page.copy_from(&self.pin(block)?.read());
+        if page.validate().is_err() {
+            return Err(corrupted(&page, "its slots are malformed"));
+        }
+        if steps > self.nblocks() {
+            return Err(corrupted(&page, "right links form a cycle"));
+        }
+        Ok(Copied { block, page })
+    }
+
+    fn unless_changed(&self, witnesses: &[&Copied], verdict: PgResult<()>) -> PgResult<()> {
+        for witness in witnesses.iter().filter(|_| verdict.is_err()) {
+            if self.pin(witness.block)?.read().lsn() != witness.page.lsn() {
+                return Ok(());
+            }
+        }
+        verdict
+    }
+
+    fn check_sibling(&self, left: &Page, page: &Page) -> PgResult<()> {
+        let (low, node) = (Node::new(left)?.high().unwrap_or_default(), Node::new(page)?);
+        // Replay may be in the middle of the deletion.
+        if node.is_deleted() && !self.pool().is_replaying() {
+            return Err(corrupted(page, "it is deleted, and its left sibling leads to it"));
+        }
+        if node.high().is_some_and(|high| high <= low) {
+            return Err(corrupted(page, "its high key is not above its left sibling's"));
+        }
+        check_order(page, node, low)
+    }
+
+    fn check_leaf(&self, leaf: &Copied, check: TreeCheck, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
+        let node = Node::new(&leaf.page)?;
+        for slot in FIRST..node.end() {
+            let item = node.leaf_item(slot);
+            let tids: Vec<Tid> = item.tids().collect();
+            if item.with_tids(&tids).as_deref() != Some(node.item(slot)) {
+                return Err(corrupted(&leaf.page, "a posting list is malformed"));
+            }
+            if check.descents && self.find(node.leaf_key(slot), 0)?.block != leaf.block {
+                self.unless_changed(
+                    &[leaf],
+                    Err(corrupted(&leaf.page, "a search from the root misses an entry")),
+                )?;
+            }
+            tids.into_iter().for_each(|tid| visit(item.key, tid));
+        }
+        Ok(())
+    }
+
+    /// Each child, with what has been split off it and is not entered yet, ends where the next begins and leads to it.
+    fn check_children(&self, parent: &Copied) -> PgResult<()> {
+        let node = Node::new(&parent.page)?;
+        let sibling = (node.right() != NONE).then(|| self.copy(node.right(), 0)).transpose()?;
+        let witnesses = [parent, sibling.as_ref().unwrap_or(parent)];
+        for slot in FIRST..node.end() {
+            let expected = match &sibling {
+                _ if slot + 1 < node.end() => (Some(node.bound(slot + 1)), node.child(slot + 1)),
+                Some(sibling) => (node.high(), Node::new(&sibling.page)?.child(FIRST)),
+                None => (None, NONE),
+            };
+            let (mut child, mut steps) = (self.copy(node.child(slot), 0)?, 0);
+            while Node::new(&child.page)?.has_incomplete_split() {
+                steps += 1;
+                child = self.copy(Node::new(&child.page)?.right(), steps)?;
+            }
+            let last = Node::new(&child.page)?;
+            if last.is_deleted() || (last.high(), last.right()) != expected {
+                self.unless_changed(
+                    &witnesses,
+                    Err(corrupted(&child.page, "the level above it knows other children")),
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_node(page: &Page, node: Node<'_>, level: u16) -> PgResult<()> {
+    if node.level() != level || node.is_free() || node.is_deleted() && node.len() > 0 {
+        return Err(corrupted(page, "it does not belong to its level"));
+    }
+    if node.high().is_none() != (node.right() == NONE) {
+        return Err(corrupted(page, "it has only one of a high key and a right sibling"));
+    }
+    check_order(page, node, &[])
 }
 
 /// Keys ascend, at or above `low` and below the high key.

@@ -2,15 +2,33 @@
 
 use std::collections::BTreeSet;
 
-use redoubt_buffer::BlockNo;
+use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 
+use crate::census::{Census, visit_blocks};
 use crate::gist::keys::{GistColumns, united};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT, corrupted};
 use crate::tuple::Tid;
 
 impl Gist {
+    /// Counts pages and entries, also beside writers.
+    ///
+    /// # Errors
+    /// `XX002` when the index is damaged, or what the volume says.
+    pub fn census(&self) -> PgResult<Census> {
+        let mut census = Census { blocks: self.nblocks(), ..Census::default() };
+        visit_blocks(&self.space, &self.main, ROOT..census.blocks, Access::Once, |_, page| {
+            match Node::new(page)? {
+                node if node.is_deleted() => census.deleted_pages += 1,
+                node if node.is_leaf() => census.add_leaf(page, node.items()),
+                _ => census.inner_pages += 1,
+            }
+            Ok(())
+        })?;
+        Ok(census)
+    }
+
     /// Reads the whole index, and gives its entries as they come. Every node is reached once, its level is one below
     /// its parent's, and its parent's key stands for all it has.
     ///

@@ -241,6 +241,11 @@ impl Heap {
         Ok(Reference { len: value.len(), first: next })
     }
 
+    /// The stored value that a reference leads to.
+    pub(super) fn long_value(&self, reference: &[u8]) -> PgResult<Vec<u8>> {
+        compression::expand(self.load(Reference::decode(reference).ok_or_else(missing_piece)?)?)
+    }
+
     /// Puts a value's pieces together.
     fn load(&self, reference: Reference) -> PgResult<Vec<u8>> {
         let overflow = self.overflow()?.ok_or_else(missing_piece)?;
@@ -250,9 +255,10 @@ impl Heap {
             let pin = overflow.pin(at.block)?;
             let page = pin.read();
             let piece = tuple(&page, at.slot).ok_or_else(missing_piece)?;
-            value.extend_from_slice(&piece.bytes()[HEADER_BYTES + NEXT_BYTES..]);
             at = next_of(piece)?;
-            if value.len() > reference.len {
+            let bytes = &piece.bytes()[HEADER_BYTES + NEXT_BYTES..];
+            value.extend_from_slice(bytes);
+            if bytes.is_empty() || value.len() > reference.len {
                 return Err(missing_piece());
             }
         }
@@ -260,7 +266,10 @@ impl Heap {
     }
 
     /// The fork that has the pieces, if there is one.
-    pub(super) fn overflow(&self) -> PgResult<Option<Arc<Heap>>> {
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn overflow(&self) -> PgResult<Option<Arc<Heap>>> {
         if self.is_overflow {
             return Ok(None);
         }

@@ -2,6 +2,7 @@
 
 mod btree;
 mod common;
+mod damage;
 mod dead_entries;
 mod gist;
 mod heap_bank;

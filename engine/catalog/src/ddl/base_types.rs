@@ -34,6 +34,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42710` when no name is left for the array type; those of writing pages.
     pub fn define_base_type(&self, row: &PgType) -> PgResult<()> {
+        self.check_may_replace(ObjectAddress::type_(row.oid))?;
         let array = self.allocate_oid()?;
         let row = PgType { typtype: 'b', typisdefined: true, typarray: array, ..row.clone() };
         self.store_base_type(&row)?;

@@ -221,6 +221,8 @@ impl Ddl<'_> {
             let owner = ObjectAddress { class: row.refclassid, object: row.refobjid, sub: row.refobjsubid };
             let is_whole = |other: ObjectAddress| covers(other, owner);
             match DependencyKind::from_letter(row.deptype) {
+                // A script may drop its own extension's members.
+                Some(DependencyKind::Extension) if self.creating_extension() == Some(owner.object) => {}
                 Some(DependencyKind::Internal | DependencyKind::Extension) => {
                     if because_of.is_some_and(is_whole) || search.is_under_way(owner) {
                         continue;
@@ -339,6 +341,10 @@ impl Ddl<'_> {
             class::TYPE => self.remove_type(object.object)?,
             class::CONSTRAINT => self.remove_constraint_row(object.object)?,
             class::ATTRDEF => self.remove_default_row(object.object)?,
+            class::EXTENSION if self.creating_extension() == Some(object.object) => {
+                let message = format!("cannot drop {} because it is being modified", self.describe(object)?);
+                return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
             class::PROC => {
                 let key = [Datum::Oid(object.object)];
                 self.remove_all::<PgAggregate>(index::AGGREGATE_FNOID, &key)?;

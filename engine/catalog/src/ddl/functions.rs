@@ -37,6 +37,7 @@ impl Ddl<'_> {
     pub fn create_function(&self, new: &NewFunction, replaces: Option<Oid>) -> PgResult<Oid> {
         let oid = match replaces {
             Some(oid) => {
+                self.check_may_replace(ObjectAddress::new(class::PROC, oid))?;
                 self.change::<PgProc>(index::PROC_OID, oid, |row| {
                     *row =
                         PgProc { oid, proowner: row.proowner, proacl: row.proacl.clone(), ..new.row.clone() }

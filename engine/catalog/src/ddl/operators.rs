@@ -80,6 +80,7 @@ impl Ddl<'_> {
         ];
         match shell {
             Some(_) => {
+                self.check_may_replace(address)?;
                 self.change::<PgOperator>(index::OPERATOR_OID, oid, |old| *old = row.clone())?;
                 self.record_dependencies(address, &needs, DependencyKind::Normal)?;
             }

@@ -73,6 +73,7 @@ fn copy_rows(
         Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
     let context = ExecContext { env: &env, storage: &storage };
     let mut execution = Execution::new(planned.plan.clone(), &[]);
+    tx.begin_auto_explain(&mut execution);
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
     let encoding = match encoder.options.format {
         CopyFormat::Binary => Encoding::UTF8,
@@ -95,6 +96,7 @@ fn copy_rows(
         tx.facts.backend.progress.add(Param::COPY_BYTES_PROCESSED, out.len());
         out.clear();
     }
+    scope.end_auto_explain(&mut execution, None);
     if encoder.options.format == CopyFormat::Binary {
         out.extend_from_slice(&(-1i16).to_be_bytes());
         sink.put(&out)?;

@@ -34,12 +34,15 @@ pub(super) fn create(
     }
     row.collversion = definition.text("version")?.map(Arc::from).or(row.collation()?.version());
     let (namespace, owner) = (place.namespace, scope.facts().user_oid());
-    if scope.catalog().collations_by_name(&place.name)?.iter().any(|other| other.collnamespace == namespace) {
+    if let Some(found) =
+        scope.catalog().collations_by_name(&place.name)?.iter().find(|other| other.collnamespace == namespace)
+    {
         let encoding = if row.collencoding == -1 { "" } else { " for encoding \"UTF8\"" };
         let message = format!("collation \"{}\"{encoding} already exists", place.name);
         if !if_not_exists {
             return Err(PgError::new(code::DUPLICATE_OBJECT, message));
         }
+        super::extension::check_may_skip(scope, redoubt_catalog::ddl::class::COLLATION, found.oid)?;
         scope.tx.note(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(());
     }

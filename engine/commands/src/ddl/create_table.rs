@@ -38,6 +38,7 @@ pub(super) fn make_table(
     let position = Some(create.name.pos());
     let place = place_for(&scope, &create.name, create.persistence).map_err(|error| error.at(position))?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
+        super::extension::check_may_skip_relation(&scope, &place)?;
         tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
         return Ok(());
     }

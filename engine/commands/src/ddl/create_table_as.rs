@@ -82,6 +82,7 @@ pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResul
             format!("relation \"{}\" already exists", place.name),
         ));
     }
+    super::extension::check_may_skip_relation(&scope, &place)?;
     tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
     Ok(true)
 }
@@ -136,6 +137,9 @@ pub(super) fn fill_from(
         None => &mut Execution::new(planned.plan.clone(), params),
     };
     let (mut row, mut tuple) = (Vec::new(), Vec::new());
+    if !execution.is_measured() {
+        tx.begin_auto_explain(execution);
+    }
     let mut rows = 0;
     redoubt_buffer::blocking(|| {
         while execution.next(&context)? {
@@ -146,6 +150,7 @@ pub(super) fn fill_from(
             scope.log_row(table, None, Some(&row))?;
             rows += 1;
         }
+        scope.end_auto_explain(execution, None);
         tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
         Ok(rows)
     })

@@ -295,7 +295,8 @@ fn commands(
         return Ok(vec![texts.into_iter().chain([Datum::Bool(false), Datum::Null]).collect()]);
     }
     let mut rows = Vec::new();
-    let in_extension = matches!(statement, UtilityStatement::CreateExtension { .. });
+    let in_extension = matches!(statement, UtilityStatement::CreateExtension { .. })
+        || scope.tx.catalog.extension_script().lock().is_some();
     for (tag, address) in steps(scope, statement, journal)? {
         let Some(identity) = scope.catalog().identify(address)? else { continue };
         let texts = [Some(&tag), Some(&identity.kind), identity.schema.as_ref(), Some(&identity.text)]

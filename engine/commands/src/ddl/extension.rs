@@ -1,9 +1,19 @@
 //! CREATE and ALTER EXTENSION. DROP goes by the dependencies, as for other objects.
 
+mod control;
+mod install;
+mod package;
+mod script;
+mod versions;
+
+pub use control::Control;
+pub use package::Package;
+pub use script::RunUtility;
+pub use versions::Versions;
+
 use super::comment::{address_of, check_may_comment};
 use super::owner::check_object_owner;
-use super::role::BOOTSTRAP_SUPERUSER;
-use super::schema::check_may_create_in_database;
+use install::Installation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgError, PgResult, code};
@@ -14,12 +24,13 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
-/// CREATE EXTENSION. No extension requires another, so CASCADE finds nothing to install.
+/// CREATE EXTENSION.
 pub fn create_extension(
     tx: Transaction<'_>,
     name: &str,
     if_not_exists: bool,
     options: &[DefElem],
+    run_utility: RunUtility<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     if installed(&StatementScope::current(tx)?, name)?.is_none() {
@@ -35,25 +46,57 @@ pub fn create_extension(
         tx.note(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(());
     }
+    check_not_nested(tx, "CREATE")?;
+    drop(scope);
     let (schema, version, _) =
         (option(options, "schema")?, option(options, "version")?, option(options, "cascade")?);
-    let extension = Extension::named(name).ok_or_else(|| {
-        PgError::new(code::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
-            .hint("The view pg_available_extensions lists those that are built in.")
-    })?;
-    check_version(name, version.as_deref(), extension.version)?;
-    let schema = match schema {
-        Some(schema) => Some(scope.schema_named(&schema)?),
-        None => scope.creation_namespace()?,
+    let cascade = options.iter().any(|option| option.name.as_str() == "cascade");
+    Installation { tx, run_utility, schema: schema.as_deref(), cascade, creating: &[] }
+        .create(name, version.as_deref())
+}
+
+/// `pg_extension_config_dump`.
+pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let Some(extension) = ddl.creating_extension() else {
+        let message =
+            "pg_extension_config_dump() can only be called from an SQL script executed by CREATE EXTENSION";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     };
-    let (schema, owner) = (lasting_schema(&scope, schema)?, tx.facts.user_oid());
-    check_may_install(&scope, extension)?;
-    let objects_owner = if tx.facts.superuser() { owner } else { BOOTSTRAP_SUPERUSER };
+    let missing = || PgError::new(code::UNDEFINED_TABLE, format!("OID {table} does not refer to a table"));
+    let relation = scope.catalog().relation_by_oid(table)?.ok_or_else(missing)?;
+    if ddl.extension_of(ObjectAddress::relation(table))? != Some(extension) {
+        let message = format!("table \"{}\" is not a member of the extension being created", relation.name);
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    ddl.set_dump_condition(extension, table, Some(condition))
+}
+
+/// See [`Ddl::check_may_skip`].
+pub(super) fn check_may_skip(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
+    Ddl::new(scope.store(), &scope.path).check_may_skip(ObjectAddress::new(class, found))
+}
+
+pub(super) fn check_may_skip_relation(scope: &StatementScope<'_>, place: &super::Place) -> PgResult<()> {
+    let found = scope.catalog().relation_oid(place.namespace, &place.name)?;
+    found.map_or(Ok(()), |found| check_may_skip(scope, class::RELATION, found))
+}
+
+fn check_not_nested(tx: Transaction<'_>, verb: &str) -> PgResult<()> {
+    if tx.catalog.extension_script().lock().is_none() {
+        return Ok(());
+    }
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("nested {verb} EXTENSION is not supported")))
+}
+
+fn install_declared(scope: &StatementScope<'_>, extension: &Extension, placement: Placement) -> PgResult<()> {
+    let (tx, name) = (scope.tx, extension.name);
     let first = Ddl::new(scope.store(), &scope.path).allocate_oid()?;
-    extension.install(Ddl::new(scope.store(), &scope.path), Placement { schema, owner, objects_owner })?;
+    extension.install(Ddl::new(scope.store(), &scope.path), placement)?;
     let has_wrapped = Ddl::new(scope.store(), &scope.path).allocate_oid()? < first;
     super::bind_texts(tx, if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first })?;
-    if name.ends_with("_fdw") { add_wrapper(&scope, name, schema) } else { Ok(()) }
+    if name.ends_with("_fdw") { add_wrapper(scope, name, placement.schema) } else { Ok(()) }
 }
 
 /// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.
@@ -71,18 +114,21 @@ fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<
 }
 
 /// ALTER EXTENSION.
-pub fn alter_extension(tx: Transaction<'_>, name: &str, action: &AlterExtension) -> PgResult<()> {
+pub fn alter_extension(
+    tx: Transaction<'_>,
+    name: &str,
+    action: &AlterExtension,
+    run_utility: RunUtility<'_>,
+) -> PgResult<()> {
     tx.ensure_transaction()?;
     lock(tx, owned(&StatementScope::current(tx)?, name)?.oid)?;
     let scope = StatementScope::current(tx)?;
     let extension = owned(&scope, name)?;
     match action {
         AlterExtension::Update(version) => {
-            check_version(name, version.as_deref(), &extension.extversion)?;
-            let message =
-                format!("version \"{}\" of extension \"{name}\" is already installed", extension.extversion);
-            tx.note(code::SUCCESSFUL_COMPLETION, message);
-            Ok(())
+            check_not_nested(tx, "ALTER")?;
+            Installation { tx, run_utility, schema: None, cascade: false, creating: &[] }
+                .update(&extension, version.as_deref())
         }
         AlterExtension::SetSchema(schema) => {
             relocate(&scope, &extension, scope.schema_named(schema.as_str())?)
@@ -138,12 +184,6 @@ fn option(options: &[DefElem], name: &str) -> PgResult<Option<String>> {
     }
 }
 
-fn check_version(name: &str, asked: Option<&str>, built: &str) -> PgResult<()> {
-    let Some(other) = asked.filter(|asked| *asked != built) else { return Ok(()) };
-    Err(PgError::unsupported(format!("version \"{other}\" of extension \"{name}\""))
-        .hint(format!("Version \"{built}\" is available.")))
-}
-
 fn lasting_schema(scope: &StatementScope<'_>, schema: Option<Oid>) -> PgResult<Oid> {
     match schema {
         Some(schema) if !scope.is_temporary_schema(schema)? => Ok(schema),
@@ -151,52 +191,51 @@ fn lasting_schema(scope: &StatementScope<'_>, schema: Option<Oid>) -> PgResult<O
     }
 }
 
-fn check_may_install(scope: &StatementScope<'_>, extension: &Extension) -> PgResult<()> {
-    let needed = match check_may_create_in_database(scope) {
-        _ if !extension.trusted && !scope.facts().superuser() => "be superuser",
-        Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => {
-            "have CREATE privilege on current database"
-        }
-        other => return other,
-    };
-    let message = format!("permission denied to create extension \"{}\"", extension.name);
-    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
-        .hint(format!("Must {needed} to create this extension.")))
-}
-
 fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) -> PgResult<()> {
     scope.check_may_create_in(lasting_schema(scope, Some(schema))?)?;
     if schema == extension.extnamespace {
         return Ok(());
     }
-    if !extension.extrelocatable {
-        let message = format!("extension \"{}\" does not support SET SCHEMA", extension.extname);
-        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    let (ddl, name) = (Ddl::new(scope.store(), &scope.path), &extension.extname);
+    let schema_name =
+        |oid| scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(oid).map(|row| row.nspname);
+    if ddl.extension_of(ObjectAddress::new(class::NAMESPACE, schema))? == Some(extension.oid) {
+        let message = format!(
+            "cannot move extension \"{name}\" into schema \"{}\" because the extension contains the schema",
+            schema_name(schema)?
+        );
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let fixed = PgError::new(
+        code::FEATURE_NOT_SUPPORTED,
+        format!("extension \"{name}\" does not support SET SCHEMA"),
+    );
+    if !extension.extrelocatable {
+        return Err(fixed);
+    }
     let rows = ddl.dependents_of(address(extension))?;
-    let members: Vec<ObjectAddress> =
-        rows.iter().map(|row| ObjectAddress::new(row.classid, row.objid)).collect();
-    members.iter().try_for_each(|member| check_object_owner(scope, *member, false))?;
-    for member in members {
+    let rows = rows.iter().filter(|row| row.deptype == DependencyKind::Extension.letter());
+    let members = Vec::from_iter(rows.map(|row| ObjectAddress::new(row.classid, row.objid)));
+    for &member in &members {
+        check_object_owner(scope, member, false)?;
+        if ddl.schema_of(member)?.is_some_and(|own| own != extension.extnamespace) {
+            let (member, home) = (ddl.describe(member)?, schema_name(extension.extnamespace)?);
+            return Err(fixed.detail(format!("{member} is not in the extension's schema \"{home}\"")));
+        }
+    }
+    // Tables come first, and take their sequences along.
+    let is_sequence = |member: &ObjectAddress| {
+        member.class == class::RELATION && scope.relation(member.object).is_ok_and(|found| found.kind == 'S')
+    };
+    let (sequences, others): (Vec<_>, Vec<_>) = members.into_iter().partition(is_sequence);
+    for member in others.into_iter().chain(sequences) {
         match member.class {
-            class::CAST | class::ACCESS_METHOD | class::FOREIGN_DATA_WRAPPER => {}
+            _ if ddl.schema_of(member)? != Some(extension.extnamespace) => {}
             class::TYPE => ddl.move_type(member.object, schema)?,
-            class::RELATION if scope.relation(member.object)?.kind == 'v' => {
-                ddl.move_relation(member.object, schema)?
+            class::RELATION => {
+                super::move_object::move_relation(scope, &*scope.relation(member.object)?, schema)?
             }
-            class::PROC
-            | class::OPERATOR
-            | class::OPCLASS
-            | class::OPFAMILY
-            | class::TS_DICT
-            | class::TS_TEMPLATE => ddl.move_object(member, schema)?,
-            _ => {
-                return Err(PgError::unsupported(format!(
-                    "moving an extension that contains {}",
-                    ddl.describe(member)?
-                )));
-            }
+            _ => ddl.move_object(member, schema)?,
         }
     }
     let [from, to] = [extension.extnamespace, schema].map(|oid| ObjectAddress::new(class::NAMESPACE, oid));
@@ -205,9 +244,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
 }
 
 fn change_member(ddl: Ddl<'_>, extension: &PgExtension, member: ObjectAddress, add: bool) -> PgResult<()> {
-    let rows = ddl.dependencies_of(member)?;
-    let holder =
-        rows.iter().find(|row| row.deptype == DependencyKind::Extension.letter()).map(|row| row.refobjid);
+    let holder = ddl.extension_of(member)?;
     let holder = ddl.view().scan::<PgExtension>()?.into_iter().find(|row| Some(row.oid) == holder);
     let (described, name) = (ddl.describe(member)?, &extension.extname);
     let message = match (add, holder) {
@@ -216,12 +253,12 @@ fn change_member(ddl: Ddl<'_>, extension: &PgExtension, member: ObjectAddress, a
                 "cannot add {described} to extension \"{name}\" because the schema contains the extension"
             )
         }
-        (true, None) => return ddl.record_dependency(member, address(extension), DependencyKind::Extension),
+        (true, None) => return ddl.add_to_extension(extension.oid, member),
         (true, Some(holder)) => {
             format!("{described} is already a member of extension \"{}\"", holder.extname)
         }
         (false, Some(holder)) if holder.oid == extension.oid => {
-            return ddl.forget_dependency(member, address(extension));
+            return ddl.remove_from_extension(extension.oid, member);
         }
         (false, _) => format!("{described} is not a member of extension \"{name}\""),
     };

@@ -190,6 +190,7 @@ fn grant_on_relation(
     if !privileges.is_empty() {
         let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
         ddl.set_relation_acl(row.oid, Some(new))?;
+        ddl.note_granted(ObjectAddress::relation(row.oid))?;
     }
     if change.is_grant && wanted.columns.is_empty() {
         return Ok(());
@@ -218,6 +219,7 @@ fn grant_on_relation(
         };
         let new = changed_list(scope, &own, Some(&target), on_column, wanted.all, change)?;
         ddl.set_column_acl(relation.oid, column.attnum, (!new.0.is_empty()).then_some(new))?;
+        ddl.note_granted(ObjectAddress::column(relation.oid, column.attnum))?;
     }
     check_columns_exist(&relation, &system, wanted)
 }
@@ -281,7 +283,8 @@ fn grant_on_object(
         class::NAMESPACE => ddl.set_schema_acl(oid, Some(new)),
         class::TYPE => ddl.set_type_acl(oid, Some(new)),
         _ => ddl.set_object_acl(address, Some(new)),
-    }
+    }?;
+    ddl.note_granted(address)
 }
 
 fn grant_on_parameter(

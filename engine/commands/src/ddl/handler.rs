@@ -100,6 +100,7 @@ pub(super) fn create_language(
         return create(&scope, (0, lanowner), &found, |oid| PgLanguage { oid, ..new });
     };
     let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::LANGUAGE, old.oid));
+    ddl.check_may_replace(address)?;
     ddl.change(index_oids::LANGUAGE_OID, old.oid, |row| {
         *row = PgLanguage { oid: old.oid, lanowner: old.lanowner, lanacl: old.lanacl.clone(), ..new }
     })?;

@@ -4,6 +4,20 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
+/// The libraries that CREATE FUNCTION can name.
+const WITH_FUNCTIONS: &[&str] = &[
+    "amcheck",
+    "autoinc",
+    "moddatetime",
+    "pg_cron",
+    "pg_prewarm",
+    "pgstattuple",
+    "plpgsql",
+    "regress",
+    "tablefunc",
+    "unaccent",
+];
+
 /// LOAD.
 pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
     if !tx.facts.superuser() {
@@ -11,6 +25,10 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
             code::INSUFFICIENT_PRIVILEGE,
             format!("access to library \"{library}\" is not allowed"),
         ));
+    }
+    if check_built_in(library, &["auto_explain"]).is_ok() {
+        tx.state.has_loaded_auto_explain.set(true);
+        return Ok(());
     }
     check_built_in(library, &["regress", "plpgsql"])
 }
@@ -25,7 +43,7 @@ pub fn no_label_provider(provider: Option<&str>) -> PgError {
 }
 
 pub(super) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
-    check_built_in(library, &["regress", "plpgsql", "autoinc", "moddatetime", "tablefunc", "unaccent"])?;
+    check_built_in(library, WITH_FUNCTIONS)?;
     if !redoubt_routines::routine::is_library_trigger(symbol)
         && scope.tx.host.function(symbol).is_none()
         && scope.tx.host.set_function(symbol).is_none()
@@ -36,6 +54,10 @@ pub(super) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol
         ));
     }
     Ok(())
+}
+
+pub(super) fn has_functions(library: &str) -> bool {
+    check_built_in(library, WITH_FUNCTIONS).is_ok()
 }
 
 fn check_built_in(library: &str, known: &[&str]) -> PgResult<()> {

@@ -68,7 +68,7 @@ pub fn set_schema(
 }
 
 /// A relation with all that lies in its schema because of it: indexes, constraints, owned sequences.
-fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
+pub(super) fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     let sequences = owned_sequences(scope, &ddl, relation)?;
     ddl.move_relation(relation.oid, schema)?;

@@ -127,9 +127,12 @@ pub(super) fn is_free(
     name: &Ident,
     may_skip: bool,
 ) -> PgResult<bool> {
-    let (Some(_), word) = scope.catalog().object_named(class, schema, &[], name.as_str())? else {
+    let (Some(found), word) = scope.catalog().object_named(class, schema, &[], name.as_str())? else {
         return Ok(true);
     };
+    if may_skip {
+        super::extension::check_may_skip(scope, class, found)?;
+    }
     let error = PgError::new(code::DUPLICATE_OBJECT, format!("{word} \"{}\" already exists", name.name));
     skipping(scope.tx, may_skip, Err(error)).map(|()| false)
 }

@@ -3,7 +3,7 @@
 use super::move_object::check_may_become;
 use super::role::role_oid;
 use redoubt_catalog::acl::Privileges;
-use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateSchema, ObjectName, RoleSpec, StatementKind, UtilityStatement};
@@ -30,7 +30,11 @@ pub fn create_schema(
     };
     check_may_create_in_database(&scope)?;
     check_may_become(&scope, owner)?;
-    if create.if_not_exists && scope.catalog().namespace_by_name(&name)?.is_some() {
+    if create.if_not_exists
+        && let Some(found) = scope.catalog().namespace_by_name(&name)?
+    {
+        Ddl::new(scope.store(), &scope.path)
+            .check_may_skip(ObjectAddress::new(class::NAMESPACE, found.oid))?;
         tx.note(code::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
         return Ok(());
     }

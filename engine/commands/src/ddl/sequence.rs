@@ -38,6 +38,7 @@ pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult
     let scope = StatementScope::current(tx)?;
     let place = place_for(&scope, &create.name, create.persistence)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
+        super::extension::check_may_skip_relation(&scope, &place)?;
         tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
         return Ok(());
     }

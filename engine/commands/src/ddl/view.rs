@@ -115,6 +115,7 @@ fn replace_view(
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", view.name)));
     }
     check_object_owner(scope, ObjectAddress::relation(view.oid), false)?;
+    Ddl::new(scope.store(), &scope.path).check_may_replace(ObjectAddress::relation(view.oid))?;
     let fixed = |message: String| PgError::new(code::INVALID_TABLE_DEFINITION, message);
     if columns.len() < view.attributes.len() {
         return Err(fixed("cannot drop columns from view".into()));

@@ -60,6 +60,7 @@ pub(super) struct Summary<'a> {
     pub planning: Vec<(&'static str, Property)>,
     pub settings: &'a [(&'static str, String)],
     pub query_id: Option<i64>,
+    pub query_text: Option<&'a str>,
 }
 
 /// Makes the views.

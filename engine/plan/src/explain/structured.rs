@@ -20,7 +20,8 @@ fn number(name: &str, value: f64, digits: usize) -> (&str, Value<'_>) {
 }
 
 fn query<'a>(root: &'a View, summary: &'a Summary<'a>) -> Value<'a> {
-    let mut fields = vec![("Plan", node(root))];
+    let mut fields = Vec::from_iter(summary.query_text.map(|text| ("Query Text", Value::Text(text))));
+    fields.push(("Plan", node(root)));
     if !summary.settings.is_empty() {
         let settings = summary.settings.iter().map(|(name, value)| (*name, Value::Text(value)));
         fields.push(("Settings", Value::Object(settings.collect())));
@@ -86,15 +87,26 @@ fn line(depth: usize) -> String {
 }
 
 pub(super) fn json(root: &View, summary: &Summary<'_>) -> String {
+    if summary.query_text.is_some() {
+        return query(root, summary).json(0);
+    }
     Value::Objects("Query", vec![query(root, summary)]).json(0)
 }
 
 pub(super) fn xml(root: &View, summary: &Summary<'_>) -> String {
-    let query = query(root, summary).xml("Query", 1);
+    let query = match query(root, summary) {
+        Value::Object(fields) if summary.query_text.is_some() => {
+            joined(&fields, "", |(name, value)| value.xml(name, 1))
+        }
+        whole => whole.xml("Query", 1),
+    };
     format!("<explain xmlns=\"http://www.postgresql.org/2009/explain\">{query}\n</explain>")
 }
 
 pub(super) fn yaml(root: &View, summary: &Summary<'_>) -> String {
+    if summary.query_text.is_some() {
+        return query(root, summary).yaml(0).trim_start().into();
+    }
     format!("- {}", query(root, summary).yaml(1).trim_start())
 }
 

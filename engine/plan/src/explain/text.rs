@@ -4,7 +4,7 @@ use super::properties::{Property, Summary, View};
 use std::fmt::Write;
 
 pub(super) fn write(root: &View, summary: &Summary<'_>) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(summary.query_text.map(|text| format!("Query Text: {text}")));
     node(root, 0, &mut lines);
     if !summary.settings.is_empty() {
         let settings: Vec<String> =

@@ -244,7 +244,8 @@ impl<'s> Machine<'s> {
                 let _unfit = value.conform(&scope.env());
             }
         }
-        let execution = Execution::new(plan, &values);
+        let mut execution = Execution::new(plan, &values);
+        self.caller.tx.begin_auto_explain(&mut execution);
         Ok(Running { scope, execution, columns, origin, meter, fetched: 0, is_looped_over: false })
     }
 }
@@ -282,12 +283,13 @@ impl Running<'_> {
     }
 
     /// What follows sees what it has done.
-    pub fn finish(self, machine: &mut Machine<'_>) {
+    pub fn finish(mut self, machine: &mut Machine<'_>) {
         let (plan, Origin { text, form }) = (self.execution.plan(), &self.origin);
         // An expression that reads no table is no statement.
         if matches!(form, Form::Statement | Form::Perform) || !plan.ranges.is_empty() {
             let rows =
                 if plan.command == CommandType::Select { self.fetched } else { self.execution.processed() };
+            self.scope.end_auto_explain(&mut self.execution, Some(text));
             self.meter.finish(machine.caller.tx, rows, || match form {
                 Form::Statement => text.to_string(),
                 Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),

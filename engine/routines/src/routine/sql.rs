@@ -460,6 +460,7 @@ fn run_statement(
         print_stored(&body_env, function, statement.1).unwrap_or_else(|| function.row.proname.to_string())
     });
     let mut execution = Execution::new(plan.clone(), args);
+    tx.begin_auto_explain(&mut execution);
     let gives = is_last && !matches!(function.shape, Shape::Void);
     let mut wants_more = gives;
     let (mut meter, mut fetched) = (NestedMeter::new(tx, Some(plan)), 0);
@@ -475,6 +476,8 @@ fn run_statement(
         }
     }
     let rows = if plan.command == CommandType::Select { fetched } else { execution.processed() };
+    scope
+        .end_auto_explain(&mut execution, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)));
     meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())
 }

@@ -2,38 +2,39 @@
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
 use crate::session::Session;
+use redoubt_commands::ddl::{Package, mark_configuration_table};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::{EXTENSIONS, StatementStatistics};
+use redoubt_extensions::StatementStatistics;
 use redoubt_functions::types::{BOOL, NAME, NAME_ARRAY, TEXT};
-use redoubt_functions::{CallContext, Datum, Oid, Rows};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, Rows};
 use redoubt_statement::env::StatementEnv;
 
 const PG_READ_ALL_STATS: Oid = 3375;
-const PLPGSQL: &str = "plpgsql";
 
 pub(super) const BUILTINS: Family = session_functions! {
+    "pg_extension_config_dump": |env, _, args| {
+        mark_configuration_table(env.tx, args[0].as_oid()?, args[1].as_str()?).map(|()| Datum::Void)
+    };
     "pg_stat_statements:pg_stat_statements_info()": |env, _, _| Ok(statistics(env)?.info());
     "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8)": reset_statements;
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
-    "pg_available_extensions": |_, _, _| Ok(available_extensions());
-    "pg_available_extension_versions": |_, _, _| Ok(available_versions());
+    "pg_available_extensions": |env, _, _| Ok(available_extensions(env));
+    "pg_available_extension_versions": |env, _, _| available_versions(env);
+    "pg_extension_update_paths": |env, _, args| update_paths(env, args[0].as_str()?);
     "pg_stat_statements:pg_stat_statements(bool)": statements;
 };
 
-/// Name, version, comment; and whether it is trusted.
-fn available() -> impl Iterator<Item = ([&'static str; 3], bool)> {
-    let others = EXTENSIONS.iter().map(|one| ([one.name, one.version, one.comment], one.trusted));
-    others.chain([([PLPGSQL, "1.0", "the language PL/pgSQL"], true)])
-}
-
-fn available_extensions() -> Rows {
+fn available_extensions(env: &StatementEnv<'_>) -> Rows {
     let desc = columns(&[("name", NAME), ("default_version", TEXT), ("comment", TEXT)]);
-    all_rows(available().map(|(texts, _)| row(&desc, texts.map(Datum::text).into())).collect())
+    let one = |Package { name, control, .. }| {
+        row(&desc, [Some(name), control.default_version, control.comment].map(text_or_null).into())
+    };
+    all_rows(Package::available(env.tx).into_iter().map(one).collect())
 }
 
-fn available_versions() -> Rows {
+fn available_versions(env: &StatementEnv<'_>) -> PgResult<Rows> {
     let desc = columns(&[
         ("name", NAME),
         ("version", TEXT),
@@ -44,16 +45,36 @@ fn available_versions() -> Rows {
         ("requires", NAME_ARRAY),
         ("comment", TEXT),
     ]);
-    let one = |(texts, trusted): ([&str; 3], bool)| {
-        let schema = (texts[0] == PLPGSQL).then_some("pg_catalog");
-        let [name, version, comment] = texts.map(Datum::text);
-        let [superuser, trusted, relocatable] = [true, trusted, schema.is_none()].map(Datum::Bool);
-        row(
-            &desc,
-            vec![name, version, superuser, trusted, relocatable, text_or_null(schema), Datum::Null, comment],
-        )
-    };
-    all_rows(available().map(one).collect())
+    let mut rows = Vec::new();
+    for package in Package::available(env.tx) {
+        for version in package.versions.all() {
+            let Some(path) = package.versions.install_path(version) else { continue };
+            // An update changes neither the schema nor the comment.
+            let (first, own) = (package.control_of(path[0])?, package.control_of(version)?);
+            let requires = match Vec::from_iter(own.requires.into_iter().map(Datum::text)) {
+                names if names.is_empty() => Datum::Null,
+                names => Datum::Array(ArrayValue::from_elems(NAME, names).into()),
+            };
+            let mut fields = vec![Datum::text(&*package.name), Datum::text(version)];
+            fields.extend([own.superuser, own.trusted, own.relocatable].map(Datum::Bool));
+            fields.extend([text_or_null(first.schema), requires, text_or_null(first.comment)]);
+            rows.push(row(&desc, fields));
+        }
+    }
+    Ok(all_rows(rows))
+}
+
+fn update_paths(env: &StatementEnv<'_>, name: &str) -> PgResult<Rows> {
+    let desc = columns(&[("source", TEXT), ("target", TEXT), ("path", TEXT)]);
+    let (versions, mut rows) = (Package::find(env.tx, name)?.versions, Vec::new());
+    for from in versions.all() {
+        let paths = versions.paths_from(from);
+        for to in versions.all().filter(|to| *to != from) {
+            let path = text_or_null(paths.get(to).map(|path| path.join("--")));
+            rows.push(row(&desc, vec![Datum::text(from), Datum::text(to), path]));
+        }
+    }
+    Ok(all_rows(rows))
 }
 
 fn statistics<'a>(env: &StatementEnv<'a>) -> PgResult<&'a StatementStatistics> {

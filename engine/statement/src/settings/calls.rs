@@ -17,6 +17,20 @@ pub struct BeforeCall {
     after: Derived,
 }
 
+impl super::SessionSettings {
+    /// Runs something under other values, as a function with SET clauses is run.
+    ///
+    /// # Errors
+    /// Those of SET and of `run`.
+    pub fn during<T>(&self, values: &[(&str, &str)], run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let Some(((name, text), rest)) = values.split_first() else { return run() };
+        let before = self.set_for_call(name, text, true)?;
+        let result = self.during(rest, run);
+        self.end_call(before);
+        result
+    }
+}
+
 impl Settings {
     /// Sets a parameter for the time of a call (`SET` of a function). What is given back ends it.
     ///

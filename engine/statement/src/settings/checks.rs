@@ -20,10 +20,15 @@ impl Settings {
                 .map_err(|key| {
                     invalid_value(definition, text).detail(format!("Unrecognized key word: \"{key}\"."))
                 }),
-            Parameter::TimeZone | Parameter::LogTimezone => match zone_by_name(text) {
-                Some(zone) => Ok(Value::Text(zone.name().to_string())),
-                None => Err(invalid_value(definition, text)),
-            },
+            Parameter::TimeZone | Parameter::LogTimezone | Parameter::CronTimezone => {
+                match zone_by_name(text) {
+                    Some(zone) => Ok(Value::Text(zone.name().to_string())),
+                    None => Err(invalid_value(definition, text)),
+                }
+            }
+            Parameter::SharedPreloadLibraries | Parameter::SessionPreloadLibraries => {
+                super::libraries::check(parameter, text)
+            }
             Parameter::SearchPath => match split_identifiers(text) {
                 Some(_) => Ok(Value::Text(text.to_string())),
                 None => Err(invalid_value(definition, text).detail("List syntax is invalid.")),

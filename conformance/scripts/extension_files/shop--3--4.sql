@@ -1,0 +1,2 @@
+DROP VIEW origin;
+COMMIT;

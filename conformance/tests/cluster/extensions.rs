@@ -1,0 +1,73 @@
+//! Extensions from files and scheduled jobs, across failovers and pauses.
+
+use super::*;
+
+const CRON: &str = "shared_preload_libraries=pg_cron";
+
+fn wait_for(cluster: &Cluster, sql: &str, expect: &str) {
+    wait(sql, || {
+        let client = Client::connect_at(local(cluster.server.port), "postgres");
+        client.and_then(|mut client| client.attempt(sql)).is_ok_and(|rows| rows == expect)
+    });
+}
+
+#[test]
+fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failover() {
+    let path = redoubt_conformance::project_path("conformance/scripts/extension_files");
+    let cluster = Cluster::start(1, &[&format!("redoubt.extension_path={}", path.display())]);
+    cluster.writer().run("CREATE EXTENSION shop VERSION '1' CASCADE; CREATE EXTENSION amcheck");
+    let checked = "SELECT shop.total(), bt_index_check('shop.rates_pkey', true), count(*) FROM verify_heapam('shop.rates')";
+    cluster.reader().check(checked, "old||0");
+    assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
+    cluster.writer().run("ALTER EXTENSION shop UPDATE");
+    cluster.wait_until_whole();
+    cluster.reader().check(checked, "20||0");
+}
+
+/// Three runs are cut off: before the commit, between the commit and its record, and between two commits.
+#[test]
+fn a_run_takes_effect_once_though_its_writer_dies() {
+    let cluster = Cluster::start(1, &[CRON]);
+    let mut gate = cluster.writer().after("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
+    gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
+    // The schedule is half a year away, and its last time is made to look missed.
+    gate.run(
+        "SELECT cron.schedule('0 0 1 ' || extract(month FROM now() + '6 months') || ' *', command) FROM unnest(ARRAY[
+            'INSERT INTO t VALUES (1); SELECT pg_advisory_lock_shared(1)',
+            'INSERT INTO t VALUES (2); SELECT pg_advisory_lock_shared(2)',
+            'BEGIN; INSERT INTO t VALUES (3); COMMIT; SELECT pg_advisory_lock_shared(1)']) command;
+         INSERT INTO cron.job_progress SELECT jobid, schedule, now() - interval '3 years' FROM cron.job",
+    );
+    wait_for(&cluster, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted", "3");
+    gate.run("BEGIN; LOCK cron.job_progress IN SHARE MODE; SELECT pg_advisory_unlock(2)");
+    wait_for(&cluster, "TABLE t ORDER BY 1", "2\n3");
+    cluster.kill("instance-1");
+    let runs = "SELECT jobid, status FROM cron.job_run_details ORDER BY jobid, runid";
+    wait_for(&cluster, runs, "1|failed\n1|succeeded\n2|succeeded\n3|failed");
+    cluster.writer().check("TABLE t ORDER BY 1", "1\n2\n3");
+
+    // A planned failover does not wait for a job.
+    cluster.wait_until_whole();
+    cluster.writer().run(
+        "SELECT cron.alter_job(1, command => format('INSERT INTO t VALUES (4);
+            SELECT pg_sleep(1000) WHERE aurora_db_instance_identifier() = %L', aurora_db_instance_identifier()));
+         UPDATE cron.job_progress SET done_until = now() - interval '1 year' WHERE jobid = 1",
+    );
+    wait_for(&cluster, "SELECT count(*) FROM cron.job_run_details WHERE status = 'running'", "1");
+    assert!(cluster.run("ctl failover").ends_with("is the writer"));
+    wait_for(&cluster, runs, "1|failed\n1|succeeded\n1|failed\n1|succeeded\n2|succeeded\n3|failed");
+    cluster.writer().check("TABLE t ORDER BY 1", "1\n2\n3\n4");
+}
+
+#[test]
+fn a_paused_cluster_wakes_for_a_job() {
+    let cluster = Cluster::start(0, &[CRON, "redoubt.pause_after_s=1"]);
+    let client = cluster.writer().after("CREATE EXTENSION pg_cron");
+    let before = Server::log(&cluster.server.dir).len();
+    drop(client.after("SELECT cron.schedule('7 seconds', 'SELECT')"));
+    wait("a job starts after a pause", || {
+        let log = Server::log(&cluster.server.dir);
+        log[before..].split_once("pausing").is_some_and(|(_, after)| after.contains("cron job starting"))
+    });
+    wait_for(&cluster, "SELECT DISTINCT status FROM cron.job_run_details", "succeeded");
+}

@@ -1,0 +1,182 @@
+//! Extensions from files beyond what a script can show, `amcheck` beside writers, `auto_explain`, and `pg_cron` on one server.
+
+use super::extensions::{client, dump, succeed};
+use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
+use std::fs;
+use std::time::{Duration, Instant};
+
+fn start(name: &str, settings: &[&str]) -> Server {
+    Server::start_with(&scratch_dir(name).join("data"), unused_port(), settings)
+}
+
+#[track_caller]
+fn refused(server: &Server, sql: &str, words: &str) {
+    let error = server.try_psql(sql).expect_err(sql);
+    assert!(error.contains(words), "{error}");
+}
+
+#[track_caller]
+fn wait_for(server: &Server, sql: &str, expect: &str) {
+    let begun = Instant::now();
+    while server.psql(sql) != expect {
+        assert!(begun.elapsed() < Duration::from_secs(90), "{sql}: {}", server.psql(sql));
+        std::thread::park_timeout(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn a_dump_has_what_users_added_to_an_extension() {
+    let path =
+        format!("-credoubt.extension_path={}", project_path("conformance/scripts/extension_files").display());
+    let server = start("extension-dump", &[&path]);
+    server.psql("CREATE EXTENSION shop CASCADE; INSERT INTO shop.rates (weight) VALUES (100)");
+    server.psql("GRANT INSERT ON shop.rates TO pg_monitor");
+    // What is installed needs no files.
+    let dumped = dump(&Server::start(&server.kill()));
+    assert_eq!(
+        ["\nGRANT ", "\nREVOKE ", "\nCREATE TABLE"].map(|it| dumped.matches(it).count()),
+        [1, 0, 0],
+        "{dumped}"
+    );
+    let restored = start("extension-restore", &[&path]);
+    let file = restored.dir.with_extension("sql");
+    fs::write(&file, &dumped).expect("writable");
+    succeed(restored.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(file));
+    assert_eq!(dump(&restored), dumped);
+    assert_eq!(restored.psql("SELECT shop.total(), nextval('shop.rates_id_seq')"), "120|3");
+}
+
+#[test]
+fn faulty_files_are_named_and_not_listed() {
+    let server = start("extension-faults", &["-credoubt.extension_path=absent:own"]);
+    let home = server.dir.join("own");
+    fs::create_dir(&home).expect("writable");
+    let cases: [(&str, &[u8], &str); 5] = [
+        ("colour = red", b"", "unrecognized parameter \"colour\""),
+        ("trusted = perhaps", b"", "requires a Boolean value"),
+        ("comment = 'open", b"", "line 2"),
+        ("", b"SELECT '\xff'", "invalid byte sequence"),
+        (
+            "module_pathname = '$libdir/x'",
+            b"CREATE FUNCTION f() RETURNS int AS 'MODULE_PATHNAME'",
+            "shared library",
+        ),
+    ];
+    let write = |control: &str, script: &[u8]| {
+        fs::write(home.join("x.control"), format!("default_version = 1\n{control}")).expect("writable");
+        fs::write(home.join("x--1.sql"), script).expect("writable");
+    };
+    for (control, script, words) in cases {
+        write(control, script);
+        refused(&server, "CREATE EXTENSION x", words);
+        assert_eq!(
+            server.psql("SELECT name FROM pg_available_extensions WHERE name IN ('x', 'ltree')"),
+            "ltree"
+        );
+    }
+    write("", b"SELECT 1;\nSELECT\nnothing;");
+    refused(&server, "CREATE EXTENSION x", "\"x--1.sql\", near line 3");
+    write("encoding = latin1", b"CREATE VIEW v AS SELECT '\xe9', '@extschema@' s; CREATE TEMP TABLE t ()");
+    refused(&server, "CREATE SCHEMA \"a'b\"; CREATE EXTENSION x SCHEMA \"a'b\"", "invalid character");
+    server.psql("CREATE EXTENSION x; DISCARD TEMP");
+    assert_eq!(server.psql("TABLE v"), "é|public");
+}
+
+#[test]
+fn amcheck_finds_nothing_beside_writers_or_in_the_catalogs() {
+    const CHECK: &str =
+        "SELECT bt_index_parent_check('by_key', true, true); SELECT * FROM verify_heapam('t', false, true)";
+    let server = start("amcheck", &[]);
+    server.psql("CREATE EXTENSION amcheck; CREATE TABLE t (id serial, key text, n int, long text)");
+    server.psql("CREATE INDEX by_key ON t (key DESC) INCLUDE (id)");
+    let round = [
+        "INSERT INTO t (key, long) SELECT lpad(g::text, 900), repeat('x', g / 190 * 9000) FROM generate_series(1, 200) g",
+        "UPDATE t SET n = 1 WHERE id % 3 = 0",
+        "DELETE FROM t WHERE id % 199 > 0",
+        "VACUUM t",
+    ];
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            succeed(server.psql_command().args(round.repeat(10).iter().flat_map(|sql| ["-c", sql])))
+        });
+        while !writer.is_finished() {
+            assert_eq!(server.psql(&[CHECK; 5].join(";")).trim(), "");
+        }
+    });
+    server.psql("SELECT bt_index_parent_check(indexrelid, true) FROM pg_index");
+    assert_eq!(server.psql("SELECT relname, v FROM pg_class, verify_heapam(oid, false, true) v WHERE relkind IN ('r', 't', 'S')"), "");
+}
+
+#[test]
+fn slow_statements_have_their_plans_logged() {
+    let server = start("auto-explain", &["-cauto_explain.log_min_duration=0"]);
+    server.psql("CREATE TABLE t AS SELECT generate_series(1, 3) n");
+    server.psql("CREATE FUNCTION s() RETURNS int LANGUAGE sql AS 'SELECT max(n) FROM t'");
+    server.psql(
+        "CREATE FUNCTION p() RETURNS void LANGUAGE plpgsql AS 'BEGIN UPDATE t SET n = n WHERE n = 1; END'",
+    );
+    assert!(!Server::log(&server.dir).contains("plan:"));
+    let plans = |setting: &str, sql: &str| {
+        let (before, set) =
+            (Server::log(&server.dir).len(), format!("LOAD 'auto_explain'; SET auto_explain.{setting}"));
+        succeed(server.psql_command().args(["-c", &set, "-c", sql]));
+        Vec::from_iter(Server::log(&server.dir)[before..].split(" ms  plan:\n\t").skip(1).map(String::from))
+    };
+    for (setting, sql, count, words) in [
+        ("sample_rate = 1", "TABLE t", 1, "Query Text: TABLE t\n\tSeq Scan on t  (cost="),
+        ("sample_rate = 0", "TABLE t", 0, ""),
+        ("log_min_duration = '1h'", "TABLE t", 0, ""),
+        ("log_min_duration = 5", "SELECT pg_sleep(0.01)", 1, "Result"),
+        ("log_analyze = on", "CREATE TABLE u AS TABLE t", 1, "rows=3 loops=1"),
+        ("log_verbose = on", "COPY (TABLE t) TO STDOUT", 1, "Output: n"),
+        ("log_format = json", "TABLE t", 1, "{\n\t  \"Query Text\": \"TABLE t\",\n\t  \"Plan\": {"),
+        ("log_nested_statements = off", "SELECT s(), p()", 1, "Result"),
+        ("log_nested_statements = on", "SELECT s(), p()", 3, "Query Text: UPDATE t"),
+    ] {
+        let found = plans(setting, sql);
+        assert!(found.len() == count && found.concat().contains(words), "{setting}: {found:?}");
+    }
+    server.psql("ALTER ROLE postgres SET session_preload_libraries = auto_explain");
+    let file = server.dir.with_extension("sql");
+    fs::write(&file, "SELECT n FROM t WHERE n = :client_id").expect("writable");
+    succeed(client(redoubt_conformance::pgbench(), &server).args(["-nt2", "-Mprepared", "-f"]).arg(file));
+    assert_eq!(Server::log(&server.dir).matches("Query Text: SELECT n FROM t WHERE n = $1").count(), 2);
+}
+
+#[test]
+fn jobs_run_as_their_roles_and_belong_to_them() {
+    let server = start("cron", &["-cshared_preload_libraries=pg_stat_statements, pg_cron"]);
+    server.psql("CREATE DATABASE other");
+    server.psql(
+        "CREATE EXTENSION pg_cron; CREATE USER ann; GRANT USAGE ON SCHEMA cron TO ann; CREATE TABLE t ()",
+    );
+    server.psql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA cron TO ann");
+    server.psql(
+        "SELECT cron.schedule('tidy', '1 second', 'VACUUM t'), cron.schedule('1 second', 'SELECT pg_sleep(1000)'),
+            cron.schedule_in_database('away', '1 second', 'TABLE t', 'other'),
+            cron.schedule_in_database('off', '1 second', 'SELECT', 'other', active => false);
+         SET ROLE ann; SELECT cron.schedule('tidy', '0 0 30 2 *', ''), cron.schedule('tidy', '1 second', 'TABLE t')",
+    );
+    let runs = "SELECT DISTINCT ON (jobid) jobid, status, return_message FROM cron.job_run_details ORDER BY jobid, runid";
+    let expect = "1|succeeded|VACUUM\n2|running|\n3|failed|ERROR:  relation \"t\" does not exist\n\
+                  5|failed|ERROR:  permission denied for table t";
+    wait_for(&server, runs, expect);
+    assert_eq!(
+        server.psql("SET ROLE ann; SELECT jobid FROM cron.job UNION SELECT jobid FROM cron.job_run_details"),
+        "5"
+    );
+    for (sql, words) in [
+        ("SELECT cron.unschedule(1)", "could not find valid entry"),
+        ("SELECT cron.alter_job(1, command => '')", "you don't own it"),
+        ("SELECT cron.alter_job(5, username => 'postgres')", "must be superuser"),
+        ("SELECT cron.schedule_in_database('x', '@daily', '', 'other', 'postgres')", "must be superuser"),
+        ("UPDATE cron.job SET username = 'postgres'", "permission denied"),
+        ("SELECT cron.schedule('soon', '')", "invalid schedule"),
+    ] {
+        refused(&server, &format!("SET ROLE ann; {sql}"), words);
+    }
+    server.psql("SELECT cron.unschedule(2), cron.unschedule('away'), cron.alter_job(4, active => true)");
+    wait_for(&server, "SELECT status FROM cron.job_run_details WHERE jobid = 2", "failed");
+    wait_for(&server, "SELECT min(return_message) FROM cron.job_run_details WHERE jobid = 4", "1 row");
+    assert!(dump(&server).contains("1\t1 second\tVACUUM t\tlocalhost"));
+}

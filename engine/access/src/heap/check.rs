@@ -1,0 +1,169 @@
+//! Checking a table's pages and counting what is on them, beside writers.
+
+use std::ops::Range;
+
+use redoubt_buffer::{Access, BlockNo, Ceiling, kinds};
+use redoubt_error::{PgError, PgResult};
+use redoubt_page::Page;
+use redoubt_txn::{Snapshot, StatusMissing, ViewCache, XidState};
+
+use crate::census::{Census, visit_blocks};
+use crate::heap::Heap;
+use crate::heap::page::{Item, SPECIAL_BYTES, item, tuple};
+use crate::heap::visibility_map::is_all_visible;
+use crate::tuple::{TupleRef, mask};
+use crate::value::{EXTERNAL, Values};
+
+/// What to check.
+pub struct HeapCheck<'a> {
+    /// Values are checked in the rows that it sees. Those of other rows may be gone, or of columns that never came to be.
+    pub snapshot: &'a Snapshot,
+    /// How many columns the table has.
+    pub columns: usize,
+    /// Whether to read long values.
+    pub long_values: bool,
+}
+
+/// Something wrong in a table.
+#[derive(Debug)]
+pub struct Damage {
+    /// The block.
+    pub block: BlockNo,
+    /// The slot, from 1, unless it is the whole page.
+    pub slot: Option<u16>,
+    /// The column, from 0, unless it is the whole row.
+    pub column: Option<usize>,
+    /// What is wrong.
+    pub message: String,
+}
+
+/// A column and a message, if something is wrong with a slot.
+type Finding = Option<(Option<usize>, String)>;
+
+impl Heap {
+    /// Finds the damage in some blocks: the first of each slot.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn verify(&self, blocks: Range<BlockNo>, check: &HeapCheck<'_>) -> PgResult<Vec<Damage>> {
+        let mut found = Vec::new();
+        visit_blocks(&self.space, &self.main, blocks, Access::Once, |block, page| {
+            if let Some(message) = self.check_page(block, page)? {
+                found.push(Damage { block, slot: None, column: None, message: message.into() });
+                return Ok(());
+            }
+            for slot in 1..=page.slot_count() {
+                let finding = self.check_slot(block, page, slot, check)?;
+                found.extend(finding.map(|(column, message)| Damage {
+                    block,
+                    slot: Some(slot),
+                    column,
+                    message,
+                }));
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Counts row versions. Those that an open transaction makes or ends are live.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn census(&self) -> PgResult<Census> {
+        let mut census = Census { blocks: self.nblocks(), ..Census::default() };
+        visit_blocks(&self.space, &self.main, 0..census.blocks, Access::Once, |_, page| {
+            census.free_bytes += page.reclaimable_free_bytes() as u64;
+            for row in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
+                let items =
+                    if self.retry(|| self.has_ended(row))? { &mut census.dead } else { &mut census.live };
+                items.add(row.bytes());
+            }
+            Ok(())
+        })?;
+        Ok(census)
+    }
+
+    fn has_ended(&self, row: TupleRef<'_>) -> Result<bool, StatusMissing> {
+        Ok(self.txns.state(row.xmin())? == XidState::Aborted
+            || matches!(self.txns.state(row.xmax())?, XidState::Committed(_)))
+    }
+
+    fn check_page(&self, block: BlockNo, page: &Page) -> PgResult<Option<&'static str>> {
+        if page.validate().is_err() || page.kind() != kinds::HEAP || page.special().len() != SPECIAL_BYTES {
+            return Ok(Some("page is not a valid heap page"));
+        }
+        // Vacuum may have marked the page since it was copied.
+        let is_mismarked = !is_all_visible(page)
+            && !self.pool().is_replaying()
+            && self.is_all_visible(block)?
+            && self.pin(block)?.read().lsn() == page.lsn();
+        Ok(is_mismarked.then_some("page is not marked all-visible but its visibility map bit is set"))
+    }
+
+    fn check_slot(&self, block: BlockNo, page: &Page, slot: u16, check: &HeapCheck<'_>) -> PgResult<Finding> {
+        let of_row = |message: String| Ok(Some((None, message)));
+        let row = match item(page, slot) {
+            Item::Tuple(row) => row,
+            Item::Unused if page.item(slot - 1).is_some() => {
+                return of_row("item is shorter than a tuple header".into());
+            }
+            Item::Redirect(to) if !tuple(page, to).is_some_and(|row| row.has(mask::HEAP_ONLY)) => {
+                return of_row(format!(
+                    "line pointer redirection to offset {to}, which is no heap-only tuple"
+                ));
+            }
+            _ => return Ok(None),
+        };
+        // A reader's pages can be ahead of what it knows of transactions.
+        let next = if self.pool().is_replaying() {
+            self.space.ceiling(Ceiling::Xid)
+        } else {
+            self.txns.next_xid().get()
+        };
+        for (name, xid) in [("xmin", row.xmin().get()), ("xmax", row.xmax().get())] {
+            if xid >= next {
+                return of_row(format!("{name} {xid} equals or exceeds next valid transaction ID {next}"));
+            }
+        }
+        if row.has(mask::HOT_UPDATED) && (!row.xmax().is_valid() || row.ctid().block != block) {
+            return of_row("tuple has been HOT updated, but has no successor on its page".into());
+        }
+        if is_all_visible(page) && self.retry(|| self.has_ended(row))? {
+            return of_row("tuple is dead, but its page is marked all-visible".into());
+        }
+        if self.is_overflow
+            || !self.retry(|| check.snapshot.sees(&row.stamps(), &mut ViewCache::default()))?
+        {
+            return Ok(None);
+        }
+        if row.natts() > check.columns {
+            return of_row(format!(
+                "number of attributes {} exceeds maximum expected for table {}",
+                row.natts(),
+                check.columns
+            ));
+        }
+        let mut values = row.values();
+        for column in 0..row.natts() {
+            match values.raw().and_then(|value| self.check_value(row, value, check)) {
+                Err(error) if error.code().as_str().starts_with("XX") => {
+                    return Ok(Some((Some(column), error.message().into())));
+                }
+                other => other?,
+            }
+        }
+        if values.is_empty() { Ok(None) } else { of_row("tuple has bytes beyond its last attribute".into()) }
+    }
+
+    fn check_value(&self, row: TupleRef<'_>, value: &[u8], check: &HeapCheck<'_>) -> PgResult<()> {
+        match value.first() {
+            Some(&EXTERNAL) if !row.has(mask::EXTERNAL) => {
+                Err(PgError::internal("value is external, but the tuple header says that none is"))
+            }
+            Some(&EXTERNAL) if check.long_values => Values::new(&self.long_value(value)?).read().map(drop),
+            Some(&EXTERNAL) => Ok(()),
+            _ => Values::new(value).read().map(drop),
+        }
+    }
+}

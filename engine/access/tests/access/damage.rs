@@ -1,0 +1,83 @@
+//! The checks of `amcheck` find damage that is planted in pages.
+
+use crate::common::{NODE, begin, row, table};
+use redoubt_access::{BulkBuilder, Engine, HeapCheck, InsertOptions, Tid, TreeCheck, VacuumOptions};
+use redoubt_buffer::{Fork, RelKey};
+use redoubt_page::Op;
+use redoubt_page::PatchTarget::{self, Slot, Special};
+use redoubt_txn::Xid;
+
+fn plant(engine: &Engine, fork: Fork, block: u32, op: &Op<'_>) {
+    let relation = engine.space().existing_relation(RelKey { node: NODE, fork }).unwrap();
+    let pin = engine.space().pin(&relation, block).unwrap();
+    let mut mtr = engine.pool().begin_mtr(1, 256).unwrap();
+    let page = mtr.latch(&pin);
+    mtr.change(page, op);
+    mtr.commit();
+}
+
+fn patch(target: PatchTarget, offset: u16, bytes: &[u8]) -> Op<'_> {
+    Op::PatchBytes { target, offset, bytes }
+}
+
+#[test]
+fn in_a_table() {
+    let insert = |bytes| Op::InsertItem { slot: 2, bytes, shift: false };
+    for (fork, op, words) in [
+        (Fork::Main, patch(Slot(0), 4, &[1]), "xmin"),
+        (Fork::Main, patch(Slot(0), 12, &[1]), "xmax"),
+        (Fork::Main, patch(Slot(0), 0, &[0; 8]), "tuple is dead"),
+        (Fork::Main, patch(Slot(0), 26, &[2]), "HOT updated"),
+        (Fork::Main, patch(Slot(0), 28, &[9]), "number of attributes 9"),
+        (Fork::Main, patch(Slot(0), 28, &[2]), "beyond its last attribute"),
+        (Fork::Main, patch(Slot(0), 40, &[0xff]), "column: Some(2)"),
+        (Fork::Main, patch(Slot(1), 26, &[0]), "value is external"),
+        (Fork::Main, patch(Special, 0, &[0]), "visibility map"),
+        (Fork::Main, insert(&[1, 9, 0]), "redirection to offset 9"),
+        (Fork::Main, insert(&[7; 5]), "shorter than"),
+        (Fork::Overflow, Op::DeleteItem { slot: 0, shift: false }, "long value is missing"),
+        (Fork::Overflow, patch(Slot(0), 30, &[99, 0, 0, 0, 1, 0]), "column: Some(2)"),
+    ] {
+        let (engine, _volume, heap) = table();
+        let txn = begin(&engine);
+        for length in [20, 9000] {
+            heap.insert(&txn, &mut row(1, 1, &"x".repeat(length)), InsertOptions::default()).unwrap();
+        }
+        txn.commit().unwrap();
+        heap.vacuum(&engine.txns().connect(9), &[], VacuumOptions::default()).unwrap();
+        let txn = begin(&engine);
+        let check = HeapCheck { snapshot: &txn.statement_snapshot().unwrap(), columns: 3, long_values: true };
+        assert!(heap.verify(0..1, &check).unwrap().is_empty());
+        plant(&engine, fork, 0, &op);
+        let found = heap.verify(0..1, &check).unwrap();
+        assert!(found.len() == 1 && format!("{found:?}").contains(words), "{words}: {found:?}");
+    }
+}
+
+#[test]
+fn in_a_btree() {
+    const LEAF: Option<u32> = Some(2);
+    const ROOT: Option<u32> = None;
+    for (block, op, parents, descents, words) in [
+        (LEAF, patch(Slot(5), 2, b"!"), false, false, "out of order"),
+        (LEAF, patch(Slot(1), 2, b"!"), false, false, "outside the node's bounds"),
+        (LEAF, patch(Slot(0), 0, b"!"), false, false, "outside the node's bounds"),
+        (LEAF, patch(Special, 0, &[1]), false, false, "not above its left sibling's"),
+        (LEAF, patch(Special, 0, &[0]), false, false, "only one of"),
+        (LEAF, patch(Special, 4, &[1]), false, false, "its level"),
+        (LEAF, patch(Special, 0, &[6]), true, false, "other children"),
+        (ROOT, Op::DeleteItem { slot: 3, shift: true }, true, false, "other children"),
+        (ROOT, patch(Slot(2), 0, &[6]), false, true, "search from the root"),
+    ] {
+        let (engine, _volume) = Engine::in_memory().unwrap();
+        let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+        let mut builder = BulkBuilder::new(tree.clone(), None).unwrap();
+        (0..3000).for_each(|n| builder.add(format!("{n:08}").as_bytes(), Tid::new(n, 1), &[]).unwrap());
+        builder.finish().unwrap();
+        let verify = || tree.verify(TreeCheck { parents, descents }, &mut |_, _| ());
+        verify().unwrap();
+        plant(&engine, Fork::Main, block.unwrap_or(tree.census().unwrap().root.0), &op);
+        let error = verify().expect_err(words);
+        assert!(error.message().contains(words), "{words}: {}", error.message());
+    }
+}

@@ -1,0 +1,238 @@
+//! Members of extensions, and what is different while an extension's script runs.
+
+use super::describe::{named_class, object_row};
+use super::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
+use crate::index_oids as index;
+use crate::rows::{PgClass, PgExtension, PgInitPrivs, PgNamespace, PgProc, PgType};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+
+/// Objects of other catalogs are parts of these, or belong to no database.
+const MEMBER_CLASSES: &[Oid] = &[
+    class::ACCESS_METHOD,
+    class::CAST,
+    class::COLLATION,
+    class::CONVERSION,
+    class::EVENT_TRIGGER,
+    class::FOREIGN_DATA_WRAPPER,
+    class::FOREIGN_SERVER,
+    class::LANGUAGE,
+    class::NAMESPACE,
+    class::OPCLASS,
+    class::OPERATOR,
+    class::OPFAMILY,
+    class::PROC,
+    class::RELATION,
+    class::TRANSFORM,
+    class::TS_CONFIG,
+    class::TS_DICT,
+    class::TS_PARSER,
+    class::TS_TEMPLATE,
+    class::TYPE,
+];
+
+/// A running statement of an extension's script (PostgreSQL's `creating_extension`).
+#[derive(Clone, Debug)]
+pub struct ExtensionScript {
+    extension: Oid,
+    /// Some may have been dropped or rolled back since.
+    created: Vec<ObjectAddress>,
+}
+
+impl ExtensionScript {
+    /// One that has created nothing yet.
+    pub fn of(extension: Oid) -> Self {
+        ExtensionScript { extension, created: Vec::new() }
+    }
+
+    pub(crate) fn note_inserted(&mut self, class: Oid, row: &[Datum]) {
+        if let (true, Some(Datum::Oid(oid))) = (MEMBER_CLASSES.contains(&class), row.first()) {
+            self.created.push(ObjectAddress::new(class, *oid));
+        }
+    }
+}
+
+impl Ddl<'_> {
+    /// The extension whose script is running.
+    pub fn creating_extension(&self) -> Option<Oid> {
+        self.store.extension_script()?.lock().as_ref().map(|script| script.extension)
+    }
+
+    /// Makes members of what the script's statement has created so far.
+    ///
+    /// # Errors
+    /// `42501` for a relation in `pg_catalog`; those of writing pages.
+    pub fn record_new_members(&self) -> PgResult<()> {
+        let Some(script) = self.store.extension_script().and_then(|script| script.lock().clone()) else {
+            return Ok(());
+        };
+        let extension = ObjectAddress::new(class::EXTENSION, script.extension);
+        for object in script.created {
+            if object_row(self.store, object)?.is_some() && self.becomes_member(object)? {
+                self.record_dependency(object, extension, DependencyKind::Extension)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn becomes_member(&self, object: ObjectAddress) -> PgResult<bool> {
+        let dependencies = self.dependencies_of(object)?;
+        let has = |kind: DependencyKind| dependencies.iter().any(|row| row.deptype == kind.letter());
+        let is_part = match object.class {
+            class::RELATION => {
+                let row = self.view().row_by_oid::<PgClass>(object.object)?;
+                if row.relnamespace == PG_CATALOG {
+                    let message = format!("permission denied to create \"pg_catalog.{}\"", row.relname);
+                    return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+                }
+                matches!(row.relkind, 'i' | 'I' | 't' | 'c')
+            }
+            class::TYPE => {
+                has(DependencyKind::Internal) && self.view().type_must(object.object)?.typtype != 'm'
+            }
+            _ => false,
+        };
+        // The end of the session would drop the extension along with a temporary member.
+        let schema =
+            if object.class == class::NAMESPACE { Some(object.object) } else { self.schema_of(object)? };
+        let schema = schema.map(|oid| self.view().row_by_oid::<PgNamespace>(oid)).transpose()?;
+        let is_temporary =
+            schema.is_some_and(|row| row.nspname.starts_with("pg_") && row.nspname.contains("_temp_"));
+        Ok(!is_part && !is_temporary && !has(DependencyKind::Extension))
+    }
+
+    /// The schema of an object that can be a member, if its kind lies in schemas.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn schema_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
+        Ok(match object.class {
+            class::RELATION => Some(self.view().row_by_oid::<PgClass>(object.object)?.relnamespace),
+            class::TYPE => Some(self.view().row_by_oid::<PgType>(object.object)?.typnamespace),
+            class::PROC => Some(self.view().row_by_oid::<PgProc>(object.object)?.pronamespace),
+            other => {
+                match named_class(other).and_then(|named| named.schema).zip(object_row(self.store, object)?) {
+                    Some((column, (_, row))) => Some(row[object.catalog()?.column(column)].as_oid()?),
+                    None => None,
+                }
+            }
+        })
+    }
+
+    /// The extension that an object is a member of.
+    ///
+    /// # Errors
+    /// As for [`Ddl::record_new_members`].
+    pub fn extension_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
+        self.record_new_members()?;
+        let rows = self.dependencies_of(object)?;
+        Ok(rows.iter().find(|row| row.deptype == DependencyKind::Extension.letter()).map(|row| row.refobjid))
+    }
+
+    /// OR REPLACE has found an object. A script must not build on one that somebody else has put there, and still owns.
+    ///
+    /// # Errors
+    /// `55000` in the script of an extension that the object is no member of.
+    pub fn check_may_replace(&self, object: ObjectAddress) -> PgResult<()> {
+        self.check_member(object, "An extension is not allowed to replace an object that it does not own.")
+    }
+
+    /// The same for IF NOT EXISTS.
+    ///
+    /// # Errors
+    /// As for [`Ddl::check_may_replace`].
+    pub fn check_may_skip(&self, object: ObjectAddress) -> PgResult<()> {
+        let detail = "An extension may only use CREATE ... IF NOT EXISTS to skip object creation if the conflicting \
+                      object is one that it already owns.";
+        self.check_member(object, detail)
+    }
+
+    fn check_member(&self, object: ObjectAddress, detail: &str) -> PgResult<()> {
+        let Some(extension) = self.creating_extension() else { return Ok(()) };
+        if !MEMBER_CLASSES.contains(&object.class) || self.extension_of(object)? == Some(extension) {
+            return Ok(());
+        }
+        let name = self.view().row_by_oid::<PgExtension>(extension)?.extname;
+        let message = format!("{} is not a member of extension \"{name}\"", self.describe(object)?);
+        Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail))
+    }
+
+    /// ALTER EXTENSION ADD. The object's privileges count as the extension's own from now on.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn add_to_extension(&self, extension: Oid, member: ObjectAddress) -> PgResult<()> {
+        self.record_dependency(
+            member,
+            ObjectAddress::new(class::EXTENSION, extension),
+            DependencyKind::Extension,
+        )?;
+        let columns = match member.class {
+            class::RELATION => self.view().row_by_oid::<PgClass>(member.object)?.relnatts,
+            _ => 0,
+        };
+        (0..=i32::from(columns))
+            .try_for_each(|sub| self.record_initial_privileges(ObjectAddress { sub, ..member }))
+    }
+
+    /// ALTER EXTENSION DROP.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn remove_from_extension(&self, extension: Oid, member: ObjectAddress) -> PgResult<()> {
+        if let Some(script) = self.store.extension_script() {
+            script.lock().iter_mut().for_each(|script| script.created.retain(|object| *object != member));
+        }
+        if member.class == class::RELATION {
+            self.set_dump_condition(extension, member.object, None)?;
+        }
+        self.remove_all::<PgInitPrivs>(
+            index::INIT_PRIVS_OBJECT,
+            &[Datum::Oid(member.object), Datum::Oid(member.class)],
+        )?;
+        self.forget_dependency(member, ObjectAddress::new(class::EXTENSION, extension))
+    }
+
+    /// Says which rows of a configuration table `pg_dump` writes; without a condition it is no such table.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn set_dump_condition(&self, extension: Oid, table: Oid, condition: Option<&str>) -> PgResult<()> {
+        self.change::<PgExtension>(index::EXTENSION_OID, extension, |row| {
+            let (tables, conditions) = (row.extconfig.take(), row.extcondition.take());
+            let mut all: Vec<_> =
+                tables.into_iter().flatten().zip(conditions.into_iter().flatten()).collect();
+            let at = all
+                .iter()
+                .position(|(other, _)| *other == table)
+                .map_or(all.len()..all.len(), |at| at..at + 1);
+            all.splice(at, condition.map(|text| (table, text.into())));
+            (row.extconfig, row.extcondition) = (!all.is_empty()).then(|| all.into_iter().unzip()).unzip();
+        })
+    }
+
+    /// GRANT or REVOKE has changed an object or a column. `pg_dump` leaves out what a script has done so.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn note_granted(&self, object: ObjectAddress) -> PgResult<()> {
+        match self.creating_extension() {
+            Some(_) if MEMBER_CLASSES.contains(&object.class) => self.record_initial_privileges(object),
+            _ => Ok(()),
+        }
+    }
+
+    fn record_initial_privileges(&self, object: ObjectAddress) -> PgResult<()> {
+        let ObjectAddress { class: classoid, object: objoid, sub: objsubid } = object;
+        let acl = match objsubid {
+            0 => self.view().object_acl(object)?,
+            _ => self.view().relation_by_oid(objoid)?.and_then(|table| {
+                table.attributes.iter().find(|column| i32::from(column.attnum) == objsubid)?.attacl.clone()
+            }),
+        };
+        let key = [Datum::Oid(objoid), Datum::Oid(classoid), Datum::Int4(objsubid)];
+        self.remove_all::<PgInitPrivs>(index::INIT_PRIVS_OBJECT, &key)?;
+        let Some(initprivs) = acl else { return Ok(()) };
+        self.insert(&PgInitPrivs { objoid, classoid, objsubid, privtype: 'e', initprivs }).map(drop)
+    }
+}

@@ -1,0 +1,118 @@
+//! Control files (PostgreSQL's documentation, "Extension Files").
+
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Encoding;
+use redoubt_statement::settings::file::{Assignment, lines};
+use redoubt_statement::settings::split_identifiers;
+
+/// The parameters of an extension, or of one of its versions.
+#[derive(Clone)]
+pub struct Control {
+    /// The version that is installed unless another is asked for.
+    pub default_version: Option<String>,
+    /// Its comment when it is installed.
+    pub comment: Option<String>,
+    /// The only schema that it can be in.
+    pub schema: Option<String>,
+    /// The extensions that must be installed before.
+    pub requires: Vec<String>,
+    /// Whether SET SCHEMA works.
+    pub relocatable: bool,
+    /// Whether its scripts need a superuser.
+    pub superuser: bool,
+    /// Whether they run as one for whoever has CREATE on the database.
+    pub trusted: bool,
+    pub(super) directory: Option<String>,
+    pub(super) module_pathname: Option<String>,
+    pub(super) encoding: Option<Encoding>,
+}
+
+/// A version's control file overrides the extension's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ControlFile {
+    Primary,
+    Secondary,
+}
+
+impl Control {
+    pub(super) const DEFAULT: Control = Control {
+        default_version: None,
+        comment: None,
+        schema: None,
+        requires: Vec::new(),
+        relocatable: false,
+        superuser: true,
+        trusted: false,
+        directory: None,
+        module_pathname: None,
+        encoding: None,
+    };
+
+    /// With what a file says.
+    pub(super) fn read(mut self, text: &str, file: &str, kind: ControlFile) -> PgResult<Control> {
+        let syntax = |message| PgError::new(code::SYNTAX_ERROR, message);
+        for (number, line) in lines(text) {
+            let Assignment { name, value } =
+                line.map_err(|what| syntax(format!("{what} in file \"{file}\" line {number}")))?;
+            let invalid =
+                |what| PgError::new(code::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" {what}"));
+            let boolean =
+                || redoubt_functions::parse_bool(&value).ok_or_else(|| invalid("requires a Boolean value"));
+            match &*name {
+                "directory" | "default_version" if kind == ControlFile::Secondary => {
+                    return Err(syntax(format!(
+                        "parameter \"{name}\" cannot be set in a secondary extension control file"
+                    )));
+                }
+                "directory" => self.directory = Some(value),
+                "default_version" => self.default_version = Some(value),
+                "module_pathname" => self.module_pathname = Some(value),
+                "comment" => self.comment = Some(value),
+                "schema" => self.schema = Some(value),
+                "relocatable" => self.relocatable = boolean()?,
+                "superuser" => self.superuser = boolean()?,
+                "trusted" => self.trusted = boolean()?,
+                "requires" => {
+                    self.requires = split_identifiers(&value)
+                        .ok_or_else(|| invalid("must be a list of extension names"))?
+                }
+                "encoding" => {
+                    let unknown = || {
+                        PgError::new(
+                            code::UNDEFINED_OBJECT,
+                            format!("\"{value}\" is not a valid encoding name"),
+                        )
+                    };
+                    self.encoding = Some(Encoding::named(&value).ok_or_else(unknown)?);
+                }
+                _ => return Err(syntax(format!("unrecognized parameter \"{name}\" in file \"{file}\""))),
+            }
+        }
+        if self.relocatable && self.schema.is_some() {
+            return Err(syntax(
+                "parameter \"schema\" cannot be specified when \"relocatable\" is true".into(),
+            ));
+        }
+        Ok(self)
+    }
+}
+
+pub(super) fn check_name(name: &str) -> PgResult<()> {
+    check_file_name_part(name, "extension", "Extension")
+}
+
+pub(super) fn check_version(version: &str) -> PgResult<()> {
+    check_file_name_part(version, "extension version", "Version")
+}
+
+fn check_file_name_part(part: &str, what: &str, kind: &str) -> PgResult<()> {
+    let fault = match part {
+        "" => "be empty",
+        _ if part.contains("--") => "contain \"--\"",
+        _ if part.starts_with('-') || part.ends_with('-') => "begin or end with \"-\"",
+        _ if part.contains('/') => "contain directory separator characters",
+        _ => return Ok(()),
+    };
+    Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid {what} name: \"{part}\""))
+        .detail(format!("{kind} names must not {fault}.")))
+}

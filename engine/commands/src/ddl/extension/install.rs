@@ -1,0 +1,182 @@
+//! Installing and updating an extension, after those that it requires.
+
+use super::control::{Control, check_version};
+use super::package::{Package, Source};
+use super::script::{RunUtility, Script};
+use super::{address, install_declared, installed, lasting_schema, owned};
+use crate::ddl::role::BOOTSTRAP_SUPERUSER;
+use crate::ddl::schema::check_may_create_in_database;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectTies, class};
+use redoubt_catalog::index_oids::EXTENSION_OID;
+use redoubt_catalog::rows::PgExtension;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_extensions::Placement;
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// One CREATE EXTENSION or ALTER EXTENSION UPDATE.
+#[derive(Clone, Copy)]
+pub(super) struct Installation<'a> {
+    pub tx: Transaction<'a>,
+    pub run_utility: RunUtility<'a>,
+    /// The schema that the statement names.
+    pub schema: Option<&'a str>,
+    pub cascade: bool,
+    /// The extensions that are being created, each requiring the next. None in an update.
+    pub creating: &'a [&'a str],
+}
+
+impl Installation<'_> {
+    pub(super) fn create(self, name: &str, version: Option<&str>) -> PgResult<()> {
+        let creating = [self.creating, &[name]].concat();
+        Installation { creating: &creating, ..self }.install(&Package::find(self.tx, name)?, version)
+    }
+
+    fn install(self, package: &Package, version: Option<&str>) -> PgResult<()> {
+        let version = wanted_version(package, version)?;
+        let path = package.versions.install_path(version).ok_or_else(|| package.no_path(None, version))?;
+        let control = package.control_of(path[0])?;
+        let (schema, owner) = (self.target_schema(package, &control)?, self.tx.facts.user_oid());
+        let required = self.required(&control)?;
+        let objects_owner = self.script_user(package, &control, "create")?;
+        let scope = StatementScope::current(self.tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        if let Source::Declared(extension) = package.source {
+            install_declared(&scope, extension, Placement { schema, owner, objects_owner })?;
+            return record_required(ddl, &owned(&scope, &package.name)?, &required);
+        }
+        let row = PgExtension {
+            oid: ddl.allocate_oid()?,
+            extname: package.name.as_str().into(),
+            extowner: owner,
+            extnamespace: schema,
+            extrelocatable: control.relocatable,
+            extversion: path[0].into(),
+            extconfig: None,
+            extcondition: None,
+        };
+        ddl.create_object(&row, row.oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
+        ddl.set_comment(address(&row), control.comment.as_deref())?;
+        drop(scope);
+        self.step(package, row.oid, None, path[0])?;
+        path.windows(2).try_for_each(|step| self.step(package, row.oid, Some(step[0]), step[1]))
+    }
+
+    pub(super) fn update(self, extension: &PgExtension, version: Option<&str>) -> PgResult<()> {
+        let (package, from) = (&Package::find(self.tx, &extension.extname)?, &*extension.extversion);
+        let to = wanted_version(package, version)?;
+        if to == from {
+            let scope = StatementScope::current(self.tx)?;
+            if let Source::Declared(built) = package.source
+                && built.add_missing_members(Ddl::new(scope.store(), &scope.path), extension)?
+            {
+                return Ok(());
+            }
+            let message = format!("version \"{to}\" of extension \"{}\" is already installed", package.name);
+            self.tx.note(code::SUCCESSFUL_COMPLETION, message);
+            return Ok(());
+        }
+        let path =
+            package.versions.paths_from(from).remove(to).ok_or_else(|| package.no_path(Some(from), to))?;
+        path.windows(2).try_for_each(|step| self.step(package, extension.oid, Some(step[0]), step[1]))
+    }
+
+    /// Runs one script, under the parameters of the version that it leads to.
+    fn step(self, package: &Package, oid: Oid, from: Option<&str>, to: &str) -> PgResult<()> {
+        let (tx, control) = (self.tx, package.control_of(to)?);
+        let required = self.required(&control)?;
+        let user = self.script_user(package, &control, if from.is_some() { "update" } else { "create" })?;
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change::<PgExtension>(EXTENSION_OID, oid, |row| {
+            (row.extversion, row.extrelocatable) = (to.into(), control.relocatable);
+        })?;
+        let extension = ddl.view().row_by_oid::<PgExtension>(oid)?;
+        record_required(ddl, &extension, &required)?;
+        let file = package.script_name(from, to);
+        let text = package.script(&file, &control)?;
+        let script = Script::new(&scope, (file, text), &extension, &required)?;
+        if user == tx.facts.user_oid() {
+            // Or the search path would pass over the schema, and the objects would be temporary.
+            scope.check_schema_usage(extension.extnamespace)?;
+        }
+        drop(scope);
+        let run = || script.run(tx, self.run_utility);
+        if user == tx.facts.user_oid() { run() } else { tx.as_owner(user, run) }
+    }
+
+    fn target_schema(self, package: &Package, control: &Control) -> PgResult<Oid> {
+        let scope = StatementScope::current(self.tx)?;
+        let named = self.schema.map(|name| scope.schema_named(name)).transpose()?;
+        let Some(fixed) = &control.schema else {
+            return lasting_schema(&scope, if named.is_some() { named } else { scope.creation_namespace()? });
+        };
+        if self.schema.is_some_and(|name| name != fixed) && !self.cascade {
+            let message = format!("extension \"{}\" must be installed in schema \"{fixed}\"", package.name);
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        if let Some(found) = scope.catalog().namespace_by_name(fixed)? {
+            return lasting_schema(&scope, Some(found.oid));
+        }
+        check_may_create_in_database(&scope)?;
+        Ddl::new(scope.store(), &scope.path).create_schema(fixed, self.tx.facts.user_oid(), false)
+    }
+
+    fn required(self, control: &Control) -> PgResult<Vec<PgExtension>> {
+        control.requires.iter().map(|name| self.require(name)).collect()
+    }
+
+    fn require(self, name: &str) -> PgResult<PgExtension> {
+        if let Some(found) = installed(&StatementScope::current(self.tx)?, name)? {
+            return Ok(found);
+        }
+        let missing =
+            PgError::new(code::UNDEFINED_OBJECT, format!("required extension \"{name}\" is not installed"));
+        let Some(dependent) = self.creating.last() else { return Err(missing) };
+        if !self.cascade {
+            return Err(missing.hint("Use CREATE EXTENSION ... CASCADE to install required extensions too."));
+        }
+        if self.creating.contains(&name) {
+            let message =
+                format!("cyclic dependency detected between extensions \"{name}\" and \"{dependent}\"");
+            return Err(PgError::new(code::INVALID_RECURSION, message));
+        }
+        self.tx.note(code::SUCCESSFUL_COMPLETION, format!("installing required extension \"{name}\""));
+        self.create(name, None)?;
+        installed(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
+    }
+
+    /// Who runs the script and so owns its objects, if the current role may have it run.
+    fn script_user(self, package: &Package, control: &Control, verb: &str) -> PgResult<Oid> {
+        let scope = StatementScope::current(self.tx)?;
+        if !control.superuser || self.tx.facts.superuser() {
+            return Ok(self.tx.facts.user_oid());
+        }
+        let needed = match check_may_create_in_database(&scope) {
+            _ if !control.trusted => "be superuser",
+            Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => {
+                "have CREATE privilege on current database"
+            }
+            other => return other.map(|()| BOOTSTRAP_SUPERUSER),
+        };
+        let message = format!("permission denied to {verb} extension \"{}\"", package.name);
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
+            .hint(format!("Must {needed} to {verb} this extension.")))
+    }
+}
+
+fn wanted_version<'a>(package: &'a Package, asked: Option<&'a str>) -> PgResult<&'a str> {
+    let unknown = || PgError::new(code::INVALID_PARAMETER_VALUE, "version to install must be specified");
+    let version = asked.or(package.control.default_version.as_deref()).ok_or_else(unknown)?;
+    check_version(version).map(|()| version)
+}
+
+fn record_required(ddl: Ddl<'_>, extension: &PgExtension, required: &[PgExtension]) -> PgResult<()> {
+    ddl.forget_dependencies(address(extension), Some(DependencyKind::Normal), Some(class::EXTENSION))?;
+    ddl.record_dependencies(
+        address(extension),
+        &Vec::from_iter(required.iter().map(address)),
+        DependencyKind::Normal,
+    )
+}

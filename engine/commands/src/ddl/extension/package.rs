@@ -1,0 +1,217 @@
+//! Finding extensions: among the built-in ones, then along `redoubt.extension_path`.
+
+use super::control::{Control, ControlFile, check_name};
+use super::versions::Versions;
+use crate::ddl::library::has_functions;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_extensions::{EXTENSIONS, Extension, SCRIPTED};
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// An extension that may be installed.
+pub struct Package {
+    /// Its name.
+    pub name: String,
+    /// What its primary control file says.
+    pub control: Control,
+    /// Its versions.
+    pub versions: Versions,
+    pub(super) source: Source,
+}
+
+pub(super) enum Source {
+    /// Built in, as declarations.
+    Declared(&'static Extension),
+    /// Built in, as a script.
+    Script(&'static str),
+    /// Where its scripts are.
+    Directory(PathBuf),
+}
+
+impl Package {
+    /// The extension of a name.
+    ///
+    /// # Errors
+    /// `0A000` if there is none; those of reading its control file.
+    pub fn find(tx: Transaction<'_>, name: &str) -> PgResult<Package> {
+        check_name(name)?;
+        if let Some((control, source)) = built_in(name)? {
+            let mut versions = Versions::default();
+            control.default_version.iter().for_each(|version| versions.add(version));
+            return Ok(Package { name: name.into(), control, versions, source });
+        }
+        for home in directories(tx) {
+            let file = home.join(format!("{name}.control"));
+            let Some(control) = read_control(Control::DEFAULT, &file, ControlFile::Primary)? else {
+                continue;
+            };
+            let directory =
+                control.directory.as_ref().map_or(home.clone(), |other| home.join("..").join(other));
+            let (mut versions, prefix) = (Versions::default(), format!("{name}--"));
+            stems(&directory, ".sql")?
+                .iter()
+                .filter_map(|stem| stem.strip_prefix(&prefix))
+                .for_each(|script| versions.add(script));
+            return Ok(Package {
+                name: name.into(),
+                control,
+                versions,
+                source: Source::Directory(directory),
+            });
+        }
+        Err(not_available(name).detail(format!(
+            "It is not built in, and no directory of redoubt.extension_path has \"{name}.control\"."
+        )))
+    }
+
+    /// All but those that need a shared library. One whose files are faulty is left out with a warning.
+    pub fn available(tx: Transaction<'_>) -> Vec<Package> {
+        let warn = |error: PgError| tx.warn(error.code(), error.message().into());
+        let built = EXTENSIONS.iter().map(|one| one.name).chain(SCRIPTED.iter().map(|one| one.name));
+        let mut names: BTreeSet<String> = built.map(String::from).collect();
+        for directory in directories(tx) {
+            names.extend(stems(&directory, ".control").map_err(warn).unwrap_or_default());
+        }
+        let usable = |name: &String| match Package::find(tx, name).and_then(Package::with_readable_scripts) {
+            Err(error) if error.code() == code::FEATURE_NOT_SUPPORTED => None,
+            other => other.map_err(warn).ok(),
+        };
+        names.iter().filter(|name| !name.contains("--")).filter_map(usable).collect()
+    }
+
+    fn with_readable_scripts(self) -> PgResult<Package> {
+        let path =
+            self.control.default_version.as_ref().and_then(|version| self.versions.install_path(version));
+        let mut from = None;
+        for to in path.unwrap_or_default() {
+            self.script(&self.script_name(from.replace(to), to), &self.control_of(to)?)?;
+        }
+        Ok(self)
+    }
+
+    /// The parameters of one version.
+    ///
+    /// # Errors
+    /// Those of reading its secondary control file.
+    pub fn control_of(&self, version: &str) -> PgResult<Control> {
+        let Source::Directory(directory) = &self.source else { return Ok(self.control.clone()) };
+        let file = directory.join(format!("{}--{version}.control", self.name));
+        Ok(read_control(self.control.clone(), &file, ControlFile::Secondary)?
+            .unwrap_or_else(|| self.control.clone()))
+    }
+
+    pub(super) fn script_name(&self, from: Option<&str>, to: &str) -> String {
+        format!("{}--{}{to}.sql", self.name, from.map_or(String::new(), |from| format!("{from}--")))
+    }
+
+    /// A script's text, without the lines that are meant for psql.
+    pub(super) fn script(&self, name: &str, control: &Control) -> PgResult<String> {
+        let file = match &self.source {
+            Source::Declared(_) => return Ok(String::new()),
+            Source::Script(text) => return Ok((*text).into()),
+            Source::Directory(directory) => directory.join(name),
+        };
+        let bytes = std::fs::read(&file).map_err(|error| unreadable(&file, &error))?;
+        let text =
+            control.encoding.unwrap_or(redoubt_functions::Encoding::UTF8).supported()?.decode(&bytes)?;
+        let lines =
+            text.split_inclusive('\n').map(|line| if line.starts_with("\\echo") { "\n" } else { line });
+        let mut text: String = lines.collect();
+        if let Some(module) = &control.module_pathname {
+            text = text.replace("MODULE_PATHNAME", module);
+        }
+        if let Some(library) = libraries(&text).find(|library| !has_functions(library)) {
+            let detail = format!("It needs the shared library \"{library}\", and none can be loaded.");
+            return Err(not_available(&self.name).detail(detail));
+        }
+        Ok(text)
+    }
+
+    /// The error for a version that no scripts lead to.
+    pub(super) fn no_path(&self, from: Option<&str>, to: &str) -> PgError {
+        let name = &self.name;
+        let message = match (&self.source, from) {
+            (Source::Directory(_), Some(from)) => {
+                format!("extension \"{name}\" has no update path from version \"{from}\" to version \"{to}\"")
+            }
+            (Source::Directory(_), None) => {
+                format!(
+                    "extension \"{name}\" has no installation script nor update path for version \"{to}\""
+                )
+            }
+            _ => {
+                let built = self.control.default_version.as_deref().unwrap_or_default();
+                return PgError::unsupported(format!("version \"{to}\" of extension \"{name}\""))
+                    .hint(format!("Version \"{built}\" is available."));
+            }
+        };
+        PgError::new(code::INVALID_PARAMETER_VALUE, message)
+    }
+}
+
+fn built_in(name: &str) -> PgResult<Option<(Control, Source)>> {
+    if let Some(found) = SCRIPTED.iter().find(|one| one.name == name) {
+        let control = Control::DEFAULT.read(found.control, name, ControlFile::Primary)?;
+        return Ok(Some((control, Source::Script(found.script))));
+    }
+    Ok(Extension::named(name).map(|found| {
+        let control = Control {
+            default_version: Some(found.version.into()),
+            comment: Some(found.comment.into()),
+            relocatable: true,
+            requires: found.requires().iter().map(ToString::to_string).collect(),
+            trusted: found.trusted,
+            ..Control::DEFAULT
+        };
+        (control, Source::Declared(found))
+    }))
+}
+
+/// The libraries that a script names as `AS '$libdir/NAME'`.
+fn libraries(script: &str) -> impl Iterator<Item = &str> {
+    script.match_indices("'$libdir/").filter_map(|(at, _)| {
+        let line = script[..at].trim_end().lines().next_back()?;
+        let is_body = !line.contains("--") && line.split_whitespace().next_back()?.eq_ignore_ascii_case("as");
+        script[at + 1..].split('\'').next().filter(|_| is_body)
+    })
+}
+
+fn directories(tx: Transaction<'_>) -> Vec<PathBuf> {
+    let (path, home) =
+        (tx.settings.text(Parameter::ExtensionPath), tx.settings.text(Parameter::DataDirectory));
+    path.split(':').filter(|part| !part.is_empty()).map(|part| Path::new(&*home).join(part)).collect()
+}
+
+/// The names in a directory that have an ending, without it.
+fn stems(directory: &Path, ending: &str) -> PgResult<Vec<String>> {
+    let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = if_found(directory, entries)?.unwrap_or_default();
+    Ok(entries
+        .iter()
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(ending)?.into()))
+        .collect())
+}
+
+fn read_control(base: Control, file: &Path, kind: ControlFile) -> PgResult<Option<Control>> {
+    let bytes = if_found(file, std::fs::read(file))?;
+    bytes.map(|bytes| base.read(&String::from_utf8_lossy(&bytes), &file.to_string_lossy(), kind)).transpose()
+}
+
+fn if_found<T>(path: &Path, result: io::Result<T>) -> PgResult<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some).map_err(|error| unreadable(path, &error)),
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> PgError {
+    PgError::new(code::IO_ERROR, format!("could not read \"{}\": {error}", path.display()))
+}
+
+fn not_available(name: &str) -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
+        .hint("The view pg_available_extensions lists those that are.")
+}

@@ -1,0 +1,126 @@
+//! Running an installation or update script.
+
+use redoubt_analyze::{Params, without_position};
+use redoubt_catalog::ddl::{Ddl, ExtensionScript, PG_CATALOG};
+use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::rows::{PgExtension, PgNamespace};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_statement::captured::Captured;
+use redoubt_statement::run::fetch;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+
+/// Runs a utility statement that was parsed from a text.
+pub type RunUtility<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
+
+/// No quoting of a name with these is right both inside and outside of string literals.
+const UNQUOTABLE: &str = "\"$'\\";
+
+/// A script with its placeholders filled in.
+pub(super) struct Script {
+    file: String,
+    text: String,
+    extension: Oid,
+    search_path: String,
+}
+
+impl Script {
+    pub(super) fn new(
+        scope: &StatementScope<'_>,
+        (file, mut text): (String, String),
+        extension: &PgExtension,
+        required: &[PgExtension],
+    ) -> PgResult<Script> {
+        let schema_of = |row: &PgExtension| scope.catalog().row_by_oid::<PgNamespace>(row.extnamespace);
+        let schema = schema_of(extension)?.nspname;
+        text = substitute(&text, "@extowner@", &scope.facts().current_user(), "owner")?;
+        if !extension.extrelocatable {
+            text = substitute(&text, "@extschema@", &schema, &format!("\"{}\" schema", extension.extname))?;
+        }
+        let mut path = vec![quote_identifier(&schema)];
+        // Unnamed, `pg_catalog` stays first.
+        for other in required.iter().filter(|other| other.extnamespace != PG_CATALOG) {
+            path.push(quote_identifier(&schema_of(other)?.nspname));
+        }
+        Ok(Script { file, text, extension: extension.oid, search_path: path.join(", ") + ", pg_temp" })
+    }
+
+    pub(super) fn run(&self, tx: Transaction<'_>, run_utility: RunUtility<'_>) -> PgResult<()> {
+        let quietest =
+            if &*tx.settings.text(Parameter::ClientMinMessages) == "error" { "error" } else { "warning" };
+        let settings = [
+            ("search_path", &*self.search_path),
+            ("client_min_messages", quietest),
+            ("check_function_bodies", "off"),
+            ("standard_conforming_strings", "on"),
+        ];
+        let statements = redoubt_sql::parse(&self.text).map_err(|error| self.located(error, 0))?;
+        let run_one = |statement: &Statement| {
+            *tx.catalog.extension_script().lock() = Some(ExtensionScript::of(self.extension));
+            let result = self.run_statement(tx, statement, run_utility);
+            *tx.catalog.extension_script().lock() = None;
+            result.map_err(|error| self.located(error, statement.text_range.start))
+        };
+        tx.settings.during(&settings, || {
+            redoubt_routines::routine::on_stack(tx, || statements.iter().try_for_each(run_one))
+        })
+    }
+
+    fn run_statement(
+        &self,
+        tx: Transaction<'_>,
+        statement: &Statement,
+        run_utility: RunUtility<'_>,
+    ) -> PgResult<()> {
+        tx.facts.backend.check_for_interrupts()?;
+        if let StatementKind::Utility(utility) = &statement.kind {
+            let refuse = |what| {
+                Err(PgError::new(
+                    code::FEATURE_NOT_SUPPORTED,
+                    format!("{what} not allowed within an extension script"),
+                ))
+            };
+            match &**utility {
+                UtilityStatement::Transaction(_) => refuse("transaction control statements are"),
+                UtilityStatement::Copy(copy) if copy.filename.is_none() => {
+                    refuse("COPY to or from the client is")
+                }
+                other => run_utility(other, &self.text),
+            }?;
+        } else if let Some(dml) = statement.kind.as_dml() {
+            let mut execution = Execution::new(tx.plan(&dml, &Params::fixed(Vec::new()))?.plan, &[]);
+            fetch(
+                tx,
+                &StatementScope::current(tx)?,
+                &mut execution,
+                None,
+                u64::MAX,
+                &mut Captured::default(),
+            )?;
+        }
+        tx.txn().advance_command()?;
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).record_new_members()
+    }
+
+    /// The client has not sent the text, so a line number takes the position's place.
+    fn located(&self, error: PgError, statement_at: usize) -> PgError {
+        let before = self.text.bytes().take(error.fields().position.unwrap_or(statement_at));
+        let line = 1 + before.filter(|byte| *byte == b'\n').count();
+        let error = if error.fields().position.is_some() { without_position(error) } else { error };
+        error.context(format!("extension script file \"{}\", near line {line}", self.file))
+    }
+}
+
+fn substitute(text: &str, placeholder: &str, name: &str, what: &str) -> PgResult<String> {
+    if text.contains(placeholder) && name.contains(|letter: char| UNQUOTABLE.contains(letter)) {
+        let message =
+            format!("invalid character in extension {what}: must not contain any of \"{UNQUOTABLE}\"");
+        return Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, message));
+    }
+    Ok(text.replace(placeholder, &quote_identifier(name)))
+}

@@ -1,0 +1,108 @@
+//! The functions of `amcheck`, `pgstattuple` and `pg_prewarm`, which read a relation page by page.
+
+pub mod amcheck;
+pub mod pgstattuple;
+pub mod prewarm;
+
+use crate::table_locks::kinds;
+use redoubt_access::Heap;
+use redoubt_catalog::{Index, Relation};
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_exec::Relations;
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A locked relation.
+struct Target<'a> {
+    scope: StatementScope<'a>,
+    relation: Arc<Relation>,
+    /// The table of an index or of a TOAST table; else the relation itself.
+    table: Arc<Relation>,
+}
+
+/// The locks end with the call, so that one query can go through all relations.
+fn with_target<T>(
+    tx: Transaction<'_>,
+    oid: Oid,
+    work: impl FnOnce(&Target<'_>) -> PgResult<T>,
+) -> PgResult<T> {
+    let table = Target::open(tx, oid)?.table;
+    let database = if table.class.relisshared { 0 } else { tx.facts.database };
+    let (mode, mut acquired) = (LockMode::AccessShare, Vec::new());
+    for tag in [table.oid, oid].map(|relation| LockTag::Relation { database, relation }) {
+        if tx.txn().lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired {
+            acquired.push(tag);
+        }
+    }
+    let result = redoubt_buffer::blocking(|| work(&Target::open(tx, oid)?))?;
+    acquired
+        .into_iter()
+        .for_each(|tag| tx.facts.shared.engine.locks().release_early(&tx.facts.backend, tag, mode));
+    Ok(result)
+}
+
+impl<'a> Target<'a> {
+    fn open(tx: Transaction<'a>, oid: Oid) -> PgResult<Self> {
+        let scope = StatementScope::latest(tx)?;
+        let relation = scope.relation(oid)?;
+        let table = match relation.kind {
+            't' => relation.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok()),
+            _ => scope.catalog().index_by_oid(oid)?.map(|index| index.table),
+        };
+        let table = scope.relation(table.unwrap_or(oid))?;
+        tx.check_not_others_temporary(&scope, &table)?;
+        Ok(Target { scope, relation, table })
+    }
+
+    /// Nothing for a TOAST table that has never had a value.
+    fn heap(&self) -> PgResult<Option<Arc<Heap>>> {
+        if !self.table.has_storage() {
+            return Ok(None);
+        }
+        let heap = self.scope.open(self.table.oid)?.heap;
+        if self.relation.kind == 't' { heap.overflow() } else { Ok(Some(heap)) }
+    }
+
+    /// Nothing for a partitioned index.
+    fn index(&self) -> PgResult<Option<Arc<Index>>> {
+        Ok(self.scope.catalog().index_by_oid(self.relation.oid)?.filter(|_| self.relation.kind == 'i'))
+    }
+
+    fn check_kind(
+        &self,
+        allowed: &str,
+        code: SqlState,
+        message: impl FnOnce(&str) -> String,
+    ) -> PgResult<()> {
+        if allowed.contains(self.relation.kind) {
+            return Ok(());
+        }
+        let detail = format!("This operation is not supported for {}.", kinds(self.relation.kind));
+        Err(PgError::new(code, message(&self.relation.name)).detail(detail))
+    }
+}
+
+fn invalid(message: impl Into<String>) -> PgError {
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}
+
+fn check_not_null(args: &[Datum], names: &[&str]) -> PgResult<()> {
+    let missing = args.iter().zip(names).find(|(value, _)| value.is_null());
+    missing.map_or(Ok(()), |(_, name)| Err(invalid(format!("{name} cannot be null"))))
+}
+
+/// From a first to a last block, where NULL is the relation's own.
+fn block_range(first: &Datum, last: &Datum, blocks: u32) -> PgResult<Range<u32>> {
+    let checked = |value: &Datum, which: &str| {
+        let block = u32::try_from(value.as_int8()?).ok().filter(|block| *block < blocks);
+        block.ok_or_else(|| {
+            invalid(format!("{which} block number must be between 0 and {}", i64::from(blocks) - 1))
+        })
+    };
+    let start = if first.is_null() { 0 } else { checked(first, "starting")? };
+    Ok(start..if last.is_null() { blocks } else { checked(last, "ending")? + 1 })
+}

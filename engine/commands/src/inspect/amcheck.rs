@@ -1,0 +1,95 @@
+//! `amcheck`.
+
+use super::{Target, block_range, check_not_null, invalid, with_target};
+use crate::ddl::index_build::with_sorted_keys;
+use redoubt_access::{BTree, Damage, HeapCheck, RowVersions, TreeCheck};
+use redoubt_catalog::{BTREE, IndexMethod};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::Datum;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// `bt_index_check` and `bt_index_parent_check`. Neither keeps writers out.
+pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResult<Datum> {
+    let is_set = |at: usize| matches!(args.get(at), Some(Datum::Bool(true)));
+    with_target(tx, args[0].as_oid()?, |target| {
+        let name = &target.relation.name;
+        if !matches!(target.relation.kind, 'i' | 'I') {
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
+        }
+        let Some(index) = target.index()?.filter(|index| IndexMethod::behind(index.method) == BTREE) else {
+            let message = "only B-Tree indexes are supported as targets for verification";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .detail(format!("Relation \"{name}\" is not a B-Tree index.")));
+        };
+        if !index.row.indisvalid {
+            let message = format!("cannot check index \"{name}\"");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail("Index is not valid."));
+        }
+        if parents && target.scope.engine().pool().is_replaying() {
+            let message = "cannot execute bt_index_parent_check() during recovery";
+            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let tree = target.scope.engine().btree(index.node)?;
+        tree.verify(TreeCheck { parents, descents: is_set(2) }, &mut |_, _| ())
+            .map_err(|error| error.context(format!("while checking index \"{name}\"")))?;
+        if is_set(1) {
+            tx.as_owner_of(index.table, || check_all_indexed(target, &tree))?;
+        }
+        Ok(Datum::Void)
+    })
+}
+
+/// Looks up every row that a new snapshot sees, under the key that it has now.
+fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTree) -> PgResult<()> {
+    let scope = StatementScope::latest(scope.tx)?;
+    let rows = RowVersions::seen_by(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
+    let missing =
+        with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| keys.first_missing_in(tree))?;
+    missing.map_or(Ok(()), |tid| {
+        let (table, index) = (&table.name, &relation.name);
+        let message = format!(
+            "heap tuple {tid} from table \"{table}\" lacks matching index tuple within index \"{index}\""
+        );
+        Err(PgError::new(code::DATA_CORRUPTED, message))
+    })
+}
+
+/// `verify_heapam`.
+pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<Damage>> {
+    check_not_null(args, &["relation", "on_error_stop", "check_toast", "skip"])?;
+    let (stops, long_values) = (args[1].as_bool()?, args[2].as_bool()?);
+    let skips = match &*args[3].as_str()?.to_ascii_lowercase() {
+        // Nothing needs freezing, so a page that everybody sees is as good as frozen.
+        "all-visible" | "all-frozen" => true,
+        "none" => false,
+        _ => {
+            return Err(invalid("invalid skip option")
+                .hint("Valid skip options are \"all-visible\", \"all-frozen\", and \"none\"."));
+        }
+    };
+    with_target(tx, args[0].as_oid()?, |target| {
+        target.check_kind("rmtS", code::WRONG_OBJECT_TYPE, |name| {
+            format!("cannot check relation \"{name}\"")
+        })?;
+        let mut found: Vec<Damage> = Vec::new();
+        let Some(heap) = target.heap()?.filter(|heap| heap.nblocks() > 0) else { return Ok(found) };
+        let check =
+            HeapCheck { snapshot: &target.scope.snapshot, columns: target.table.desc.len(), long_values };
+        let blocks = block_range(&args[4], &args[5], heap.nblocks())?;
+        let together = if skips { 1 } else { heap.most_ahead() };
+        for first in blocks.clone().step_by(together) {
+            if !skips || !heap.is_all_visible(first)? {
+                found.extend(
+                    heap.verify(first..blocks.end.min(first.saturating_add(together as u32)), &check)?,
+                );
+            }
+            if let Some(block) = found.first().map(|damage| damage.block).filter(|_| stops) {
+                found.retain(|damage| damage.block == block);
+                break;
+            }
+        }
+        Ok(found)
+    })
+}

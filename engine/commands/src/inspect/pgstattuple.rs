@@ -1,0 +1,140 @@
+//! `pgstattuple`. Each function gives the values of its output parameters.
+
+use super::{Target, with_target};
+use redoubt_access::{Census, IndexKind};
+use redoubt_catalog::{BTREE, GIN, HASH, Index, IndexMethod};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+const PAGE_BYTES: u64 = redoubt_page::PAGE_BYTES as u64;
+/// The versions of PostgreSQL 15's indexes, by which tools tell that none needs rebuilding.
+const TREE_VERSION: Datum = Datum::Int4(4);
+const GIN_VERSION: Datum = Datum::Int4(2);
+
+/// `pgstattuple`.
+pub fn tuples(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_target(tx, oid, |target| {
+        let refusal = |name: &str| format!("cannot get tuple-level statistics for relation \"{name}\"");
+        target.check_kind("rmtSi", code::FEATURE_NOT_SUPPORTED, refusal)?;
+        census(target).map(|census| space(&census))
+    })
+}
+
+/// `pgstattuple_approx`, which reads every page too.
+pub fn approximate(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_target(tx, oid, |target| {
+        target.check_kind("rmt", code::FEATURE_NOT_SUPPORTED, |name| {
+            format!("relation \"{name}\" is of wrong relation kind")
+        })?;
+        let census = census(target)?;
+        let mut values = space(&census);
+        values.insert(1, Datum::Float8(if census.blocks == 0 { 0.0 } else { 100.0 }));
+        Ok(values)
+    })
+}
+
+/// `pgstatindex`. No leaf is ever half dead, which is what `empty_pages` counts.
+pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_target(tx, oid, |target| {
+        check_method(target, BTREE, "btree")?;
+        let found @ Census { root: (root, level), leaf_pages, .. } = census(target)?;
+        let counts = [
+            u64::from(found.blocks) * PAGE_BYTES,
+            root.into(),
+            found.inner_pages,
+            leaf_pages,
+            0,
+            found.deleted_pages,
+        ];
+        let room = leaf_pages * PAGE_BYTES;
+        let shares = [percent(room - found.free_bytes, room), percent(found.leaves_out_of_order, leaf_pages)];
+        Ok([&[TREE_VERSION, Datum::Int4(level.into())][..], &counts.map(count), &shares].concat())
+    })
+}
+
+/// `pgstathashindex`. The index is a B-tree over hash codes, whose leaves count as buckets.
+pub fn hash(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_target(tx, oid, |target| {
+        check_method(target, HASH, "hash")?;
+        let Census { leaf_pages, deleted_pages, entries, free_bytes, .. } = census(target)?;
+        let free =
+            percent(free_bytes + deleted_pages * PAGE_BYTES, (leaf_pages + deleted_pages) * PAGE_BYTES);
+        Ok([&[TREE_VERSION][..], &[leaf_pages, 0, 0, deleted_pages, entries, 0].map(count), &[free]].concat())
+    })
+}
+
+/// `pgstatginindex`. Entries go straight into the tree, so none is pending.
+pub fn gin(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_target(tx, oid, |target| {
+        check_method(target, GIN, "GIN").map(|()| vec![GIN_VERSION, Datum::Int4(0), count(0)])
+    })
+}
+
+/// `pg_relpages`.
+pub fn pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
+    with_target(tx, oid, |target| {
+        target.check_kind("rmtSi", code::WRONG_OBJECT_TYPE, |name| {
+            format!("cannot get page count of relation \"{name}\"")
+        })?;
+        let blocks = match target.index()? {
+            Some(index) => index.open(target.scope.engine())?.nblocks(),
+            None => target.heap()?.map_or(0, |heap| heap.nblocks()),
+        };
+        Ok(count(blocks.into()))
+    })
+}
+
+fn valid_index(target: &Target<'_>) -> PgResult<Option<Arc<Index>>> {
+    match target.index()? {
+        Some(index) if !index.row.indisvalid => Err(PgError::new(
+            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("index \"{}\" is not valid", index.name),
+        )),
+        other => Ok(other),
+    }
+}
+
+fn check_method(target: &Target<'_>, method: Oid, word: &str) -> PgResult<()> {
+    if valid_index(target)?.is_some_and(|index| IndexMethod::behind(index.method) == method) {
+        return Ok(());
+    }
+    Err(PgError::new(
+        code::WRONG_OBJECT_TYPE,
+        format!("relation \"{}\" is not a {word} index", target.relation.name),
+    ))
+}
+
+fn census(target: &Target<'_>) -> PgResult<Census> {
+    let engine = target.scope.engine();
+    match valid_index(target)? {
+        Some(index)
+            if matches!(
+                IndexMethod::by_oid(index.method).and_then(IndexMethod::kind),
+                Some(IndexKind::Gist)
+            ) =>
+        {
+            engine.gist(index.node)?.census()
+        }
+        Some(index) => engine.btree(index.node)?.census(),
+        None => target.heap()?.map_or(Ok(Census::default()), |heap| heap.census()),
+    }
+}
+
+fn space(census: &Census) -> Vec<Datum> {
+    let (all, free) =
+        (u64::from(census.blocks) * PAGE_BYTES, census.free_bytes + census.deleted_pages * PAGE_BYTES);
+    let [live, dead] = [census.live, census.dead]
+        .map(|items| [count(items.count), count(items.bytes), percent(items.bytes, all)]);
+    [&[count(all)][..], &live, &dead, &[count(free), percent(free, all)]].concat()
+}
+
+fn count(number: u64) -> Datum {
+    Datum::Int8(number.cast_signed())
+}
+
+/// With two decimals.
+fn percent(part: u64, whole: u64) -> Datum {
+    Datum::Float8((part as f64 * 10_000.0 / whole.max(1) as f64).round() / 100.0)
+}

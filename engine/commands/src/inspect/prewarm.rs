@@ -1,0 +1,56 @@
+//! `pg_prewarm`.
+
+use super::{block_range, check_not_null, invalid, with_target};
+use redoubt_access::visit_blocks;
+use redoubt_buffer::{Access, Fork, RelKey};
+use redoubt_catalog::acl::Privileges;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_statement::transaction::Transaction;
+
+/// Reads blocks into this instance's buffer pool, and says how many.
+pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
+    check_not_null(args, &["relation", "prewarm type", "relation fork"])?;
+    // PostgreSQL's other two modes fill the kernel's cache, which holds no pages here.
+    if !matches!(args[1].as_str()?, "buffer" | "read" | "prefetch") {
+        return Err(invalid("invalid prewarm type")
+            .hint("Valid prewarm types are \"prefetch\", \"read\", and \"buffer\"."));
+    }
+    let name = args[2].as_str()?;
+    with_target(tx, args[0].as_oid()?, |target| {
+        let (relation, space) = (&target.relation, target.scope.engine().space());
+        if !target
+            .scope
+            .catalog()
+            .privileges_on_relation(tx.facts.user_oid(), &target.table)?
+            .contains(Privileges::SELECT)
+        {
+            let kind = if relation.kind == 'i' { "index" } else { "table" };
+            return Err(PgError::new(
+                code::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied for {kind} {}", relation.name),
+            ));
+        }
+        let missing = || invalid(format!("fork \"{name}\" does not exist for this relation"));
+        let (node, fork) = match name {
+            "main" if relation.kind == 't' => (target.table.node, Fork::Overflow),
+            "main" => (relation.node, Fork::Main),
+            "fsm" => (relation.node, Fork::FreeSpace),
+            "vm" => (relation.node, Fork::Visibility),
+            "init" => return Err(missing()),
+            _ => {
+                return Err(invalid("invalid fork name")
+                    .hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\"."));
+            }
+        };
+        match space.relation(RelKey { node, fork })? {
+            None if fork == Fork::Overflow => Ok(Datum::Int8(0)),
+            Some(stored) if fork == Fork::Overflow || relation.has_storage() => {
+                let blocks = block_range(&args[3], &args[4], stored.nblocks())?;
+                visit_blocks(space, &stored, blocks.clone(), Access::Normal, |_, _| Ok(()))?;
+                Ok(Datum::Int8(blocks.len() as i64))
+            }
+            _ => Err(missing()),
+        }
+    })
+}

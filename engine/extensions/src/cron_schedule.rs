@@ -1,0 +1,218 @@
+//! When a job of `pg_cron` is due: the five fields of crontab(5), or an interval of seconds.
+//!
+//! Times are microseconds since 2000-01-01, in UTC unless they are called local.
+
+use crate::calls::call;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::timezone::Zone;
+use redoubt_functions::{CallContext, Datum, PlainEnv, Settings};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+const SECOND_US: i64 = 1_000_000;
+const MINUTE_US: i64 = 60 * SECOND_US;
+const DAY_MINUTES: i64 = 24 * 60;
+/// The 29th of February falls on each day of the week within so many days.
+const SEARCHED_DAYS: i64 = 40 * 366;
+/// The bit among the days of the month that stands for `$`.
+const LAST_DAY: u64 = 1;
+const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
+/// A job's schedule.
+pub struct CronSchedule(Form);
+
+enum Form {
+    Seconds(i64),
+    Fields(Fields),
+}
+
+/// A bit for each number.
+struct Fields {
+    minutes: u64,
+    hours: u64,
+    days: u64,
+    months: u64,
+    weekdays: u64,
+    /// Both kinds of day are restricted, so one of them is enough.
+    is_either_day: bool,
+    /// It runs in both of the hours that have one name when clocks go back.
+    is_any_hour: bool,
+}
+
+impl CronSchedule {
+    /// Reads one.
+    ///
+    /// # Errors
+    /// `22023`; `0A000` for `@reboot`.
+    pub fn parse(text: &str) -> PgResult<CronSchedule> {
+        let lower = text.trim().to_ascii_lowercase();
+        let plain = match &*lower {
+            "@yearly" | "@annually" => "0 0 1 1 *",
+            "@monthly" => "0 0 1 * *",
+            "@weekly" => "0 0 * * 0",
+            "@daily" | "@midnight" => "0 0 * * *",
+            "@hourly" => "0 * * * *",
+            "@reboot" | "@restart" => return Err(PgError::unsupported(format!("the schedule {lower}"))),
+            other => other,
+        };
+        let form = match &Vec::from_iter(plain.split_whitespace())[..] {
+            [count, "second" | "seconds"] => {
+                count.parse().ok().filter(|count| (1..60).contains(count)).map(Form::Seconds)
+            }
+            words => Fields::parse(words).map(Form::Fields),
+        };
+        form.map(CronSchedule).ok_or_else(|| {
+            PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid schedule: {text}")).hint(
+                "Give the five fields of a crontab, such as '30 3 * * 6', or '1 second' to '59 seconds'.",
+            )
+        })
+    }
+
+    /// The first time after `after_us`, if there is one.
+    ///
+    /// # Errors
+    /// `22008` near the ends of time.
+    pub fn next(&self, after_us: i64, timezone: Arc<Zone>) -> PgResult<Option<i64>> {
+        let fields = match &self.0 {
+            _ if matches!(after_us, i64::MIN | i64::MAX) => return Ok(None),
+            Form::Seconds(seconds) => return Ok(after_us.checked_add(seconds * SECOND_US)),
+            Form::Fields(fields) => fields,
+        };
+        let env = PlainEnv::new(Settings { timezone, ..Settings::default() }, after_us);
+        let ctx = &CallContext::new(&env);
+        let convert = |symbol, time| match call(ctx, symbol, &[time])? {
+            Datum::Timestamp(us) | Datum::TimestampTz(us) => Ok(us),
+            _ => Err(PgError::internal("a time was converted to something else")),
+        };
+        let local = |us| convert("timestamptz_timestamp", Datum::TimestampTz(us));
+        let local_after_us = local(after_us)?;
+        let Some(local_us) = fields.next(ctx, local_after_us)? else { return Ok(None) };
+        // A local time that occurs twice means the later one, and one that is skipped moves on with the clocks.
+        let next_us = convert("timestamp_timestamptz", Datum::Timestamp(local_us))?;
+        let unshifted_us = after_us + (local_us - local_after_us);
+        let shown_us = local(unshifted_us)?;
+        let is_due_too = fields.is_any_hour && fields.next(ctx, shown_us - 1)? == Some(shown_us);
+        Ok(Some(if is_due_too { next_us.min(unshifted_us) } else { next_us }))
+    }
+}
+
+impl Fields {
+    fn parse(words: &[&str]) -> Option<Fields> {
+        let [minutes, hours, days, months, weekdays] = *words else { return None };
+        let sunday_twice = field(weekdays, 0..=7, WEEKDAYS)?;
+        Some(Fields {
+            minutes: field(minutes, 0..=59, &[])?,
+            hours: field(hours, 0..=23, &[])?,
+            days: if days == "$" { LAST_DAY } else { field(days, 1..=31, &[])? },
+            months: field(months, 1..=12, MONTHS)?,
+            weekdays: sunday_twice | sunday_twice >> 7,
+            is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
+            is_any_hour: hours.starts_with('*'),
+        })
+    }
+
+    /// In local time.
+    fn next(&self, ctx: &CallContext<'_>, after_us: i64) -> PgResult<Option<i64>> {
+        let first = after_us.div_euclid(MINUTE_US) + 1;
+        let today = first.div_euclid(DAY_MINUTES);
+        for day in today..today + SEARCHED_DAYS {
+            if self.has_day(ctx, day)? {
+                let mut minutes = (first - day * DAY_MINUTES).max(0)..DAY_MINUTES;
+                if let Some(at) = minutes.find(|at| has(self.hours, at / 60) && has(self.minutes, at % 60)) {
+                    return Ok((day * DAY_MINUTES + at).checked_mul(MINUTE_US));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn has_day(&self, ctx: &CallContext<'_>, day: i64) -> PgResult<bool> {
+        let part = |name: &str, day: i64| -> PgResult<i64> {
+            let args = [Datum::text(name), Datum::Timestamp(day.saturating_mul(DAY_MINUTES * MINUTE_US))];
+            Ok(call(ctx, "timestamp_part", &args)?.as_float8()? as i64)
+        };
+        if !has(self.months, part("month", day)?) {
+            return Ok(false);
+        }
+        let by_month = if self.days == LAST_DAY {
+            part("day", day + 1)? == 1
+        } else {
+            has(self.days, part("day", day)?)
+        };
+        let by_week = has(self.weekdays, part("dow", day)?);
+        Ok(if self.is_either_day { by_month || by_week } else { by_month && by_week })
+    }
+}
+
+fn has(bits: u64, number: i64) -> bool {
+    bits >> number & 1 == 1
+}
+
+/// A list of numbers, names and ranges with steps.
+fn field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> {
+    let number = |word: &str| {
+        let named = names.iter().position(|name| *name == word).map(|at| at + all.start());
+        named.or(word.parse().ok()).filter(|number| all.contains(number))
+    };
+    text.split(',').try_fold(0, |bits, item| {
+        let (range, step) = item.split_once('/').unwrap_or((item, "1"));
+        let range = match range.split_once('-') {
+            Some((first, last)) => number(first)?..=number(last)?,
+            None if range == "*" => all.clone(),
+            None => number(item)?..=number(item)?,
+        };
+        let step = step.parse().ok().filter(|step| *step > 0 && !range.is_empty())?;
+        Some(range.step_by(step).fold(bits, |bits, number| bits | 1 << number))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_functions::{io, types::TIMESTAMPTZ};
+
+    #[test]
+    fn times_in_new_york() {
+        let env = PlainEnv::new(Settings::default(), 0);
+        let time = |text| match io::input(TIMESTAMPTZ, -1, text, &env) {
+            Ok(Datum::TimestampTz(us)) => Some(us),
+            _ => None,
+        };
+        for (schedule, after, next) in [
+            ("5 seconds", "2024-01-01 00:00:58-05", "2024-01-01 00:01:03-05"),
+            ("* * * * *", "2024-01-01 00:00-05", "2024-01-01 00:01-05"),
+            ("10-50/20,7 9 * * Mon-Fri", "2024-01-05 09:50-05", "2024-01-08 09:07-05"),
+            ("0 0 13 * 7", "2024-01-01 00:00-05", "2024-01-07 00:00-05"),
+            ("0 0 13 * 7", "2024-01-07 00:00-05", "2024-01-13 00:00-05"),
+            ("0 12 $ * *", "2024-02-01 00:00-05", "2024-02-29 12:00-05"),
+            ("0 0 29 feb *", "2024-03-01 00:00-05", "2028-02-29 00:00-05"),
+            ("0 0 30 2 *", "2024-01-01 00:00-05", "never"),
+            ("@monthly", "2024-03-01 00:00-05", "2024-04-01 00:00-04"),
+            ("30 2 * * *", "2024-03-10 00:00-05", "2024-03-10 03:30-04"),
+            ("30 1 * * *", "2024-11-03 00:00-04", "2024-11-03 01:30-05"),
+            ("30 * * * *", "2024-11-03 00:30-04", "2024-11-03 01:30-04"),
+            ("30 * * * *", "2024-11-03 01:30-04", "2024-11-03 01:30-05"),
+        ] {
+            let zone = Zone::load("America/New_York").expect("a zone");
+            let found = CronSchedule::parse(schedule).and_then(|it| it.next(time(after).expect(after), zone));
+            assert_eq!(found, Ok(time(next)), "{schedule} after {after}");
+        }
+    }
+
+    #[test]
+    fn faulty_schedules() {
+        for text in [
+            "",
+            "* * * *",
+            "60 * * * *",
+            "*/0 * * * *",
+            "5-1 * * * *",
+            "* * 0 * *",
+            "0 seconds",
+            "60 seconds",
+        ] {
+            assert!(CronSchedule::parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Built-in extensions whose code is the server's own. Their scripts run as those from files do.
+
+/// A control file and the script of its one version.
+pub struct Scripted {
+    /// The extension's name.
+    pub name: &'static str,
+    /// The text of its control file.
+    pub control: &'static str,
+    /// The text of its script.
+    pub script: &'static str,
+}
+
+/// All of them.
+pub static SCRIPTED: &[Scripted] = &[
+    Scripted {
+        name: "amcheck",
+        control: "default_version = 1.3 \n relocatable = on \n comment = 'checks of tables and B-trees'",
+        script: include_str!("../scripts/amcheck.sql"),
+    },
+    Scripted {
+        name: "pg_cron",
+        control: "default_version = 1.6 \n schema = pg_catalog \n comment = 'scheduled jobs'",
+        script: include_str!("../scripts/pg_cron.sql"),
+    },
+    Scripted {
+        name: "pg_prewarm",
+        control: "default_version = 1.2 \n relocatable = on \n comment = 'loading relations into memory'",
+        script: include_str!("../scripts/pg_prewarm.sql"),
+    },
+    Scripted {
+        name: "pgstattuple",
+        control: "default_version = 1.5 \n relocatable = on \n comment = 'live, dead and free space'",
+        script: include_str!("../scripts/pgstattuple.sql"),
+    },
+    // Every database has it, and it cannot be dropped.
+    Scripted {
+        name: "plpgsql",
+        control: "default_version = 1.0 \n schema = pg_catalog \n trusted = on \n comment = 'the language PL/pgSQL'",
+        script: "",
+    },
+];

@@ -1,0 +1,178 @@
+//! `pg_cron`: a thread on the writer that starts jobs when they are due. All that it must remember is in tables
+//! (`docs/decisions/0053-scheduled-jobs.md`).
+
+pub(crate) mod functions;
+mod run;
+mod tables;
+
+use crate::instance::Instance;
+use parking_lot::{Condvar, Mutex};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::CronSchedule;
+use redoubt_functions::timestamp::now_us;
+use redoubt_functions::timezone::Zone;
+use redoubt_statement::settings::{Parameter, zone_by_name};
+use redoubt_txn::{Interrupt, Xid, XidState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+use tables::Job;
+
+/// As deep as sessions' stacks are.
+const STACK_BYTES: usize = 16 << 20;
+/// How often the clock, the configuration and changing transactions are looked at. No table is read for that.
+const TICK_US: i64 = 200_000;
+/// How long to wait after the tables could not be read or written.
+const RETRY_US: i64 = 5_000_000;
+
+/// What the scheduler, its jobs and sessions share.
+#[derive(Default)]
+pub(crate) struct Scheduler {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// When to read the tables next.
+    next_us: Option<i64>,
+    not_before_us: i64,
+    is_reading: bool,
+    /// Transactions that have changed `cron.job` and are not known to have ended.
+    changers: BTreeSet<Xid>,
+    /// Jobs, with the process ids of their sessions.
+    running: BTreeMap<i64, Option<i32>>,
+    seen_reloads: u32,
+}
+
+impl State {
+    fn read_at(&mut self, at_us: Option<i64>) {
+        self.next_us = self.next_us.into_iter().chain(at_us).min();
+    }
+
+    fn retry(&mut self, error: &PgError) {
+        tracing::warn!(error = error.message(), "pg_cron could not use its tables");
+        (self.next_us, self.not_before_us) = (Some(0), now_us() + RETRY_US);
+    }
+}
+
+impl Instance {
+    /// Starts the scheduler, if `shared_preload_libraries` names it. Only a writer has one.
+    ///
+    /// # Errors
+    /// When there can be no thread.
+    pub fn start_cron(self: &Arc<Self>) -> std::io::Result<()> {
+        if !self.settings().preloads("pg_cron") {
+            return Ok(());
+        }
+        let changers =
+            self.shared.engine.txns().prepared_transactions().iter().map(|prepared| prepared.xid).collect();
+        *self.cron.state.lock() = State { next_us: Some(0), changers, ..State::default() };
+        let instance = Arc::downgrade(self);
+        let body = move || {
+            while let Some(instance) = instance.upgrade().filter(|instance| !instance.is_stopping()) {
+                instance.tick();
+            }
+        };
+        std::thread::Builder::new().name("cron".into()).stack_size(STACK_BYTES).spawn(body).map(drop)
+    }
+
+    /// When a job needs this instance next. It is in the past while one runs, and while that is not known.
+    pub fn next_job_us(&self) -> Option<i64> {
+        let state = self.cron.state.lock();
+        let is_idle = !state.is_reading && state.changers.is_empty() && state.running.is_empty();
+        if is_idle { state.next_us } else { Some(0) }
+    }
+
+    fn tick(self: &Arc<Self>) {
+        let (txns, is_promoted) = (self.shared.engine.txns(), !self.settings().bool(Parameter::InHotStandby));
+        let mut state = self.cron.state.lock();
+        let before = (state.changers.len(), state.seen_reloads);
+        state.changers.retain(|xid| matches!(txns.state(*xid), Ok(XidState::Running(_))));
+        state.seen_reloads = self.reloads();
+        if before != (state.changers.len(), state.seen_reloads) {
+            state.read_at(Some(0));
+        }
+        let next_us = state.next_us.filter(|_| is_promoted);
+        let wait_us = next_us.map_or(TICK_US, |at_us| at_us.max(state.not_before_us) - now_us());
+        if wait_us > 0 {
+            self.cron
+                .changed
+                .wait_for(&mut state, Duration::from_micros(wait_us.min(TICK_US).cast_unsigned()));
+            return;
+        }
+        (state.next_us, state.is_reading) = (None, true);
+        let running = state.running.clone();
+        drop(state);
+        let result = without_panic(|| self.launch_due_jobs(&running));
+        let mut state = self.cron.state.lock();
+        state.is_reading = false;
+        match result {
+            Ok(next_us) => state.read_at(next_us),
+            Err(error) => state.retry(&error),
+        }
+    }
+
+    /// Returns when the next of the others is due. A job that ends has this called again.
+    fn launch_due_jobs(self: &Arc<Self>, running: &BTreeMap<i64, Option<i32>>) -> PgResult<Option<i64>> {
+        let settings = self.settings();
+        let launches = settings.bool(Parameter::CronLaunchActiveJobs);
+        let jobs = tables::transaction(self, |tx| {
+            tables::settle_lost_runs(tx, |job| running.contains_key(&job))?;
+            tables::jobs(tx, launches)
+        })?;
+        let jobs = jobs.unwrap_or_default();
+        for pid in
+            running.iter().filter(|(id, _)| jobs.iter().all(|job| job.id != **id)).filter_map(|(_, pid)| *pid)
+        {
+            self.interrupt(pid, Interrupt::Cancel, None);
+        }
+        let zone = zone_by_name(settings.text(Parameter::CronTimezone)).unwrap_or_else(Zone::utc);
+        let mut waiting: Vec<(i64, Job)> = Vec::new();
+        for job in jobs.into_iter().filter(|job| !running.contains_key(&job.id)) {
+            let Some(after_us) = job.done_until_us else { continue };
+            match CronSchedule::parse(&job.schedule)
+                .and_then(|schedule| schedule.next(after_us, zone.clone()))
+            {
+                Ok(due_us) => waiting.extend(due_us.map(|due_us| (due_us, job))),
+                Err(error) => {
+                    tracing::warn!(job = job.id, error = error.message(), "a job cannot be scheduled")
+                }
+            }
+        }
+        waiting.sort_by_key(|(due_us, _)| *due_us);
+        let room = (settings.int(Parameter::CronMaxRunningJobs) as usize).saturating_sub(running.len());
+        for (due_us, job) in waiting.into_iter().take(room) {
+            if due_us > now_us() {
+                return Ok(Some(due_us));
+            }
+            self.launch(job, due_us)?;
+        }
+        Ok(None)
+    }
+
+    fn launch(self: &Arc<Self>, job: Job, due_us: i64) -> PgResult<()> {
+        let (instance, id) = (self.clone(), job.id);
+        let body = move || {
+            let result = without_panic(|| run::run(&instance, &job, due_us));
+            let mut state = instance.cron.state.lock();
+            state.running.remove(&id);
+            match result {
+                Err(error) if !instance.is_stopping() => state.retry(&error),
+                _ => state.read_at(Some(0)),
+            }
+            instance.cron.changed.notify_all();
+        };
+        let mut state = self.cron.state.lock();
+        let thread = std::thread::Builder::new().name("cron job".into()).stack_size(STACK_BYTES);
+        thread.spawn(body).map_err(|error| PgError::internal(error.to_string()))?;
+        state.running.insert(id, None);
+        Ok(())
+    }
+}
+
+/// A panic is in the log already, and must not stop jobs for good.
+fn without_panic<T>(work: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(PgError::internal("an invariant was broken")))
+}

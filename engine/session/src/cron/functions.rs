@@ -1,0 +1,126 @@
+//! The functions of the schema `cron`. They change `cron.job` for roles that may not, so they check whose a job is.
+
+use super::tables::query;
+use crate::functions::{Family, session_functions};
+use crate::session::Session;
+use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_extensions::CronSchedule;
+use redoubt_functions::Datum;
+use redoubt_statement::env::StatementEnv as Env;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+
+pub(crate) const BUILTINS: Family = session_functions! {
+    "pg_cron:schedule": |env, _, args| schedule(env, &[&[Datum::Null], args].concat());
+    "pg_cron:schedule_named": |env, _, args| given(&args[0], "job_name").and_then(|_| schedule(env, args));
+    "pg_cron:alter_job": |env, _, args| alter_job(env, args);
+    "pg_cron:unschedule": |env, _, args| unschedule(env, &args[0]);
+    "pg_cron:reload_jobs": |env, _, _| reload_jobs(env);
+};
+
+/// Takes name, schedule and command, and perhaps database, role and whether it is active.
+fn schedule(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
+    const UPSERT: &str = "INSERT INTO cron.job (jobname, schedule, command, database, username, active)
+        VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (jobname, username)
+        DO UPDATE SET schedule = $2, command = $3, database = $4 RETURNING jobid";
+    if !env.tx.settings.borrow().preloads("pg_cron") {
+        let message = "pg_cron must be loaded via shared_preload_libraries";
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    CronSchedule::parse(given(&args[1], "schedule")?.as_str()?)?;
+    given(&args[2], "command")?;
+    let or = |at: usize, default| args.get(at).filter(|value| !value.is_null()).cloned().unwrap_or(default);
+    let database = or(3, Datum::Text(env.facts.database_name.clone()));
+    let user = or(4, Datum::Text(env.facts.current_user()));
+    check_login(env, database.as_str()?, user.as_str()?)?;
+    let rows = query(env.tx, UPSERT, &[&args[..3], &[database, user, or(5, Datum::Bool(true))]].concat())?;
+    Ok(rows.into_iter().flatten().next().unwrap_or(Datum::Null))
+}
+
+fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
+    const UPDATE: &str = "UPDATE cron.job SET schedule = coalesce($2, schedule), command = coalesce($3, command),
+        database = coalesce($4, database), username = coalesce($5, username), active = coalesce($6::bool, active)
+        WHERE jobid = $1 AND (username = $7 OR $8) RETURNING database, username";
+    let id = given(&args[0], "job_id")?.as_int8()?;
+    if args[1..].iter().all(Datum::is_null) {
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "no updates specified"));
+    }
+    if !args[1].is_null() {
+        CronSchedule::parse(args[1].as_str()?)?;
+    }
+    let caller = [Datum::Text(env.facts.current_user()), Datum::Bool(env.facts.superuser())];
+    let missing =
+        || PgError::new(code::UNDEFINED_OBJECT, format!("Job {id} does not exist or you don't own it"));
+    let row = query(env.tx, UPDATE, &[args, &caller].concat())?.pop().ok_or_else(missing)?;
+    if !args[3].is_null() || !args[4].is_null() {
+        check_login(env, row[0].as_str()?, row[1].as_str()?)?;
+    }
+    Ok(Datum::Void)
+}
+
+/// A name means a job of the caller's, even for a superuser.
+fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
+    let (column, shown, of_anybody) = match job {
+        Datum::Int8(id) => ("jobid", id.to_string(), env.facts.superuser()),
+        name => ("jobname", format!("'{}'", name.as_str()?), false),
+    };
+    let delete = format!("DELETE FROM cron.job WHERE {column} = $1 AND (username = $2 OR $3) RETURNING true");
+    let rows = query(
+        env.tx,
+        &delete,
+        &[job.clone(), Datum::Text(env.facts.current_user()), Datum::Bool(of_anybody)],
+    )?;
+    let missing =
+        || PgError::new(code::UNDEFINED_OBJECT, format!("could not find valid entry for job {shown}"));
+    rows.into_iter().flatten().next().ok_or_else(missing)
+}
+
+/// Has the scheduler read the jobs when this transaction has ended.
+fn reload_jobs(env: &Env<'_>) -> PgResult<Datum> {
+    if env.tx.settings.borrow().preloads("pg_cron") {
+        Session::of(env.tx).instance.cron.state.lock().changers.extend(env.facts.backend.top_xid());
+    }
+    Ok(Datum::Void)
+}
+
+fn given<'a>(value: &'a Datum, name: &str) -> PgResult<&'a Datum> {
+    match value {
+        Datum::Null => Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, format!("{name} can not be NULL"))),
+        _ => Ok(value),
+    }
+}
+
+fn denied(message: impl Into<String>) -> PgResult<()> {
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// Whether the caller may have a job run as a role in a database.
+fn check_login(env: &Env<'_>, database: &str, user: &str) -> PgResult<()> {
+    if user != &*env.facts.current_user() && !env.facts.superuser() {
+        return denied("must be superuser to create a job for another role");
+    }
+    let no_role = || PgError::new(code::UNDEFINED_OBJECT, format!("role \"{user}\" does not exist"));
+    let role = env.catalog.role_by_name(user)?.ok_or_else(no_role)?;
+    if !role.rolcanlogin {
+        return denied(format!("role \"{user}\" can not log in"));
+    }
+    let no_database =
+        || PgError::new(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"));
+    let row = env.catalog.database_by_name(database)?.ok_or_else(no_database)?;
+    if !env
+        .catalog
+        .privileges(role.oid, AclObject::Database, row.datdba, row.datacl.as_ref())?
+        .contains(Privileges::CONNECT)
+    {
+        return denied(format!("User {user} does not have CONNECT privilege on {database}"));
+    }
+    check_superuser_jobs(env.tx, role.rolsuper)
+}
+
+pub(super) fn check_superuser_jobs(tx: Transaction<'_>, is_superuser: bool) -> PgResult<()> {
+    match is_superuser && !tx.settings.bool(Parameter::CronEnableSuperuserJobs) {
+        true => denied("cannot schedule jobs as superuser"),
+        false => Ok(()),
+    }
+}

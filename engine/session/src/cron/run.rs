@@ -1,0 +1,103 @@
+//! One run of a job, in a session of its role.
+
+use super::functions::check_superuser_jobs;
+use super::tables::{self, Job, Outcome};
+use crate::instance::Instance;
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Env, Oid};
+use redoubt_statement::client::{Client, CopyData, Format, OutputColumn};
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::Xid;
+use std::sync::Arc;
+
+/// Errors are those of keeping the records. The run is then settled as after a crash.
+pub(super) fn run(instance: &Arc<Instance>, job: &Job, due_us: i64) -> PgResult<()> {
+    let opened = open(instance, job);
+    let (pid, xid) =
+        opened.as_ref().map_or((None, None), |(session, xid)| (Some(session.process_id()), *xid));
+    instance.cron.state.lock().running.insert(job.id, pid);
+    let claimed = tables::transaction(instance, |tx| tables::begin_run(tx, job, due_us, pid, xid))?;
+    let Some(run) = claimed.flatten() else { return Ok(()) };
+    if instance.settings().bool(Parameter::CronLogStatement) {
+        tracing::info!(job = job.id, run, command = job.command, "cron job starting");
+    }
+    let outcome = match opened.and_then(|(session, _)| execute(session, &job.command)) {
+        Ok(tag) => Outcome::Succeeded(match tag.strip_prefix("SELECT ") {
+            Some("1") => "1 row".into(),
+            Some(rows) => format!("{rows} rows"),
+            None => tag,
+        }),
+        Err(error) => Outcome::Failed(format!("{}:  {}", error.fields().severity.as_str(), error.message())),
+    };
+    // A server that stops admits no session, so a run that it has cut off is left to the next writer.
+    tables::transaction(instance, |tx| tables::end_run(tx, run, &outcome)).map(drop)
+}
+
+/// The job's session. If the command cannot end transactions, its only one is begun, so that the claim can name it.
+fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)> {
+    if !matches!(&*job.host, "" | "localhost" | "127.0.0.1" | "::1") && !job.host.starts_with('/') {
+        return Err(PgError::unsupported("a job on another server"));
+    }
+    let parameters = [("user", &*job.user), ("database", &*job.database), ("application_name", "pg_cron")];
+    let session = tables::connect(instance, &parameters)?;
+    check_superuser_jobs(session.tx(), session.facts.superuser())?;
+    let statements = redoubt_sql::parse(&session.standard_text(&job.command)?)?;
+    if statements.iter().any(|statement| statement.kind.as_dml().is_none()) {
+        return Ok((session, None));
+    }
+    session.tx().ensure_transaction()?;
+    let xid = session.tx().txn().xid()?;
+    Ok((session, Some(xid)))
+}
+
+fn execute(mut session: Session, command: &str) -> PgResult<String> {
+    let mut answer = LastAnswer(Ok(String::new()));
+    session.lifeline().attend(|| session.simple_query(command, &mut answer))?;
+    match session.transaction_status() {
+        b'T' => Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, "the job has left its transaction open")),
+        _ => answer.0,
+    }
+}
+
+/// Keeps the last command tag or the error, and drops rows.
+struct LastAnswer(PgResult<String>);
+
+impl Client for LastAnswer {
+    fn command_complete(&mut self, tag: &str) {
+        self.0 = Ok(tag.into());
+    }
+
+    fn report(&mut self, error: &PgError, _: &str) {
+        self.0 = Err(error.clone());
+    }
+
+    fn data_row(&mut self, _: &[OutputColumn], _: &[Datum], _: &dyn Env) -> PgResult<()> {
+        Ok(())
+    }
+
+    fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
+        Err(PgError::unsupported("COPY FROM STDIN in a job"))
+    }
+
+    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyData> {
+        Ok(CopyData::Done)
+    }
+
+    fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
+        Err(PgError::unsupported("COPY TO STDOUT in a job"))
+    }
+
+    fn row_description(&mut self, _: &[OutputColumn]) {}
+    fn empty_query(&mut self) {}
+    fn parameter_status(&mut self, _: &str, _: &str) {}
+    fn parse_complete(&mut self) {}
+    fn bind_complete(&mut self) {}
+    fn close_complete(&mut self) {}
+    fn no_data(&mut self) {}
+    fn parameter_description(&mut self, _: &[Oid]) {}
+    fn portal_suspended(&mut self) {}
+    fn copy_out(&mut self, _: Format, _: usize) {}
+    fn copy_done(&mut self) {}
+    fn notification(&mut self, _: i32, _: &str, _: &str) {}
+}

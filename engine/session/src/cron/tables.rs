@@ -1,0 +1,177 @@
+//! The scheduler's statements on the tables of `engine/extensions/scripts/pg_cron.sql`.
+
+use crate::instance::Instance;
+use crate::session::{Session, SessionStart};
+use redoubt_catalog::rows::PgExtension;
+use redoubt_error::{PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{Xid, XidState};
+use std::sync::Arc;
+
+const BOOTSTRAP_SUPERUSER: Oid = 10;
+/// A job that brings the server down is not started for ever.
+const MAX_ATTEMPTS: i32 = 3;
+
+pub(super) struct Job {
+    pub id: i64,
+    pub schedule: String,
+    pub command: String,
+    pub host: String,
+    pub database: String,
+    pub user: String,
+    /// Nothing while it is not active.
+    pub done_until_us: Option<i64>,
+}
+
+/// How a run has ended, with its `return_message`.
+pub(super) enum Outcome {
+    Succeeded(String),
+    Failed(String),
+}
+
+/// Runs a statement as the superuser, without anybody's operators or triggers. NULL is a text.
+pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResult<Vec<Vec<Datum>>> {
+    let types = Vec::from_iter(values.iter().map(|value| match value {
+        Datum::Bool(_) => BOOL,
+        Datum::Int8(_) => INT8,
+        Datum::TimestampTz(_) => TIMESTAMPTZ,
+        _ => TEXT,
+    }));
+    let run = || {
+        tx.txn().advance_command()?;
+        let (mut execution, mut rows) = (Execution::new(tx.internal_plan(sql, &types)?, values), Vec::new());
+        let scope = StatementScope::current(tx)?;
+        while scope.with_executor(|context| execution.next(context))? {
+            rows.push(execution.row().to_vec());
+        }
+        tx.txn().advance_command().map(|()| rows)
+    };
+    let settings = [("search_path", "pg_catalog, pg_temp"), ("session_replication_role", "replica")];
+    tx.settings.during(&settings, || tx.as_owner(BOOTSTRAP_SUPERUSER, run))
+}
+
+pub(super) fn connect(instance: &Arc<Instance>, parameters: &[(&str, &str)]) -> PgResult<Session> {
+    let parameters = parameters.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+    Session::start_as(instance, SessionStart { parameters, ..SessionStart::default() }, true, None)
+}
+
+/// Does some work after all commits so far, and returns when it is durable. Without the extension it does nothing.
+/// No session stays open, for that would prevent a pause.
+pub(super) fn transaction<T>(
+    instance: &Arc<Instance>,
+    work: impl FnOnce(Transaction<'_>) -> PgResult<T>,
+) -> PgResult<Option<T>> {
+    let (engine, settings) = (&instance.shared.engine, instance.settings());
+    engine.pool().wait_durable(engine.txns().last_commit())?;
+    let (user, _) = crate::login::databases(instance, BOOTSTRAP_SUPERUSER)?;
+    let parameters = [
+        ("user", &*user),
+        ("database", settings.text(Parameter::CronDatabaseName)),
+        ("application_name", "pg_cron scheduler"),
+        ("default_transaction_isolation", "read committed"),
+        ("default_transaction_read_only", "off"),
+    ];
+    let mut session = match connect(instance, &parameters) {
+        Err(error) if error.code() == code::UNDEFINED_DATABASE => return Ok(None),
+        other => other?,
+    };
+    session.tx().ensure_transaction()?;
+    let extensions = StatementScope::current(session.tx())?.catalog().scan::<PgExtension>()?;
+    let is_installed = extensions.iter().any(|row| &*row.extname == "pg_cron");
+    let result = is_installed.then(|| work(session.tx())).transpose()?;
+    engine.pool().wait_durable(session.commit()?.unwrap_or_default())?;
+    Ok(result)
+}
+
+/// All jobs. The times of one that is new, active again or has another schedule count from now.
+pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
+    const FORGET: &str = "DELETE FROM cron.job_progress p WHERE runid IS NULL AND NOT EXISTS
+        (SELECT FROM cron.job j WHERE j.jobid = p.jobid AND j.schedule = p.schedule AND active AND $1)";
+    const ADD: &str = "INSERT INTO cron.job_progress SELECT jobid, schedule, now() FROM cron.job
+        WHERE active AND $1 AND jobid NOT IN (SELECT jobid FROM cron.job_progress)";
+    const READ: &str = "SELECT jobid, schedule, command, nodename, database, username, done_until
+        FROM cron.job LEFT JOIN cron.job_progress USING (jobid, schedule)";
+    query(tx, FORGET, &[Datum::Bool(launches)])?;
+    query(tx, ADD, &[Datum::Bool(launches)])?;
+    let job = |row: &Vec<Datum>| {
+        Ok(Job {
+            id: row[0].as_int8()?,
+            schedule: row[1].as_str()?.into(),
+            command: row[2].as_str()?.into(),
+            host: row[3].as_str()?.into(),
+            database: row[4].as_str()?.into(),
+            user: row[5].as_str()?.into(),
+            done_until_us: if let Datum::TimestampTz(at_us) = row[6] { Some(at_us) } else { None },
+        })
+    };
+    query(tx, READ, &[])?.iter().map(job).collect()
+}
+
+/// Claims the time at which a job is due, unless that is done or the job is gone. Returns the run's number.
+pub(super) fn begin_run(
+    tx: Transaction<'_>,
+    job: &Job,
+    due_us: i64,
+    pid: Option<i32>,
+    xid: Option<Xid>,
+) -> PgResult<Option<i64>> {
+    const CLAIM: &str = "UPDATE cron.job_progress
+        SET runid = nextval('cron.runid_seq'), started = greatest(now(), $2), xid = $3::int8, attempts = attempts + 1
+        WHERE jobid = $1 AND runid IS NULL AND done_until < $2 AND (SELECT active FROM cron.job WHERE jobid = $1)
+        RETURNING runid";
+    const LOG: &str =
+        "INSERT INTO cron.job_run_details VALUES ($1, $2, $3::int4, $4, $5, $6, 'running', NULL, now())";
+    let xid = xid.map_or(Datum::Null, |xid| Datum::Int8(xid.get().cast_signed()));
+    let Some(row) = query(tx, CLAIM, &[Datum::Int8(job.id), Datum::TimestampTz(due_us), xid])?.pop() else {
+        return Ok(None);
+    };
+    if tx.settings.bool(Parameter::CronLogRun) {
+        let numbers =
+            [Datum::Int8(job.id), row[0].clone(), pid.map_or(Datum::Null, |pid| Datum::Int8(pid.into()))];
+        query(tx, LOG, &[numbers, [&*job.database, &job.user, &job.command].map(Datum::text)].concat())?;
+    }
+    row[0].as_int8().map(Some)
+}
+
+pub(super) fn end_run(tx: Transaction<'_>, run: i64, outcome: &Outcome) -> PgResult<()> {
+    const DONE: &str =
+        "UPDATE cron.job_progress SET runid = NULL, done_until = started, attempts = 0 WHERE runid = $1";
+    query(tx, DONE, &[Datum::Int8(run)])?;
+    log_outcome(tx, run, outcome)
+}
+
+fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &Outcome) -> PgResult<()> {
+    const LOG: &str =
+        "UPDATE cron.job_run_details SET status = $2, return_message = $3, end_time = now() WHERE runid = $1";
+    let (status, message) = match outcome {
+        Outcome::Succeeded(message) => ("succeeded", message),
+        Outcome::Failed(message) => ("failed", message),
+    };
+    query(tx, LOG, &[Datum::Int8(run), Datum::text(status), Datum::text(&**message)]).map(drop)
+}
+
+/// Ends the runs that were claimed and that no thread is at. One that is known to have changed nothing is due again.
+pub(super) fn settle_lost_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
+    const CLAIMED: &str = "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";
+    let failed = Outcome::Failed("server restarted".into());
+    for row in query(tx, CLAIMED, &[])? {
+        if is_running(row[0].as_int8()?) {
+            continue;
+        }
+        let (run, xid) = (row[1].as_int8()?, row[2].as_int8().ok().map(|xid| Xid::new(xid.cast_unsigned())));
+        match xid.map(|xid| tx.facts.shared.engine.txns().state_blocking(xid)).transpose()? {
+            Some(XidState::Committed(_)) => end_run(tx, run, &Outcome::Succeeded("COMMIT".into()))?,
+            Some(XidState::Aborted) if row[3].as_int4()? < MAX_ATTEMPTS => {
+                query(tx, "UPDATE cron.job_progress SET runid = NULL WHERE runid = $1", &[Datum::Int8(run)])?;
+                log_outcome(tx, run, &failed)?;
+            }
+            _ => end_run(tx, run, &failed)?,
+        }
+    }
+    Ok(())
+}

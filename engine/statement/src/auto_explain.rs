@@ -1,0 +1,100 @@
+//! `auto_explain`: the plans of slow statements, in the log.
+
+use crate::scope::StatementScope;
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_exec::Execution;
+use redoubt_plan::explain::{ExplainContext, ExplainFormat, ExplainOptions, NodeUsage, Report, explain};
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+impl Transaction<'_> {
+    /// Has a new execution timed, if its plan may have to be logged.
+    #[inline]
+    pub fn begin_auto_explain(self, execution: &mut Execution) {
+        if self.settings.int(Parameter::AutoExplainLogMinDuration) >= 0 {
+            self.time_if_sampled(execution);
+        }
+    }
+
+    #[cold]
+    fn time_if_sampled(self, execution: &mut Execution) {
+        let settings = self.settings.borrow();
+        // The session's own generator must go on as `setseed` has left it.
+        let chance = f64::from(RandomState::new().hash_one(0) as u32) / (f64::from(u32::MAX) + 1.0);
+        if (self.state.has_loaded_auto_explain.get() || settings.preloads("auto_explain"))
+            && (self.state.call_depth.get() == 0 || settings.bool(Parameter::AutoExplainLogNestedStatements))
+            && chance < settings.real(Parameter::AutoExplainSampleRate)
+        {
+            execution.start_clock();
+            if settings.bool(Parameter::AutoExplainLogAnalyze) {
+                execution.measure(settings.bool(Parameter::AutoExplainLogTiming));
+            }
+        }
+    }
+}
+
+impl StatementScope<'_> {
+    /// Logs the plan of an execution that has ended, if it was timed and slow. Without a text it is the client's statement.
+    #[inline]
+    pub fn end_auto_explain(&self, execution: &mut Execution, text: Option<&str>) {
+        if let Some(spent) = execution.stop_clock() {
+            self.log_plan(execution, spent, text);
+        }
+    }
+
+    #[cold]
+    fn log_plan(&self, execution: &mut Execution, spent: Duration, text: Option<&str>) {
+        let (tx, spent_ms) = (self.tx, spent.as_secs_f64() * 1000.0);
+        if !(0.0..=spent_ms).contains(&(tx.settings.int(Parameter::AutoExplainLogMinDuration) as f64)) {
+            return;
+        }
+        let severity = match &*tx.settings.text(Parameter::AutoExplainLogLevel) {
+            "log" => Severity::Log,
+            "info" => Severity::Info,
+            "notice" => Severity::Notice,
+            "warning" => Severity::Warning,
+            _ => Severity::Debug,
+        };
+        let text = text.map_or_else(|| tx.host.sent_text(), String::from);
+        // A plan that cannot be shown is no reason to fail its statement.
+        let plan =
+            self.plan_text(execution, &text).unwrap_or_else(|error| format!("{text}\n{}", error.message()));
+        let message = format!("duration: {spent_ms:.3} ms  plan:\n{plan}");
+        tx.notice(PgError::report(severity, code::SUCCESSFUL_COMPLETION, message));
+    }
+
+    fn plan_text(&self, execution: &mut Execution, text: &str) -> PgResult<String> {
+        let is_on = |parameter| self.tx.settings.bool(parameter);
+        let measured = Some(execution.measurements()).filter(|measured| !measured.nodes.is_empty());
+        let options = ExplainOptions {
+            verbose: is_on(Parameter::AutoExplainLogVerbose),
+            buffers: measured.is_some() && is_on(Parameter::AutoExplainLogBuffers),
+            wal: measured.is_some() && is_on(Parameter::AutoExplainLogWal),
+            timing: is_on(Parameter::AutoExplainLogTiming),
+            format: match &*self.tx.settings.text(Parameter::AutoExplainLogFormat) {
+                "json" => ExplainFormat::Json,
+                "xml" => ExplainFormat::Xml,
+                "yaml" => ExplainFormat::Yaml,
+                _ => ExplainFormat::Text,
+            },
+            ..ExplainOptions::default()
+        };
+        let settings = if is_on(Parameter::AutoExplainLogSettings) {
+            self.tx.changed_planner_settings()
+        } else {
+            Vec::new()
+        };
+        let report = Report {
+            measured: measured.as_ref(),
+            planning_ms: None,
+            planning: NodeUsage::default(),
+            settings: &settings,
+            query_id: None,
+            query_text: Some(text),
+        };
+        let context = ExplainContext { catalog: self.catalog(), env: &self.env(), path: &self.path };
+        Ok(explain(execution.plan(), &options, &report, &context)?.join("\n"))
+    }
+}

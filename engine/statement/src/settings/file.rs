@@ -1,0 +1,73 @@
+//! The syntax of `postgresql.conf`, which extensions' control files have too.
+
+/// One assignment of the file.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Assignment {
+    /// Parameter name.
+    pub name: String,
+    /// Value, unquoted.
+    pub value: String,
+}
+
+/// What each line says that says something, with its number from 1.
+pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
+    let numbered = text.lines().enumerate();
+    numbered.filter_map(|(index, line)| Some((index as i32 + 1, parse_line(line).transpose()?)))
+}
+
+/// What one line says, if anything.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn parse_line(line: &str) -> Result<Option<Assignment>, String> {
+    let line = line.trim_start();
+    if line.is_empty() || line.starts_with('#') {
+        return Ok(None);
+    }
+    let end = line.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == '.')).unwrap_or(line.len());
+    let name = &line[..end];
+    if name.is_empty() {
+        return Err("syntax error".into());
+    }
+    if name.eq_ignore_ascii_case("include") || name.eq_ignore_ascii_case("include_dir") {
+        return Err(format!("{name} is not supported yet"));
+    }
+    let rest = line[end..].trim_start();
+    let rest = rest.strip_prefix('=').unwrap_or(rest).trim_start();
+    let (value, after) = match rest.strip_prefix('\'') {
+        Some(quoted) => unquote(quoted)?,
+        None => {
+            let end = rest.find(|c: char| c.is_whitespace() || c == '#').unwrap_or(rest.len());
+            (rest[..end].to_string(), &rest[end..])
+        }
+    };
+    let after = after.trim_start();
+    if (value.is_empty() && !rest.starts_with('\'')) || !(after.is_empty() || after.starts_with('#')) {
+        return Err("syntax error".into());
+    }
+    Ok(Some(Assignment { name: name.to_string(), value }))
+}
+
+/// The content of a quoted value whose opening quote is gone, and what follows its end. A quote is
+/// written twice or behind a backslash.
+fn unquote(text: &str) -> Result<(String, &str), String> {
+    let mut value = String::new();
+    let mut chars = text.char_indices();
+    while let Some((at, c)) = chars.next() {
+        match c {
+            '\'' if text[at + 1..].starts_with('\'') => {
+                value.push('\'');
+                chars.next();
+            }
+            '\'' => return Ok((value, &text[at + 1..])),
+            '\\' => match chars.next() {
+                Some((_, 'n')) => value.push('\n'),
+                Some((_, 't')) => value.push('\t'),
+                Some((_, other)) => value.push(other),
+                None => break,
+            },
+            other => value.push(other),
+        }
+    }
+    Err("unterminated quoted string".into())
+}

@@ -1,0 +1,29 @@
+//! The lists of libraries to preload. Naming one turns on a part of the server.
+
+use super::value::Value;
+use super::{Parameter, Settings};
+use redoubt_error::{PgError, PgResult};
+
+impl Settings {
+    /// Whether `shared_preload_libraries` or `session_preload_libraries` names a library.
+    pub fn preloads(&self, library: &str) -> bool {
+        let lists = [Parameter::SharedPreloadLibraries, Parameter::SessionPreloadLibraries];
+        lists.into_iter().any(|list| self.text(list).split(',').any(|name| name == library))
+    }
+}
+
+/// A list with plain names and commas.
+pub(super) fn check(list: Parameter, text: &str) -> PgResult<Value> {
+    let known: &[&str] = match list {
+        Parameter::SharedPreloadLibraries => &["auto_explain", "pg_cron", "pg_stat_statements"],
+        _ => &["auto_explain"],
+    };
+    let plain =
+        |name: &str| name.trim().to_ascii_lowercase().replace(['-', '_', '"'], "").replace("$libdir/", "");
+    let names = text.split(',').map(plain).filter(|name| !name.is_empty());
+    let found: Option<Vec<&str>> =
+        names.map(|name| known.iter().copied().find(|known| plain(known) == name)).collect();
+    found
+        .map(|names| Value::Text(names.join(",")))
+        .ok_or_else(|| PgError::unsupported(format!("setting {} to \"{text}\"", list.definition().name)))
+}
