@@ -138,9 +138,12 @@ pub(crate) fn verify(place: &str) -> Result<Verified> {
     let archive = archiving::open(place)?;
     let (mut problems, snapshots) = (check(&archive)?, archive.snapshots()?);
     for name in &snapshots {
-        problems.extend(
-            check(&archive.snapshot(name)?)?.iter().map(|problem| format!("snapshot \"{name}\": {problem}")),
-        );
+        match archive.snapshot(name) {
+            Ok(snapshot) => problems
+                .extend(check(&snapshot)?.iter().map(|problem| format!("snapshot \"{name}\": {problem}"))),
+            Err(redoubt_archive::ArchiveError::Refused(problem)) => problems.extend([problem]),
+            Err(error) => return Err(error.into()),
+        }
     }
     let (objects, snapshots) = (archive.catalog.names().len(), snapshots.len());
     Ok(Verified {

@@ -146,6 +146,14 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     assert_eq!(fs::read_dir(snapshots).expect("a folder").count(), 0);
     fs::remove_dir_all(&home.0).expect("removed");
     verify(&moved).expect("a snapshot needs nothing else");
+    for name in ["one", "two"] {
+        std::fs::create_dir_all(moved.join("snapshots")).expect("a folder");
+        let interrupted = home.0.with_file_name(name);
+        crate::copy(&moved, &interrupted);
+        std::fs::remove_dir_all(interrupted.join("bases")).expect("its manifest");
+        std::fs::rename(interrupted, moved.join("snapshots").join(name)).expect("moved");
+    }
+    assert_eq!(verify(&moved).expect_err("both are named").matches("is unfinished").count(), 2);
 }
 
 #[test]

@@ -152,6 +152,8 @@ impl Campaign {
             let restore = format!("{} --snapshot {snapshot}", self.restore_to("snapshot"));
             output(&mut self.site.redoubt(CLIENTS, &restore)).expect("a restore");
             self.site.check_restored("snapshot", before);
+        } else if round.activity == Activity::Snapshot {
+            self.drop_interrupted(&snapshot);
         }
         if round.activity == Activity::Upgrade {
             let (at, directory) = self.site.draw_member(&mut dice);
@@ -168,6 +170,15 @@ impl Campaign {
             (self.archived, members::groups(&wait_for("status", || self.site.status(1))).len());
         let outcome = outcome.as_ref().map(|said| said.lines().last().unwrap_or_default());
         eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
+    }
+
+    fn drop_interrupted(&self, snapshot: &str) {
+        let words =
+            manual::command("ctl snapshot drop NAME", &[("-D", &instance(1))]).replace("NAME", snapshot);
+        wait_for(&words, || match output(&mut self.site.redoubt(1, &words)) {
+            Err(error) if !error.contains("does not exist") => Err(error),
+            _ => Ok(()),
+        });
     }
 
     fn begin(
