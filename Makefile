@@ -25,7 +25,7 @@ help:
 	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
 	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
 	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
-	@echo "make clients        real drivers and mappers of six languages against a new server"
+	@echo "make clients        real drivers and mappers of six languages against a new server  (ONLY=django)"
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
@@ -116,7 +116,7 @@ fuzz: build
 
 clients: build
 	@tools/install-client
-	@REDOUBT_BIN=$(BIN) conformance/clients/run
+	@REDOUBT_BIN=$(BIN) conformance/clients/run $(ONLY)
 
 applications: build
 	@tools/install-client

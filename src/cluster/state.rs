@@ -10,7 +10,7 @@ use redoubt_client::Volume;
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 use redoubt_session::Instance;
-use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Readers, Role, now_us};
+use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Readers, Role, cpu_percent, now_us};
 use redoubt_wire::{Host, Keepalive};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -170,6 +170,7 @@ impl State {
             lag_us: unapplied.map_or(lag_us, |receiver| at_us.abs_diff(receiver.sent_us)),
             connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
             next_job_us: self.server.get().and_then(|(instance, _)| instance.next_job_us()),
+            cpu_percent: Some(cpu_percent()),
             ..status.own
         }
     }

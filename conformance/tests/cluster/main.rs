@@ -2,6 +2,7 @@
 
 mod addresses;
 mod archive;
+mod aurora_drivers;
 mod configuration;
 mod divided;
 mod extensions;

@@ -38,6 +38,7 @@ fn check(name: &str, arguments: &[&str]) {
         "instance-1",
         "newer functions are added"
     );
+    assert_eq!(server.psql("SELECT cpu >= 0 FROM aurora_replica_status()"), "t", "and newer columns");
     for (sql, error) in [
         ("INSERT INTO shop.customers (name) VALUES ('customer 7')", "violates unique constraint"),
         ("INSERT INTO shop.orders VALUES (0, 999, '2026-05-05', 1)", "violates foreign key constraint"),

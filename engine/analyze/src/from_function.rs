@@ -87,6 +87,22 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
+    /// The columns that `*` gives of an item: see [`is_in_star`].
+    pub(crate) fn star_columns(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
+        let mut columns = self.expand_item(up, item, position);
+        columns.retain(|(_, value)| {
+            let Expr::Var(var) = value else { return true };
+            let kind = self.level_up(var.levels_up).rtable.get(var.rt).map(|entry| &entry.kind);
+            let Some(RteKind::Function { functions, .. }) = kind else {
+                return true;
+            };
+            let mut all =
+                functions.iter().flat_map(|f| (0..f.columns.len()).map(move |index| (&f.call, index)));
+            all.nth((var.attno as usize).wrapping_sub(1)).is_none_or(|(call, index)| is_in_star(call, index))
+        });
+        columns
+    }
+
     /// What a function yields, by its result type (`get_expr_result_type`).
     fn function_columns(
         &mut self,
@@ -201,6 +217,14 @@ impl Analyzer<'_> {
         }
         Ok(Yield { names, columns, row_type: types::RECORD })
     }
+}
+
+/// Whether `*` includes a column of a call's result. `aurora_replica_status()` was released with ten columns. Later ones
+/// must be named, like system columns, so that `INSERT ... SELECT *` and functions that return `*` keep working.
+pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
+    const AURORA_REPLICA_STATUS: Oid = 8901;
+    const RELEASED_COLUMNS: usize = 10;
+    index < RELEASED_COLUMNS || !matches!(call, Expr::Call(call) if call.proc_oid == AURORA_REPLICA_STATUS)
 }
 
 /// A function in FROM may return a set, its arguments may not.

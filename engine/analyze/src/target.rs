@@ -2,6 +2,7 @@
 //! (PostgreSQL's src/backend/parser/parse_target.c).
 
 use crate::analyzer::{Analyzer, Place};
+use crate::from_function::is_in_star;
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -67,7 +68,7 @@ impl Analyzer<'_> {
     /// The columns of `*`, `t.*` or `s.t.*` (`ExpandColumnRefStar`).
     pub(crate) fn expand_star(&mut self, column: &ast::ColumnRef) -> PgResult<Vec<(Arc<str>, Expr)>> {
         match self.star_item(column) {
-            Ok(Some((up, item))) => return Ok(self.expand_item(up, item, column.pos)),
+            Ok(Some((up, item))) => return Ok(self.star_columns(up, item, column.pos)),
             Ok(None) => {}
             Err(error) => match self.variable_of_star(column)? {
                 Some(value) => return self.expand_value(value),
@@ -80,7 +81,7 @@ impl Analyzer<'_> {
             let message = "SELECT * with no tables specified is not valid";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(column.pos)));
         }
-        Ok(visible.into_iter().flat_map(|item| self.expand_item(0, item, column.pos)).collect())
+        Ok(visible.into_iter().flat_map(|item| self.star_columns(0, item, column.pos)).collect())
     }
 
     /// `t.*` as fields of a row.
@@ -109,7 +110,7 @@ impl Analyzer<'_> {
             let scope = &self.level_up(var.levels_up).scope;
             let (up, rt) = (var.levels_up, var.rt);
             if let Some(item) = scope.items.iter().position(|item| item.rt == rt) {
-                return Ok(self.expand_item(up, item, arg.location()));
+                return Ok(self.star_columns(up, item, arg.location()));
             }
         }
         self.expand_value(value)
@@ -126,7 +127,7 @@ impl Analyzer<'_> {
             if let Expr::Row { fields: values, .. } = value {
                 return Ok(fields.into_iter().map(|(name, _)| name).zip(values).collect());
             }
-            let named = fields.into_iter().enumerate();
+            let named = fields.into_iter().enumerate().filter(|(index, _)| is_in_star(&value, *index));
             return Ok(named
                 .map(|(index, (name, ty))| {
                     let arg = Box::new(value.clone());

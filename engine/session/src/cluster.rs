@@ -1,5 +1,7 @@
 //! What sessions know of the other instances on their volume, and what they may not do on a reader.
 
+mod cpu;
+
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, io, types};
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+pub use cpu::cpu_percent;
 pub use redoubt_functions::timestamp::now_us;
 pub use redoubt_statement::executor::Readers;
 
@@ -54,6 +57,8 @@ pub struct Member {
     /// When a scheduled job needs a writer next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_job_us: Option<i64>,
+    /// See [`cpu_percent`]. Earlier releases do not report it.
+    pub cpu_percent: Option<f32>,
     /// When it said so.
     pub at_us: i64,
 }

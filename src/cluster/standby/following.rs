@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use redoubt_archive::{ArchiveError, Location, Mirror, Origin, Position, Primary, Time};
 use redoubt_buffer::backtrack_origin;
 use redoubt_page::{Lsn, PageId};
-use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, now_us};
+use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, cpu_percent, now_us};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
@@ -272,7 +272,8 @@ impl Cluster for Following {
             silent.map(|primary| engine_us(primary.complete_at)),
         ];
         let lag_us = at_us.abs_diff(doubts.into_iter().flatten().fold(at_us, i64::min));
-        let own = Member { lsn: self.visible().get(), lag_us, at_us, ..state.status.own };
+        let cpu_percent = Some(cpu_percent());
+        let own = Member { lsn: self.visible().get(), lag_us, at_us, cpu_percent, ..state.status.own };
         ClusterStatus { members: vec![own.clone()], own, ..state.status.clone() }
     }
 

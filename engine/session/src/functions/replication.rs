@@ -1,7 +1,7 @@
 //! Positions in the log, roles and streams: PostgreSQL's functions of a hot standby, and Aurora's.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::cluster::{ClusterStatus, Goal, Member, Pause, Role, now_us};
+use crate::cluster::{ClusterStatus, Goal, Member, Pause, Role, cpu_percent, now_us};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{FLOAT4, INT4, INT8, INTERVAL, PG_LSN, TEXT, TIMESTAMPTZ, XID};
@@ -48,6 +48,7 @@ fn status(env: &Env<'_>) -> ClusterStatus {
         role: Role::Writer,
         lsn: instance.durable_end().get(),
         connections: instance.session_count(),
+        cpu_percent: Some(cpu_percent()),
         at_us: now_us(),
         ..Member::default()
     };
@@ -187,6 +188,7 @@ fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
             ("pid", INT4, Datum::Int4(member.pid as i32)),
             ("port", INT4, Datum::Int4(member.port.into())),
             ("connections", INT4, Datum::Int4(member.connections as i32)),
+            ("cpu", FLOAT4, member.cpu_percent.map_or(Datum::Null, Datum::Float4)),
         ])
     });
     Ok(all_rows(rows.collect()))

@@ -313,6 +313,7 @@ parameters! {
     PromoteTriggerFile "promote_trigger_file" Kind::Text, "", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     QuoteAllIdentifiers "quote_all_identifiers" Kind::Bool, "off", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Quotes every identifier in generated SQL.";
     RandomPageCost "random_page_cost" Kind::Real(0.0, f64::MAX, Unit::None), "4", User, [Explain], "Query Tuning / Planner Cost Constants", "Cost of a page read out of sequence.";
+    RdsExtensions "rds.extensions" Kind::Text, "aurora_stat_utils", User, [], "Customized Options", "Tells AWS's drivers that aurora_replica_status() lists the instances.";
     RecoveryEndCommand "recovery_end_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archive Recovery", NO_REPLICATION;
     RecoveryInitSyncMethod "recovery_init_sync_method" Kind::Enum(&["fsync", "syncfs"]), "fsync", Sighup, [Inert], "Error Handling", NO_WAL;
     RecoveryMinApplyDelay "recovery_min_apply_delay" Kind::Int(0, MAX_INT, Unit::Ms), "0", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;

@@ -1,0 +1,37 @@
+//! What AWS's advanced wrappers ask of a cluster. `clients/python/use_aws_wrapper.py` runs the real one.
+
+use crate::{Cluster, wait};
+
+const IS_AURORA: &str = "SELECT setting LIKE '%aurora_stat_utils%' FROM pg_catalog.pg_settings
+    WHERE name OPERATOR(pg_catalog.=) 'rds.extensions'";
+const TOPOLOGY: &str = "SELECT server_id, session_id OPERATOR(pg_catalog.=) 'MASTER_SESSION_ID', cpu > 0 AND cpu <= 100,
+        coalesce(replica_lag_in_msec, 0) >= 0
+    FROM pg_catalog.aurora_replica_status()
+    WHERE extract(epoch FROM pg_catalog.now() OPERATOR(pg_catalog.-) last_update_timestamp) OPERATOR(pg_catalog.<=) 300 ORDER BY 1";
+const OWN_NAME_IF_WRITER: &str = "SELECT server_id FROM pg_catalog.aurora_replica_status()
+    WHERE session_id = 'MASTER_SESSION_ID' AND server_id = pg_catalog.aurora_db_instance_identifier()";
+
+#[test]
+fn every_instance_tells_any_role_the_topology_before_and_after_a_failover() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.writer().run("SET synchronous_commit = remote_apply; CREATE ROLE app");
+    let check = |topology, names: [&str; 2]| {
+        for (id, name) in (1..).zip(names) {
+            let mut client = cluster.instance(id).after("SET ROLE app");
+            client.check(IS_AURORA, "t");
+            wait(topology, || client.run(TOPOLOGY) == topology);
+            client.check(OWN_NAME_IF_WRITER, name);
+        }
+    };
+    check("instance-1|t|t|t\ninstance-2|f|t|t", ["instance-1", ""]);
+    cluster.run("ctl failover");
+    cluster.wait_until_whole();
+    check("instance-1|f|t|t\ninstance-2|t|t|t", ["", "instance-2"]);
+    // What was written for the ten released columns.
+    cluster.writer().run(
+        "SET rds.extensions = ''; CREATE TABLE seen (a text, b text, c int8, d real, e timestamptz, f xid, g timestamptz, h int, i int, j int);
+         INSERT INTO seen SELECT * FROM aurora_replica_status(); INSERT INTO seen SELECT (aurora_replica_status()).*;
+         INSERT INTO seen SELECT * FROM aurora_replica_status() r JOIN (SELECT) s ON r.cpu >= 0;
+         CREATE FUNCTION status() RETURNS SETOF seen LANGUAGE sql AS 'SELECT r.* FROM aurora_replica_status() r'; SELECT status()",
+    );
+}
