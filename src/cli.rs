@@ -5,6 +5,7 @@ mod cluster;
 mod config;
 mod credentials;
 mod ctl;
+mod import;
 mod inspect;
 mod keys;
 mod nodes;
@@ -53,6 +54,8 @@ enum Command {
     /// Shows and changes a cluster: status, failover, nodes, backups, clones, keys, upgrades.
     #[command(subcommand)]
     Ctl(ctl::Command),
+    /// Moves a database from a running PostgreSQL 13 to 18 into a running cluster.
+    Import(import::Arguments),
     /// Makes a new data directory from an archive, as of any moment in it.
     Restore(restore::Arguments),
     /// Makes a new data directory from too few storage nodes, and says what may be missing.
@@ -100,6 +103,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Reader(arguments) => start::reader(arguments),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Ctl(command) => ctl::run(command),
+        Command::Import(arguments) => import::run(arguments),
         Command::Restore(arguments) => restore::run(arguments),
         Command::Salvage(arguments) => salvage::run(arguments),
         Command::Backtrack(arguments) => restore::backtrack(arguments),

@@ -6,6 +6,7 @@ mod cli;
 mod cluster;
 mod datadir;
 mod error;
+mod import;
 mod instance;
 mod launch;
 mod program;

@@ -9,6 +9,7 @@ mod extensions;
 mod failover;
 mod health;
 mod histories;
+mod import;
 mod index_upkeep;
 mod machines;
 mod maintenance;

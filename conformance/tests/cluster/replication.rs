@@ -18,13 +18,13 @@ const SETTINGS: &[&str] =
     &["wal_level=logical", "wal_retrieve_retry_interval=100", "max_prepared_transactions=2"];
 const COPIED: &str = "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel";
 
-struct Postgres {
-    target: Target,
-    home: std::path::PathBuf,
+pub(crate) struct Postgres {
+    pub target: Target,
+    pub home: std::path::PathBuf,
 }
 
 impl Postgres {
-    fn start() -> Postgres {
+    pub(crate) fn start() -> Postgres {
         let home = scratch_dir("postgresql");
         let suite = readable_copy(&Suite::fetch().expect("PostgreSQL"), &home).expect("a copy");
         let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
@@ -33,7 +33,7 @@ impl Postgres {
         Postgres { target, home }
     }
 
-    fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::connect(self.target.port)
     }
 }

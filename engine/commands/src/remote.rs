@@ -1,4 +1,4 @@
-//! A client of another server, for `postgres_fdw` and subscriptions. It blocks, and heeds its session's interrupts.
+//! A client of another server, for `postgres_fdw`, subscriptions and imports. It blocks, and heeds its session's interrupts.
 //!
 //! pgwire writes its messages. [`Fields`] reads the server's, because pgwire's decoders panic on a short one.
 
@@ -12,6 +12,7 @@ use pgwire::messages::copy::{CopyData, CopyDone};
 use pgwire::messages::{Message, simplequery::Query, terminate::Terminate};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::interrupts;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
@@ -60,9 +61,23 @@ impl Remote {
         info: &ConnectionInfo,
         parameters: &[(&str, &str)],
     ) -> PgResult<Remote> {
+        let mut info = info.clone();
+        info.set_default("user", &tx.facts.current_user());
+        // Without a host, it is this server's own socket directory, and by default its port.
+        if info.get("hostaddr").or(info.get("host")).is_none() {
+            let directories = tx.settings.text(Parameter::UnixSocketDirectories);
+            let directory = directories.split(',').map(str::trim).find(|path| path.starts_with('/'));
+            info.set("host", directory.unwrap_or_default());
+            info.set_default("port", &tx.settings.int(Parameter::Port).to_string());
+        }
+        Remote::open(&info, parameters)
+    }
+
+    /// The same outside a session. `info` must name the user.
+    pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<Remote> {
         info.check_supported()?;
         let (address, deadline) =
-            (Address::of(tx, info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
+            (Address::of(info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
         let open = || {
             let mut remote = Remote {
                 stream: transport::open(&address, info, deadline)?,
@@ -75,7 +90,7 @@ impl Remote {
                 used_password: false,
                 major_version: 0,
             };
-            remote.log_in(info, &tx.facts.current_user(), parameters)?;
+            remote.log_in(info, parameters)?;
             remote.query(SET_UP)?;
             remote.deadline = None;
             Ok(remote)
@@ -116,6 +131,12 @@ impl Remote {
     /// Sends a piece of COPY's data.
     pub fn send_copy_data(&mut self, data: Vec<u8>) -> PgResult<()> {
         self.send(CopyData::new(data.into()))
+    }
+
+    /// Ends the data of COPY FROM STDIN.
+    pub fn end_copy(&mut self) -> PgResult<Answer> {
+        self.send(CopyDone::new())?;
+        self.answer()
     }
 
     fn send(&mut self, message: impl Message) -> PgResult<()> {
@@ -164,7 +185,7 @@ impl Remote {
                     self.major_version =
                         digits.and_then(|digits| digits.parse().ok()).ok_or_else(violation)?;
                 }
-                b'Z' | b'H' | b'W' => return error.map_or(Ok(answer), Err),
+                b'Z' | b'G' | b'H' | b'W' => return error.map_or(Ok(answer), Err),
                 b'T' | b'I' | b'S' => {}
                 _ => return Err(violation()),
             }

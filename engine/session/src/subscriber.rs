@@ -10,6 +10,7 @@ use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Condvar, Mutex};
 use redoubt_catalog::rows::PgSubscription;
+use redoubt_commands::ddl::subscription;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::types::{INT4, INT8, OID, PG_LSN, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
@@ -26,6 +27,7 @@ const STACK_BYTES: usize = 16 << 20;
 pub(crate) const BUILTINS: Family = session_functions! {
     "pg_stat_get_subscription_stats": errors;
     "pg_stat_reset_subscription_stats": reset_errors;
+    "redoubt_mark_table_copied": mark_table_copied;
 };
 
 pub(crate) const SETS: SetFamily = session_sets! {
@@ -181,6 +183,11 @@ impl Instance {
         });
         self.subscriptions.look_again();
     }
+}
+
+fn mark_table_copied(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Lsn(lsn) = args[2] else { return Err(PgError::internal("a position is no pg_lsn")) };
+    subscription::mark_table_copied(env.tx, args[0].as_str()?, args[1].as_oid()?, lsn).map(Datum::Bool)
 }
 
 fn time(at_us: Option<i64>) -> Datum {

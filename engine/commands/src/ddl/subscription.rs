@@ -17,6 +17,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_sql::replication::format_lsn;
 use redoubt_sql::tree::{DefElem, Ident, ListAction, ObjectType, SubscriptionAction as Action};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 use std::sync::Arc;
@@ -50,6 +51,35 @@ pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
         index::SUBSCRIPTION_REL_SRRELID,
         &[row.srrelid, row.srsubid].map(Datum::Oid),
     )
+}
+
+/// Records that a client has copied a table as of the publisher's position `lsn`, so that only later transactions are
+/// applied to it. False if the table is not subscribed.
+pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) -> PgResult<bool> {
+    check_superuser(tx, "mark a table as copied")?;
+    if tx.settings.bool(Parameter::TransactionReadOnly) {
+        let message = "cannot mark a table as copied in a read-only transaction";
+        return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
+    }
+    let find = || {
+        let mut all = StatementScope::latest(tx)?.catalog().scan::<PgSubscription>()?.into_iter();
+        all.find(|row| row.subdbid == tx.facts.database && *row.subname == *name).ok_or_else(|| {
+            PgError::new(code::UNDEFINED_OBJECT, format!("subscription \"{name}\" does not exist"))
+        })
+    };
+    let oid = find()?.oid;
+    lock(tx, oid, LockMode::AccessShare)?;
+    if find()?.subenabled {
+        return Err(unfit("cannot mark a table as copied while its subscription is enabled"));
+    }
+    let scope = StatementScope::latest(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let key = [table, oid].map(Datum::Oid);
+    let Some((id, old)) = ddl.find::<PgSubscriptionRel>(index::SUBSCRIPTION_REL_SRRELID, &key)?.pop() else {
+        return Ok(false);
+    };
+    ddl.update(id, &old, &PgSubscriptionRel { srsubstate: 'r', srsublsn: Some(lsn), ..old })?;
+    Ok(true)
 }
 
 pub(super) fn statement(

@@ -55,7 +55,28 @@ impl ConnectionInfo {
         )
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+    /// An empty value is the same as none.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.0.insert(key.into(), value.into());
+    }
+
+    /// Sets a key word that has no value.
+    pub fn set_default(&mut self, key: &str, value: &str) {
+        if self.get(key).is_none() {
+            self.set(key, value);
+        }
+    }
+
+    /// As `key='value' ...`, including the password.
+    pub fn to_text(&self) -> String {
+        let given = self.0.iter().filter(|(_, value)| !value.is_empty());
+        let pairs =
+            given.map(|(key, value)| format!("{key}='{}'", value.replace('\\', r"\\").replace('\'', r"\'")));
+        pairs.collect::<Vec<_>>().join(" ")
+    }
+
+    /// A key word's value, unless it is empty.
+    pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 

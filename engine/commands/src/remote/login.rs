@@ -10,13 +10,8 @@ use redoubt_error::PgResult;
 const MAX_ITERATIONS: u32 = 1_000_000;
 
 impl Remote {
-    pub(super) fn log_in(
-        &mut self,
-        info: &ConnectionInfo,
-        local_user: &str,
-        parameters: &[(&str, &str)],
-    ) -> PgResult<()> {
-        let user = info.get("user").unwrap_or(local_user);
+    pub(super) fn log_in(&mut self, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<()> {
+        let user = info.get("user").unwrap_or_default();
         let fixed =
             [("user", user), ("database", info.get("dbname").unwrap_or(user)), ("client_encoding", "UTF8")];
         let given = ["options", "application_name"].into_iter().filter_map(|key| Some((key, info.get(key)?)));

@@ -2,8 +2,6 @@
 
 use super::{CLEARING_UP, ConnectionInfo, attempt, failure, violation};
 use redoubt_error::PgResult;
-use redoubt_statement::settings::Parameter;
-use redoubt_statement::transaction::Transaction;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
@@ -31,21 +29,11 @@ pub(super) enum Address {
 }
 
 impl Address {
-    /// Without a host, it is this server's own socket directory, and by default its port.
-    pub(super) fn of(tx: Transaction<'_>, info: &ConnectionInfo) -> PgResult<Address> {
-        let host = info.get("hostaddr").or(info.get("host"));
-        let port = match (info.get("port"), host) {
-            (Some(port), _) => port
-                .trim()
-                .parse()
-                .ok()
-                .filter(|port| *port > 0)
-                .ok_or_else(|| failure(format!("invalid port number: \"{port}\"")))?,
-            (None, Some(_)) => 5432,
-            (None, None) => tx.settings.int(Parameter::Port) as u16,
-        };
-        let directories = tx.settings.text(Parameter::UnixSocketDirectories);
-        Ok(match host.or(directories.split(',').map(str::trim).find(|path| path.starts_with('/'))) {
+    pub(super) fn of(info: &ConnectionInfo) -> PgResult<Address> {
+        let port = info.get("port").unwrap_or("5432");
+        let number = port.trim().parse().ok().filter(|port| *port > 0);
+        let port = number.ok_or_else(|| failure(format!("invalid port number: \"{port}\"")))?;
+        Ok(match info.get("hostaddr").or(info.get("host")) {
             Some(directory) if directory.starts_with('/') => {
                 Address::Unix(format!("{directory}/.s.PGSQL.{port}"))
             }

@@ -1,0 +1,335 @@
+//! `redoubt import` from a real PostgreSQL.
+
+use crate::replication::Postgres;
+use crate::{Client, local, wait};
+use redoubt_conformance::{Server, pgbench, project_path, redoubt_binary, scratch_dir, unused_port};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::process::{Child, Command, Stdio};
+
+/// On the target, a call waits while the test holds the advisory lock. That stops an import at a known step.
+const GATE: &str = "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql
+                    AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(7); RETURN true; END'";
+const AT_GATE: &str =
+    "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 7 AND NOT granted";
+const LEFT_ON_SOURCE: &str = "SELECT slot_name FROM pg_replication_slots
+    UNION SELECT pubname FROM pg_publication WHERE pubname ~ 'redoubt' UNION SELECT nspname FROM pg_namespace WHERE nspname ~ 'redoubt'";
+
+struct Servers {
+    postgres: Postgres,
+    redoubt: Server,
+    /// The two arguments of the command.
+    source: String,
+    target: String,
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and(self.0.wait());
+    }
+}
+
+impl Servers {
+    /// With a session on each.
+    fn start() -> (Servers, Client, Client) {
+        let (postgres, settings) =
+            (Postgres::start(), ["-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"]);
+        let redoubt = Server::start_with(&scratch_dir("import").join("data"), unused_port(), &settings);
+        let (old, new) = (postgres.client(), Client::connect(redoubt.port));
+        let [source, target] = [postgres.target.port, redoubt.port].map(|port| uri(port, "postgres"));
+        (Servers { postgres, redoubt, source, target }, old, new)
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(redoubt_binary());
+        command
+            .env_clear()
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+            .env("HOME", &self.postgres.home);
+        command.args(["import", &self.source, "--target", &self.target]).args(arguments);
+        command
+    }
+
+    #[track_caller]
+    fn succeeds(&self, arguments: &[&str], expected: &[&str]) -> String {
+        printed(&mut self.command(arguments), true, expected)
+    }
+
+    #[track_caller]
+    fn fails(&self, arguments: &[&str], expected: &[&str]) {
+        assert!(!printed(&mut self.command(arguments), false, expected).contains("equal"));
+    }
+
+    #[track_caller]
+    fn assert_equal_dumps(&self, database: &str) {
+        let [old, new] = [uri(self.postgres.target.port, "postgres"), uri(self.redoubt.port, database)]
+            .map(|uri| dump(&uri));
+        assert_eq!(old.iter().zip(&new).find(|(old, new)| old != new), None);
+        assert_eq!(old.len(), new.len());
+        self.postgres.client().check(LEFT_ON_SOURCE, "");
+    }
+
+    /// Everyone but the superuser needs TLS and a password. Returns the certificate's path.
+    fn require_tls(&mut self) -> String {
+        let (data, made) = (
+            self.postgres.home.join("server/data"),
+            rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("made"),
+        );
+        let rules = "host all postgres all trust\nhostssl all all all scram-sha-256\n".to_owned();
+        for (name, text) in [
+            ("server.crt", made.cert.pem()),
+            ("server.key", made.signing_key.serialize_pem()),
+            ("pg_hba.conf", rules),
+        ] {
+            write_private(&data.join(name), &text);
+            std::os::unix::fs::chown(data.join(name), Some(data.metadata().expect("it exists").uid()), None)
+                .expect("given");
+        }
+        self.postgres.client().after("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
+        wait("TLS is on", || self.postgres.client().run("SHOW ssl") == "on");
+        data.join("server.crt").display().to_string()
+    }
+}
+
+fn uri(port: u16, database: &str) -> String {
+    format!("postgres://postgres@127.0.0.1:{port}/{database}")
+}
+
+fn write_private(path: &std::path::Path, text: &str) {
+    fs::write(path, text)
+        .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o600)))
+        .expect("written");
+}
+
+#[track_caller]
+fn printed(command: &mut Command, succeeds: bool, expected: &[&str]) -> String {
+    let output = command.output().expect("it starts");
+    let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    assert!(output.status.success() == succeeds && expected.iter().all(|part| text.contains(part)), "{text}");
+    text
+}
+
+/// Without comments, and with each table's rows sorted.
+fn dump(uri: &str) -> Vec<String> {
+    let text = printed(Command::new("pg_dump").arg(uri).env("PGTZ", "UTC"), true, &[]);
+    let (mut lines, mut first_row) = (Vec::new(), 0);
+    for line in text
+        .lines()
+        .filter(|line| !["--", "\\restrict", "\\unrestrict"].iter().any(|start| line.starts_with(start)))
+    {
+        lines.push(line.to_owned());
+        if line.ends_with("FROM stdin;") {
+            first_row = lines.len();
+        } else if line == "\\." {
+            lines[first_row..].sort();
+        }
+    }
+    lines
+}
+
+#[test]
+fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
+    let (mut servers, mut old, mut new) = Servers::start();
+    printed(Command::new(pgbench()).args(["-iq", "--foreign-keys", &servers.source]), true, &[]);
+    // Tables are copied by size: the accounts and the orders before the kill, and the others after it.
+    old.run(&format!(
+        "{GATE}; CREATE TABLE orders (id serial PRIMARY KEY, pad char(900)) WITH (fillfactor = 10);
+         CREATE TABLE gated (pad char(900) CHECK (gate())) WITH (fillfactor = 10);
+         CREATE TABLE lines (id int PRIMARY KEY REFERENCES orders);
+         INSERT INTO orders (pad) SELECT '' FROM generate_series(1, 400); INSERT INTO gated SELECT '' FROM generate_series(1, 200)"
+    ));
+    let script = servers.postgres.home.join("order.sql");
+    write_private(
+        &script,
+        "WITH o AS (INSERT INTO orders DEFAULT VALUES RETURNING id) INSERT INTO lines TABLE o",
+    );
+    let mut load = Command::new(pgbench());
+    let load = Running(
+        load.args(["-nc2", "-R30", "-T3600", "-btpcb-like", "-f"])
+            .arg(script)
+            .arg(&servers.source)
+            .spawn()
+            .expect("it starts"),
+    );
+    let mut more_commits = || {
+        for count in ["SELECT count(*) FROM lines", "SELECT count(*) FROM pgbench_history"] {
+            let before = old.run(count);
+            wait("pgbench commits", || old.run(count) != before);
+        }
+    };
+    new.run("SELECT pg_advisory_lock(7)");
+    for argument in [&mut servers.source, &mut servers.target] {
+        *argument = argument.replace('@', ":sesame@");
+    }
+    let import = Running(servers.command(&["-j1"]).stderr(Stdio::null()).spawn().expect("it starts"));
+    wait("the copy is under way", || new.run(AT_GATE) == "1");
+    assert!(
+        !fs::read_to_string(format!("/proc/{}/cmdline", import.0.id())).expect("it runs").contains("sesame")
+    );
+    drop(import);
+    new.run("SELECT pg_advisory_unlock(7)");
+    more_commits();
+    servers.succeeds(&[], &["copying 5 tables", "follows the source"]);
+    more_commits();
+    drop(load);
+    wait("pgbench has gone", || {
+        old.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'pgbench'").is_empty()
+    });
+    let log = servers.succeeds(&["--cutover"], &["Compared and equal: 7 tables"]);
+    assert!(!log.contains("copying"), "replication alone has kept all tables equal: {log}");
+    servers.assert_equal_dumps("postgres");
+    go_back(&servers);
+}
+
+/// Runs the manual's commands.
+fn go_back(servers: &Servers) {
+    let page = fs::read_to_string(project_path("docs/migrating.md")).expect("it is committed");
+    let mut blocks = page.split_once("## The way back").expect("a section").1.split("```").skip(1).step_by(2);
+    let mut run_next_block = || {
+        let mut bash = Command::new("bash");
+        bash.args(["-euo", "pipefail", "-c", &blocks.next().expect("a block")["sh".len()..]]);
+        let text = printed(bash.env("OLD", &servers.source).env("NEW", &servers.target), true, &[]);
+        assert!(!text.contains("ERROR"), "{text}");
+    };
+    run_next_block();
+    printed(Command::new(pgbench()).args(["-nt20", &servers.target]), true, &[]);
+    servers.redoubt.psql("INSERT INTO orders DEFAULT VALUES; DELETE FROM pgbench_history WHERE tid = 1");
+    run_next_block();
+    servers.redoubt.psql(
+        "ALTER TABLE gated REPLICA IDENTITY DEFAULT; ALTER TABLE pgbench_history REPLICA IDENTITY DEFAULT",
+    );
+    servers.postgres.client().run(
+        "ALTER TABLE gated REPLICA IDENTITY DEFAULT; ALTER TABLE pgbench_history REPLICA IDENTITY DEFAULT",
+    );
+    servers.assert_equal_dumps("postgres");
+}
+
+#[test]
+fn a_role_without_superuser_moves_all_kinds_of_objects_over_tls() {
+    let (mut servers, mut old, mut new) = Servers::start();
+    old.run(
+        r#"CREATE ROLE staff; CREATE USER mover PASSWORD 'op:en'' \sesame' IN ROLE staff; ALTER DATABASE postgres OWNER TO mover;
+           ALTER ROLE mover SET search_path = "$user", "a,b"; ALTER ROLE mover SET bytea_output = escape;
+           ALTER ROLE mover SET datestyle = 'SQL, DMY'; ALTER DATABASE postgres SET work_mem = '5MB';
+           CREATE TABLE not_owned (n int PRIMARY KEY); ALTER TABLE not_owned ENABLE ROW LEVEL SECURITY; GRANT SELECT ON not_owned TO mover"#,
+    );
+    old.run(concat!("SET ROLE mover;", include_str!("import/objects.sql"), "RESET ROLE"));
+    let (certificate, port) = (servers.require_tls(), servers.postgres.target.port);
+    servers.source =
+        format!("postgres://mover@127.0.0.1:{port}/postgres?sslmode=verify-full&sslrootcert={certificate}");
+    servers.target = uri(servers.redoubt.port, "new%20home");
+    servers.fails(&["--check"], &["no password supplied"]);
+    write_private(
+        &servers.postgres.home.join(".pgpass"),
+        "*:*:*:other:wrong\n127.0.0.1:*:*:mover:op\\:en' \\\\sesame\n",
+    );
+    servers
+        .fails(&["--check"], &["no replication connection", "problem: TABLE public not_owned", "found: 2"]);
+    old.run("ALTER ROLE mover REPLICATION BYPASSRLS");
+    servers.succeeds(&["--check"], &["keyless has no usable replica identity", "may not read passwords"]);
+    new.check("SELECT datname FROM pg_database WHERE oid > 16383 UNION SELECT rolname FROM pg_roles WHERE oid > 16383", "");
+    old.check(LEFT_ON_SOURCE, "");
+    servers.succeeds(&[], &[]);
+    old.run(
+        "INSERT INTO not_owned VALUES (1); SET ROLE mover;
+         CALL for_all('UPDATE ONLY %I SET n = 3 WHERE n = 2; DELETE FROM ONLY %1$I WHERE n = 1; INSERT INTO %1$I VALUES (1)');
+         UPDATE items SET n = n + 1; INSERT INTO items DEFAULT VALUES; UPDATE parted SET id = 19 WHERE id = 1;
+         CREATE TABLE later PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (50, 6);
+         REFRESH MATERIALIZED VIEW total; REFRESH MATERIALIZED VIEW above;
+         SELECT lo_unlink(90002), lo_put(90004, 1048590, 'changed'), lo_from_bytea(90005, 'new');
+         ALTER DATABASE postgres SET default_transaction_read_only = on",
+    );
+    servers.succeeds(
+        &["--cutover"],
+        &["Compared and equal: 19 tables", "4 sequences, 4 large objects", "2 materialized"],
+    );
+    servers.assert_equal_dumps("new%20home");
+    let mut moved = Client::connect_at(local(servers.redoubt.port), "new home").expect("a session");
+    let role = "SELECT rolconfig, rolreplication, pg_has_role(oid, 'staff', 'USAGE') FROM pg_roles WHERE rolname = 'mover'";
+    moved.check(role, &old.run(role));
+    moved.check("TABLE above; SHOW work_mem; SHOW transaction_read_only", "20\n5MB\noff");
+    assert!(!Server::log(&servers.redoubt.dir).contains("sesame"));
+}
+
+#[test]
+fn a_cutover_refuses_every_difference_until_it_is_mended() {
+    let (servers, mut old, mut new) = Servers::start();
+    old.run(&format!(
+        "{GATE}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); CREATE USER app PASSWORD 'secret';
+         CREATE TABLE t (id serial PRIMARY KEY, v text); CREATE TABLE u (id int PRIMARY KEY REFERENCES t);
+         INSERT INTO t (v) VALUES (NULL), ('b'); INSERT INTO u VALUES (1)"
+    ));
+    servers.succeeds(&[], &[]);
+    old.run("ALTER TABLE u DROP CONSTRAINT u_pkey; UPDATE u SET id = 2; ALTER TABLE t ADD w int; UPDATE t SET w = 1");
+    servers.fails(&["--cutover"], &["\n  CONSTRAINT public u u_pkey\n  TABLE public t\n"]);
+    new.run("ALTER TABLE u DROP CONSTRAINT u_pkey; ALTER TABLE t ADD w int");
+    servers.succeeds(&["--assume", "TABLE public t", "--assume", "CONSTRAINT public u u_pkey"], &[]);
+    new.run("UPDATE t SET v = '' WHERE id = 1");
+    servers.fails(&["--cutover"], &["public.t (2 rows on the source, 2 on the target)"]);
+    for (late, reason) in [
+        ("UPDATE t SET v = 'late'", "public.t has changed"),
+        ("SELECT nextval('t_id_seq')", "a sequence has moved"),
+        ("CREATE TABLE added AS SELECT 1 AS n", "its schema has changed"),
+        ("BEGIN; INSERT INTO t (v) VALUES ('last')", "is writing"),
+    ] {
+        new.run("SELECT pg_advisory_lock(7)");
+        std::thread::scope(|scope| {
+            scope.spawn(|| servers.fails(&["--cutover", "--recopy"], &[reason]));
+            wait("the tables have been compared", || new.run(AT_GATE) == "1");
+            old.run(late);
+            new.run("SELECT pg_advisory_unlock(7)");
+        });
+    }
+    let log = servers.postgres.home.join("cutover.log");
+    let mut cutover = Running(
+        servers
+            .command(&["--cutover"])
+            .stderr(fs::File::create(&log).expect("created"))
+            .spawn()
+            .expect("it starts"),
+    );
+    wait("it waits for the commit", || {
+        fs::read_to_string(&log).expect("read").contains("waiting for the source's")
+    });
+    old.run("COMMIT");
+    assert!(cutover.0.wait().expect("it ends").success(), "{:?}", fs::read_to_string(&log));
+    servers.assert_equal_dumps("postgres");
+    let password = "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'";
+    new.check(password, &old.run(password));
+}
+
+#[test]
+fn what_cannot_be_imported_is_listed_and_an_import_can_be_given_up() {
+    let (mut servers, mut old, mut new) = Servers::start();
+    old.run("CREATE EXTENSION seg; CREATE TABLE odd (s seg PRIMARY KEY); CREATE TABLE t (n int PRIMARY KEY)");
+    new.run("CREATE TABLE mine (n int)");
+    servers.fails(&["--check"], &["problem: EXTENSION seg", "not empty: it has public.mine", "found: 2"]);
+    servers.fails(&[], &["not empty"]);
+    new.run("DROP TABLE mine");
+    servers.fails(&["--exclude", "seg"], &["there is no object"]);
+    servers.fails(&[], &["EXTENSION seg", "--exclude"]);
+    old.check(LEFT_ON_SOURCE, "");
+    servers.succeeds(&["--exclude", "EXTENSION seg"], &[]);
+    let mark = format!(
+        "SELECT redoubt_mark_table_copied('{}', 't', '0/1')",
+        new.run("SELECT subname FROM pg_subscription")
+    );
+    new.check(&mark, "55000 cannot mark a table as copied while its subscription is enabled");
+    new.check(
+        &format!("SET LOCAL ROLE pg_monitor; {mark}"),
+        "42501 must be superuser to mark a table as copied",
+    );
+    new.run("INSERT INTO t VALUES (1)");
+    old.run("INSERT INTO t VALUES (1)");
+    servers.fails(&["--cutover"], &["is stuck"]);
+    let source = std::mem::replace(&mut servers.source, uri(servers.postgres.target.port, "template1"));
+    servers.fails(&["--abort"], &["another source"]);
+    servers.source = source;
+    servers.succeeds(&["--abort"], &[]);
+    old.check(LEFT_ON_SOURCE, "");
+    new.check("SELECT count(*), to_regnamespace('redoubt_import') FROM pg_subscription", "0|");
+    std::mem::swap(&mut servers.source, &mut servers.target);
+    servers.fails(&[], &["not the writer of a Redoubt cluster"]);
+}

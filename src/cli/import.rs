@@ -1,0 +1,106 @@
+//! `redoubt import`.
+
+use super::output;
+use crate::error::{Context, Error, Result};
+use crate::import::{self, Finding, Options, connection};
+use clap::Args;
+use redoubt_commands::remote::ConnectionInfo;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+#[derive(Args)]
+#[command(
+    after_help = "Passwords: REDOUBT_SOURCE_PASSWORD and REDOUBT_TARGET_PASSWORD in the environment, or ~/.pgpass."
+)]
+pub(super) struct Arguments {
+    /// The database to move, as a URI or a connection string.
+    source: String,
+    /// The cluster, as a superuser. The database has the source's name unless one is given, and is created if missing.
+    #[arg(long, value_name = "URI", default_value = "postgres://postgres@127.0.0.1:5432")]
+    target: String,
+    /// Lists what would not work, and changes nothing.
+    #[arg(long, group = "action")]
+    check: bool,
+    /// Finishes the move. Stop the source's writers first.
+    #[arg(long, group = "action")]
+    cutover: bool,
+    /// Gives the move up: removes the slot, the publications and the subscription. Copied data stays.
+    #[arg(long, group = "action")]
+    abort: bool,
+    /// With --cutover, copies followed tables again if they differ.
+    #[arg(long, requires = "cutover", conflicts_with_all = ["check", "abort"])]
+    recopy: bool,
+    /// Leaves out an object, named as in messages, and all that depends on it. Later runs remember this.
+    #[arg(long, value_name = "OBJECT")]
+    exclude: Vec<String>,
+    /// Says that you have created, changed or dropped an object on the target yourself.
+    #[arg(long, value_name = "OBJECT")]
+    assume: Vec<String>,
+    /// How many tables are copied, indexed or compared at once.
+    #[arg(short, long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: u16,
+    /// Connection key words that differ when the cluster connects to the source, such as host or sslrootcert.
+    #[arg(long, value_name = "KEY=VALUE ...")]
+    subscription_connection: Option<String>,
+    /// The pg_dump to run. By default it is looked for on PATH and in /usr/lib/postgresql.
+    #[arg(long, value_name = "FILE")]
+    pg_dump: Option<PathBuf>,
+}
+
+pub(super) fn run(arguments: Arguments) -> Result<()> {
+    let source = parse_without_password(&arguments.source, connection::SOURCE_PASSWORD).context("source")?;
+    let target = parse_without_password(&arguments.target, connection::TARGET_PASSWORD).context("target")?;
+    let (source, target) = connection::complete(source, target)?;
+    let overrides = connection::parse(&arguments.subscription_connection.unwrap_or_default())?;
+    if overrides.get("password").is_some() {
+        return Err("--subscription-connection takes no password; the source's is used".into());
+    }
+    let options = Options {
+        subscription: format!("{} {}", source.to_text(), overrides.to_text()),
+        source,
+        target,
+        jobs: arguments.jobs.into(),
+        exclude: arguments.exclude,
+        assume: arguments.assume,
+        pg_dump: arguments.pg_dump,
+    };
+    if arguments.check {
+        print_findings(&import::check(&options)?)
+    } else if arguments.abort {
+        import::abort(&options)?;
+        output::line("The import is given up. The target keeps an incomplete copy.")
+    } else if arguments.cutover {
+        if let Some(verified) = import::cut_over(&options, arguments.recopy)? {
+            output::line(verified)?;
+        }
+        output::line("The import is complete, and its slot is removed.")
+    } else {
+        import::follow(&options)?;
+        output::line(
+            "The target follows the source. Stop the source's writers, then add --cutover to this command.",
+        )
+    }
+}
+
+/// If the argument has a password, the program starts again with that in `variable`, so that process lists do not show it.
+fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionInfo> {
+    let mut info = connection::parse(argument)?;
+    let Some(password) = info.get("password").map(str::to_owned) else { return Ok(info) };
+    info.set("password", "");
+    let arguments = std::env::args_os().skip(1).map(|word| {
+        match word.to_str().and_then(|word| word.strip_suffix(argument)) {
+            Some(flag @ ("" | "--target=")) => format!("{flag}{}", info.to_text()).into(),
+            _ => word,
+        }
+    });
+    Err(Command::new(std::env::current_exe()?).args(arguments).env(variable, password).exec().into())
+}
+
+fn print_findings(findings: &[Finding]) -> Result<()> {
+    findings.iter().try_for_each(output::line)?;
+    match findings.iter().filter(|finding| finding.is_problem()).count() {
+        0 => output::line("No problems found. Rows were not read."),
+        count => Err(Error::Refused(format!("problems found: {count}"))),
+    }
+}

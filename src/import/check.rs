@@ -1,0 +1,244 @@
+//! What would keep an import from working, found without changing either server.
+
+use super::connection::Connection;
+use super::database::{self, Locale};
+use super::journal::{Journal, NAME_PREFIX, Phase};
+use super::schema::{self, Schema};
+use super::tables::{self, Following};
+use super::{Options, dump, replication, roles};
+use crate::error::Result;
+use std::collections::BTreeSet;
+
+const OLDEST_SOURCE: u32 = 13;
+
+/// Tables and sequences that the role cannot read whole: their names as objects, and in SQL.
+pub(super) const UNREADABLE: &str = "
+    SELECT concat_ws(' ', CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, nspname, relname), c.oid::regclass
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'p', 'S') AND relpersistence <> 't' AND c.oid >= 16384
+      AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e')
+      AND NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+               AND (relkind = 'p' OR NOT row_security_active(c.oid)))";
+
+/// Each row is a problem for a new import.
+const SOURCE_PROBLEMS: &str = "
+    SELECT 'the source needs wal_level = logical (on RDS, rds.logical_replication = 1)' WHERE current_setting('wal_level') <> 'logical';
+    SELECT 'the source is a standby' WHERE pg_is_in_recovery();
+    SELECT 'the source needs two free replication slots'
+    WHERE current_setting('max_replication_slots')::int < 2 + (SELECT count(*) FROM pg_replication_slots);
+    SELECT 'the role needs CREATE on the source database, for publications' WHERE NOT has_database_privilege(current_database(), 'CREATE')";
+const TARGET_PROBLEMS: &str = "
+    SELECT 'the target has no free worker; raise max_logical_replication_workers'
+    WHERE current_setting('max_logical_replication_workers')::int <= (SELECT count(*) FROM pg_subscription WHERE subenabled)";
+const TARGET_DATA: &str = "
+    SELECT 'the target database is not empty: it has ' || oid::regclass FROM pg_class c
+    WHERE oid >= 16384 AND relkind IN ('r', 'p', 'm', 'S', 'f') AND relpersistence <> 't' ORDER BY oid LIMIT 1;
+    SELECT 'the target database is not empty: it has large objects' FROM pg_largeobject_metadata LIMIT 1";
+const SOURCE_NOTES: &str = "
+    SELECT format('subscription %I is not copied', subname) FROM pg_subscription, pg_database d
+    WHERE subdbid = d.oid AND datname = current_database();
+    SELECT format('tablespace %I is not copied; what it holds is', spcname) FROM pg_tablespace WHERE spcname !~ '^pg_';
+    SELECT format('the options of the user mapping for %I on %I are empty or hidden', usename, srvname) FROM pg_user_mappings
+    WHERE umoptions IS NULL;
+    SELECT format('text is converted from %s to UTF8', e) FROM current_setting('server_encoding') e WHERE e <> 'UTF8';
+    SELECT 'the ICU rules of the database are not copied' FROM pg_database d
+    WHERE datname = current_database() AND to_jsonb(d) ->> 'daticurules' <> '';
+    SELECT partrelid::regclass || ' is partitioned by the hash of an enum, which differs between servers; its copy will fail'
+    FROM pg_partitioned_table, pg_opclass o WHERE partstrat = 'h' AND o.oid = ANY (partclass) AND opcname = 'enum_ops';
+    SELECT 'money keeps its smallest units, and is shown as with lc_monetary = C' FROM pg_attribute WHERE atttypid = 'money'::regtype LIMIT 1";
+const BUILT_IN_NAMES: &str = "
+    SELECT proname FROM pg_proc WHERE oid < 16384 AND pronamespace = 11
+    UNION SELECT relname FROM pg_class WHERE oid < 16384 AND relnamespace = 11";
+
+/// A line of the report.
+pub(crate) enum Finding {
+    /// The import would fail.
+    Problem(String),
+    Note(String),
+}
+
+impl Finding {
+    pub(crate) fn is_problem(&self) -> bool {
+        matches!(self, Finding::Problem(_))
+    }
+}
+
+impl std::fmt::Display for Finding {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Finding::Problem(text) => write!(f, "problem: {text}"),
+            Finding::Note(text) => write!(f, "note: {text}"),
+        }
+    }
+}
+
+/// All findings, also those of creating the schema on the target in a transaction that is rolled back.
+pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
+    let mut source = Connection::source(options)?;
+    let (mut target, exists) = database::connect(options)?;
+    let journal = Journal::read(&mut target)?;
+    if journal.phase() != Phase::New {
+        return Err("an import into this database is under way; run the command without --check".into());
+    }
+    let mut findings = prerequisites(options, &mut source, &mut target, &journal, exists)?;
+    match Schema::read(options, &mut source, &mut target, &journal) {
+        Err(error) => findings.push(Finding::Problem(error.to_string())),
+        Ok(schema) => {
+            findings.extend(contents(&mut source, &schema)?);
+            target.run("BEGIN")?;
+            if !exists && let Some(error) = target.attempt(&Locale::of(&mut source)?.rehearsal())? {
+                findings.push(Finding::Problem(format!("{error}; create the target database yourself")));
+            }
+            findings.extend(rehearse(options, &mut target, &schema)?);
+            findings.extend(missing_built_ins(&mut source, &mut target, &schema)?);
+            target.run("ROLLBACK")?;
+        }
+    }
+    findings.sort_by_key(Finding::is_problem);
+    Ok(findings)
+}
+
+/// Versions, settings and privileges. `exists` says whether `target` is a session in the target database.
+pub(super) fn prerequisites(
+    options: &Options,
+    source: &mut Connection,
+    target: &mut Connection,
+    journal: &Journal,
+    exists: bool,
+) -> Result<Vec<Finding>> {
+    let (version, newest) = (source.major_version(), dump::NEWEST_VERSION);
+    if !(OLDEST_SOURCE..=newest).contains(&version) {
+        return Err(format!(
+            "the source is PostgreSQL {version}; {OLDEST_SOURCE} to {newest} can be imported"
+        )
+        .into());
+    }
+    let (excluded, mut problems, mut notes) = (schema::exclusions(options, journal), Vec::new(), Vec::new());
+    for [name, _] in source.rows(UNREADABLE)?.iter().filter(|[name, _]| !excluded.contains(name)) {
+        problems.push(format!(
+            "{name}: the role cannot read all of it; it needs USAGE on the schema, SELECT, or BYPASSRLS"
+        ));
+    }
+    match Connection::replication(options) {
+        Err(error) => problems.push(format!("no replication connection: {error}")),
+        Ok(_) => {
+            target.run("BEGIN")?;
+            let failure =
+                target.attempt(&replication::create_subscription(options, &format!("{NAME_PREFIX}check")))?;
+            problems.extend(failure.map(|error| format!("{error}; see --subscription-connection")));
+            target.run("ROLLBACK")?;
+        }
+    }
+    if journal.phase() == Phase::New {
+        problems.extend(source.column(SOURCE_PROBLEMS)?);
+        problems.extend(target.column(TARGET_PROBLEMS)?);
+        if exists {
+            problems.extend(target.column(TARGET_DATA)?);
+            let (wanted, present) = (Locale::of(source)?, Locale::of(target)?);
+            if wanted != present {
+                notes.push(format!(
+                    "the source has {}, and the target {}",
+                    wanted.clause(),
+                    present.clause()
+                ));
+            }
+        }
+    }
+    Ok(problems.into_iter().map(Finding::Problem).chain(notes.into_iter().map(Finding::Note)).collect())
+}
+
+/// What is not copied, or not followed.
+pub(super) fn contents(source: &mut Connection, schema: &Schema) -> Result<Vec<Finding>> {
+    let mut notes = source.column(SOURCE_NOTES)?;
+    if !source.holds(roles::READS_PASSWORDS)? {
+        notes.push("the role may not read passwords; set them on the target with ALTER ROLE".into());
+    }
+    let is_known = |name: &String| {
+        schema.excluded.contains(name) || schema.entries.iter().any(|entry| entry.name == *name)
+    };
+    let roles =
+        source.column("SELECT 'ROLE ' || rolname FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY 1")?;
+    notes.extend(
+        roles
+            .iter()
+            .filter(|name| !is_known(name))
+            .map(|name| format!("{name} is on the target already, and stays as it is")),
+    );
+    notes.extend(schema.excluded.iter().map(|name| format!("{name} is left out")));
+    let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
+    for table in tables::list(source, schema)? {
+        probes.extend(table.is_configuration.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
+        let how = match table.following {
+            Following::Changes => continue,
+            Following::Inserts => {
+                "has no usable replica identity, so only its inserts are followed".to_owned()
+            }
+            Following::Nothing(reason) => format!("is not followed because {reason}"),
+        };
+        notes.push(format!(
+            "{} {how}; the cutover copies it ({} kB) if it differs",
+            table.name,
+            table.bytes >> 10
+        ));
+    }
+    let problems = probes
+        .iter()
+        .filter_map(|sql| source.run(sql).err())
+        .map(|error| Finding::Problem(error.to_string()));
+    Ok(problems.chain(notes.into_iter().map(Finding::Note)).collect())
+}
+
+/// Creates all objects, and then compiles the routines, which an import does not do.
+fn rehearse(options: &Options, target: &mut Connection, schema: &Schema) -> Result<Vec<Finding>> {
+    let [here] = target.row("SELECT current_database()")?;
+    let [planned, here] = [database::name(options), &here].map(schema::database_phrase);
+    let (mut findings, mut failed, mut untried) = (Vec::new(), BTreeSet::new(), 0);
+    for entry in schema
+        .pending(&Journal::default(), ..)
+        .into_iter()
+        .filter(|entry| !options.assume.contains(&entry.name))
+    {
+        if entry.depends_on(&failed) {
+            failed.insert(entry.id);
+            untried += 1;
+        } else if let Some(error) = target.attempt(&entry.sql.replace(&planned, &here))? {
+            failed.insert(entry.id);
+            findings.push(Finding::Problem(format!("{}: {error}", entry.name)));
+        }
+    }
+    findings.extend(
+        (untried > 0)
+            .then(|| Finding::Note(format!("{untried} objects that depend on failed ones were not tried"))),
+    );
+    target.run("SET LOCAL check_function_bodies = on; SET LOCAL search_path TO DEFAULT")?;
+    for entry in schema.entries.iter().filter(|entry| is_routine(entry) && !failed.contains(&entry.id)) {
+        if let Some(error) = target.attempt(&entry.sql.replacen("CREATE", "CREATE OR REPLACE", 1))? {
+            findings.push(Finding::Note(format!("{} does not compile: {error}", entry.name)));
+        }
+    }
+    Ok(findings)
+}
+
+/// Compiling PL/pgSQL does not look names up, so the text is searched for functions and views that only the source has.
+fn missing_built_ins(
+    source: &mut Connection,
+    target: &mut Connection,
+    schema: &Schema,
+) -> Result<Vec<Finding>> {
+    let missing = &BTreeSet::from_iter(source.column(BUILT_IN_NAMES)?)
+        - &BTreeSet::from_iter(target.column(BUILT_IN_NAMES)?);
+    let mut findings = Vec::new();
+    for entry in schema.entries.iter().filter(|entry| is_routine(entry)) {
+        let words =
+            entry.sql.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_lowercase).collect();
+        let notes = missing
+            .intersection(&words)
+            .map(|name| format!("{} mentions {name}, which the target lacks", entry.name));
+        findings.extend(notes.map(Finding::Note));
+    }
+    Ok(findings)
+}
+
+fn is_routine(entry: &schema::Entry) -> bool {
+    matches!(entry.kind.as_str(), "FUNCTION" | "PROCEDURE")
+}

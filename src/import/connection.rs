@@ -1,0 +1,211 @@
+//! Sessions on the source and the target, and where their addresses and passwords come from.
+
+use super::Options;
+use crate::error::{Error, Result};
+use redoubt_commands::remote::{ConnectionInfo, Remote, violation};
+use redoubt_error::{PgError, PgResult, SqlState};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+pub(crate) const SOURCE_PASSWORD: &str = "REDOUBT_SOURCE_PASSWORD";
+pub(crate) const TARGET_PASSWORD: &str = "REDOUBT_TARGET_PASSWORD";
+
+/// Variables that fill in the source's key words. Those that the client does not support are listed so that they are refused.
+pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
+    (SOURCE_PASSWORD, "password"),
+    ("PGPASSWORD", "password"),
+    ("PGHOST", "host"),
+    ("PGHOSTADDR", "hostaddr"),
+    ("PGPORT", "port"),
+    ("PGUSER", "user"),
+    ("PGDATABASE", "dbname"),
+    ("PGOPTIONS", "options"),
+    ("PGSERVICE", "service"),
+    ("PGCONNECT_TIMEOUT", "connect_timeout"),
+    ("PGCHANNELBINDING", "channel_binding"),
+    ("PGGSSENCMODE", "gssencmode"),
+    ("PGSSLMODE", "sslmode"),
+    ("PGSSLROOTCERT", "sslrootcert"),
+    ("PGSSLCERT", "sslcert"),
+    ("PGSSLKEY", "sslkey"),
+    ("PGSSLCRL", "sslcrl"),
+];
+
+/// Both servers, pg_dump and the subscription write values and names alike, whatever a role or a database has set.
+const TEXT_FORMS: &str = "-c bytea_output=hex -c lc_monetary=C -c standard_conforming_strings=on -c timezone=UTC \
+                          -c quote_all_identifiers=off -c xmloption=content -c array_nulls=on";
+/// With `row_security` off, a policy that would hide rows is an error.
+const SESSION: &str =
+    "SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed';
+    SET row_security = off; SET client_min_messages = error; SET synchronous_commit = local;
+    SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout',
+        'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')";
+/// Statements with passwords stay out of the log and the statistics.
+const TARGET_SESSION: &str =
+    "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica;
+    SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
+    SET pg_stat_statements.track_utility = off";
+
+/// A session whose errors say which server they come from.
+pub(super) struct Connection {
+    remote: Remote,
+    side: &'static str,
+}
+
+/// The parser's errors quote the text, so they are withheld if it may have a password.
+pub(crate) fn parse(text: &str) -> Result<ConnectionInfo> {
+    ConnectionInfo::parse(text).map_err(|error| match text.contains('@') || text.contains("password") {
+        true => "invalid URI or connection string".into(),
+        false => error.message().trim_end().into(),
+    })
+}
+
+/// Fills in what the command line has left out.
+pub(crate) fn complete(
+    mut source: ConnectionInfo,
+    mut target: ConnectionInfo,
+) -> Result<(ConnectionInfo, ConnectionInfo)> {
+    let variable = |name| std::env::var(name).unwrap_or_default();
+    SOURCE_VARIABLES.iter().for_each(|(name, key)| source.set_default(key, &variable(*name)));
+    target.set_default("password", &variable(TARGET_PASSWORD));
+    target.set_default("dbname", source.get("dbname").ok_or("the source names no database")?);
+    let passwords = password_file().unwrap_or_default();
+    for info in [&mut source, &mut target] {
+        let defaults = [
+            ("host", "localhost"),
+            ("port", "5432"),
+            ("user", "postgres"),
+            ("connect_timeout", "60"),
+            ("keepalives_idle", "60"),
+        ];
+        defaults.iter().for_each(|(key, value)| info.set_default(key, value));
+        let wanted = ["host", "port", "dbname", "user"].map(|key| info.get(key).unwrap_or_default());
+        let password = passwords.lines().find_map(|line| password_in(line, wanted));
+        info.set_default("password", &password.unwrap_or_default());
+        info.set("options", &format!("{} {TEXT_FORMS}", info.get("options").unwrap_or_default()));
+        // The cluster opens them too, from another working directory.
+        for key in ["sslrootcert", "sslcert", "sslkey"] {
+            if let Some(path) = info.get(key).map(std::path::absolute).transpose()? {
+                info.set(key, &path.to_string_lossy());
+            }
+        }
+    }
+    Ok((source, target))
+}
+
+/// The SQLSTATE, if a server has reported the error.
+pub(super) fn state_of(error: &Error) -> Option<SqlState> {
+    if let Error::Engine(error) = error.cause() { Some(error.code()) } else { None }
+}
+
+impl Connection {
+    pub(super) fn source(options: &Options) -> Result<Self> {
+        Self::open("source", &options.source, &[])
+    }
+
+    /// It also takes the commands of the replication protocol.
+    pub(super) fn replication(options: &Options) -> Result<Self> {
+        Self::open("source", &options.source, &[("replication", "database")])
+    }
+
+    pub(super) fn target(options: &Options) -> Result<Self> {
+        Self::target_at(&options.target)
+    }
+
+    pub(super) fn target_at(info: &ConnectionInfo) -> Result<Self> {
+        let mut target = Self::open("target", info, &[])?;
+        if !target.holds("to_regproc('redoubt_mark_table_copied') IS NOT NULL AND NOT pg_is_in_recovery()")? {
+            return Err("the target is not the writer of a Redoubt cluster of this version".into());
+        }
+        if !target.holds("current_setting('is_superuser')::bool")? {
+            return Err("the target's role must be a superuser".into());
+        }
+        target.run(TARGET_SESSION).map(|()| target)
+    }
+
+    fn open(side: &'static str, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> Result<Self> {
+        let remote = Remote::open(info, &[parameters, &[("application_name", "redoubt import")]].concat());
+        let mut connection = Connection { remote: remote.map_err(|error| described(side, &error))?, side };
+        connection.run(SESSION).map(|()| connection)
+    }
+
+    pub(super) fn major_version(&self) -> u32 {
+        self.remote.major_version
+    }
+
+    pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Remote) -> PgResult<T>) -> Result<T> {
+        work(&mut self.remote).map_err(|error| described(self.side, &error))
+    }
+
+    pub(super) fn run(&mut self, sql: &str) -> Result<()> {
+        self.with(|remote| remote.query(sql).map(drop))
+    }
+
+    /// NULL is the empty string.
+    pub(super) fn rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
+        self.with(|remote| remote.query(sql)?.texts())
+    }
+
+    pub(super) fn row<const N: usize>(&mut self, sql: &str) -> Result<[String; N]> {
+        self.with(|remote| remote.query(sql)?.texts()?.pop().ok_or_else(violation))
+    }
+
+    pub(super) fn column(&mut self, sql: &str) -> Result<Vec<String>> {
+        self.rows::<1>(sql).map(Vec::into_flattened)
+    }
+
+    pub(super) fn holds(&mut self, condition: &str) -> Result<bool> {
+        Ok(self.row(&format!("SELECT {condition}"))? == ["t"])
+    }
+
+    /// Runs statements under a savepoint, and gives their error.
+    pub(super) fn attempt(&mut self, sql: &str) -> Result<Option<Error>> {
+        self.run("SAVEPOINT attempt")?;
+        let error = self.run(sql).err();
+        self.run(if error.is_some() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" })?;
+        Ok(error)
+    }
+
+    pub(super) fn transaction<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.run("BEGIN")?;
+        let result = work(self);
+        let ended = self.run(if result.is_ok() { "COMMIT" } else { "ROLLBACK" });
+        result.and_then(|value| ended.map(|()| value))
+    }
+}
+
+/// A number that a server has sent.
+pub(super) fn number<T: std::str::FromStr>(text: &str) -> Result<T> {
+    text.parse().map_err(|_| violation().into())
+}
+
+fn described(side: &str, error: &PgError) -> Error {
+    let more = [&error.fields().detail, &error.fields().context].into_iter().flatten();
+    let message = more.fold(format!("{side}: {}", error.message()), |text, more| format!("{text} ({more})"));
+    PgError::new(error.code(), message).into()
+}
+
+/// As libpq does, this passes over a file that others may read.
+fn password_file() -> Option<String> {
+    let named = std::env::var_os("PGPASSFILE").map(PathBuf::from);
+    let path = named.or_else(|| Some(std::env::home_dir()?.join(".pgpass")))?;
+    if path.metadata().ok()?.permissions().mode() & 0o077 != 0 {
+        tracing::warn!("password file \"{}\" is ignored because others have access to it", path.display());
+        return None;
+    }
+    std::fs::read_to_string(path).ok()
+}
+
+/// The password of a line of the password file, if its host, port, database and user match.
+fn password_in(line: &str, wanted: [&str; 4]) -> Option<String> {
+    let (mut fields, mut chars) = (vec![String::new()], line.chars());
+    while let Some(c) = chars.next() {
+        match c {
+            ':' => fields.push(String::new()),
+            '\\' => fields.last_mut()?.extend(chars.next()),
+            _ => fields.last_mut()?.push(c),
+        }
+    }
+    let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
+    fields.into_iter().nth(4).filter(|_| matches)
+}

@@ -1,0 +1,254 @@
+//! The end of an import: bringing over what replication leaves out, and proving that both sides hold the same.
+
+use super::connection::{Connection, state_of};
+use super::journal::{self, Phase};
+use super::large_objects::{self, LargeObjects};
+use super::replication::POLL;
+use super::schema::{Schema, Stage};
+use super::tables::{self, Checksum, Following, Table};
+use super::{Import, jobs, refusal};
+use crate::error::{Context, Result};
+use redoubt_error::code;
+use redoubt_functions::quote_literal;
+use std::collections::{BTreeSet, VecDeque};
+
+/// The source database's open and prepared transactions that have changed something. Any role may see these columns.
+/// Autovacuum's workers have no user.
+const WRITERS: &str = "
+    SELECT backend_xid::text, 'process ' || pid FROM pg_stat_activity
+    WHERE datname = current_database() AND backend_xid IS NOT NULL AND usesysid IS NOT NULL
+    UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
+const SNAPSHOT: &str = "SELECT pg_current_snapshot()";
+const SEQUENCES_PER_QUERY: usize = 256;
+
+/// What was read from both servers and found to be the same.
+pub(crate) struct Verified {
+    tables: usize,
+    rows: u64,
+    sequences: usize,
+    large_objects: usize,
+    refreshed_views: usize,
+    excluded: BTreeSet<String>,
+}
+
+/// What the source held when it was compared.
+struct Compared {
+    /// Taken before anything else. While it stays the same, nothing has committed.
+    snapshot: [String; 1],
+    checksums: Vec<Checksum>,
+    large_objects: LargeObjects,
+    /// Name, last value, and whether that has been handed out.
+    sequences: Vec<[String; 3]>,
+}
+
+impl std::fmt::Display for Verified {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Verified { tables, rows, sequences, large_objects, refreshed_views, excluded } = self;
+        write!(
+            f,
+            "Compared and equal: {tables} tables with {rows} rows, {sequences} sequences, {large_objects} large objects."
+        )?;
+        if *refreshed_views > 0 {
+            write!(f, "\nRefreshed, not compared: {refreshed_views} materialized views.")?;
+        }
+        excluded.iter().try_for_each(|name| write!(f, "\nLeft out: {name}"))
+    }
+}
+
+impl Import<'_> {
+    /// If it fails, the target goes on following.
+    pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table], recopies: bool) -> Result<Verified> {
+        self.wait_for_writers()?;
+        self.catch_up()?;
+        self.set_enabled(false)?;
+        self.verify(schema, &Vec::from_iter(tables), recopies).inspect_err(|_| {
+            if let Err(error) = self.target.run("ROLLBACK").and_then(|()| self.set_enabled(true)) {
+                tracing::warn!("the target does not follow until the command is run again: {error}");
+            }
+        })
+    }
+
+    /// Only for those that are open now, so that it ends on a busy source too.
+    fn wait_for_writers(&mut self) -> Result<()> {
+        let open: Vec<[String; 2]> = self.source.rows(WRITERS)?;
+        open.iter().for_each(|[_, who]| tracing::info!("waiting for the source's {who}"));
+        while self.source.rows(WRITERS)?.iter().any(|writer| open.contains(writer)) {
+            std::thread::park_timeout(POLL);
+        }
+        Ok(())
+    }
+
+    fn verify(&mut self, schema: &Schema, tables: &[&Table], recopies: bool) -> Result<Verified> {
+        let compared = Compared {
+            snapshot: self.source.row(SNAPSHOT)?,
+            checksums: self.equalize_tables(tables, recopies)?,
+            large_objects: self.equalize_large_objects()?,
+            sequences: self.equalize_sequences(schema)?,
+        };
+        tracing::info!("creating the remaining objects");
+        self.target.run("BEGIN")?;
+        let mut entries = schema.pending(&self.journal, ..Stage::EventTrigger);
+        // A new partition needs its own indexes first, or attaching it would create them.
+        entries.sort_by_key(|entry| entry.stage != Stage::Index);
+        entries.iter().try_for_each(|entry| entry.create(&mut self.target))?;
+        let refreshed_views = self.refresh_views(schema)?;
+        if let Some(change) = self.change_since(&compared, schema, tables)? {
+            return Err(format!("the source is still in use: {change}").into());
+        }
+        self.target.run(&format!("{} COMMIT", journal::reach(Phase::Verified)))?;
+        self.reread_journal()?;
+        Ok(Verified {
+            tables: compared.checksums.len(),
+            rows: compared.checksums.iter().map(|checksum| checksum.rows).sum(),
+            sequences: compared.sequences.len(),
+            large_objects: compared.large_objects.len(),
+            refreshed_views,
+            excluded: schema.excluded.clone(),
+        })
+    }
+
+    /// The checksums, which both sides have.
+    fn equalize_tables(&mut self, tables: &[&Table], recopies: bool) -> Result<Vec<Checksum>> {
+        let mut pairs = self.compare(tables)?;
+        let differing: Vec<usize> = (0..tables.len()).filter(|at| pairs[*at][0] != pairs[*at][1]).collect();
+        let stale: Vec<&Table> = differing.iter().map(|at| tables[*at]).collect();
+        let may_copy = |table: &Table| recopies || table.following != Following::Changes;
+        let copies = stale.iter().all(|table| may_copy(table));
+        if copies {
+            self.copy(&stale)?;
+            stale.iter().try_for_each(|table| self.target.run(&format!("ANALYZE {}", table.name)))?;
+            differing.into_iter().zip(self.compare(&stale)?).for_each(|(at, pair)| pairs[at] = pair);
+        }
+        if pairs.iter().all(|[source, target]| source == target) {
+            return Ok(pairs.into_iter().map(|[source, _]| source).collect());
+        }
+        let wrong = tables
+            .iter()
+            .zip(&pairs)
+            .filter(|(table, [source, target])| source != target && (copies || !may_copy(table)));
+        let lines = wrong.map(|(table, [source, target])| {
+            format!("{} ({} rows on the source, {} on the target)", table.name, source.rows, target.rows)
+        });
+        let reason = match copies {
+            true => {
+                "checksums differ after a new copy; the source is still in use, or the target computes or prints values differently"
+            }
+            false => "checksums differ; stop the source's writers, or use --recopy if they have stopped",
+        };
+        Err(refusal(reason, lines))
+    }
+
+    /// The source's and the target's checksum of each table.
+    fn compare(&self, tables: &[&Table]) -> Result<Vec<[Checksum; 2]>> {
+        jobs::run(
+            self.options,
+            "comparing",
+            tables,
+            |table| table.bytes,
+            |job, table| {
+                std::thread::scope(|scope| {
+                    let of_source = scope.spawn(|| table.checksum(&mut job.source));
+                    let of_target = table.checksum(&mut job.target)?;
+                    Ok([of_source.join().expect("a query does not panic")?, of_target])
+                })
+            },
+        )
+    }
+
+    fn equalize_large_objects(&mut self) -> Result<LargeObjects> {
+        let wanted = large_objects::list(&mut self.source)?;
+        if large_objects::synchronize(self.options, &wanted)?
+            && large_objects::list(&mut self.target)? != wanted
+        {
+            return Err("large objects differ after a new copy; the source may still be in use".into());
+        }
+        Ok(wanted)
+    }
+
+    fn equalize_sequences(&mut self, schema: &Schema) -> Result<Vec<[String; 3]>> {
+        let names = self
+            .source
+            .column(&format!("SELECT c.oid::regclass FROM {}", tables::imported(schema, "SEQUENCE", 'S')))?;
+        let values = read_sequences(&mut self.source, &names)?;
+        let setval = |row: &[String; 3]| {
+            format!("SELECT setval({});", row.each_ref().map(|text| quote_literal(text)).join(", "))
+        };
+        for some in values.chunks(SEQUENCES_PER_QUERY) {
+            self.target.run(&some.iter().map(setval).collect::<String>())?;
+        }
+        if read_sequences(&mut self.target, &names)? != values {
+            return Err("sequences differ after they were set; the target is already in use".into());
+        }
+        Ok(values)
+    }
+
+    /// Those that are populated on the source, in the dump's order, with the search path that applications have.
+    fn refresh_views(&mut self, schema: &Schema) -> Result<usize> {
+        let views = self.source.column(&format!(
+            "SELECT oid::regclass FROM unnest({}) WITH ORDINALITY v (oid, at) JOIN pg_class USING (oid) WHERE relispopulated ORDER BY at",
+            schema.oids("MATERIALIZED VIEW")
+        ))?;
+        self.target.run("SET LOCAL search_path TO DEFAULT; SET LOCAL row_security = on")?;
+        let (mut queue, mut postponed) = (VecDeque::from_iter(&views), 0);
+        while let Some(view) = queue.pop_front() {
+            match self.target.attempt(&format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}"))? {
+                None => postponed = 0,
+                // It reads one that is not populated yet, for example through a function.
+                Some(error)
+                    if state_of(&error) == Some(code::OBJECT_NOT_IN_PREREQUISITE_STATE)
+                        && postponed < queue.len() =>
+                {
+                    queue.push_back(view);
+                    postponed += 1;
+                }
+                Some(error) => return Err(error).context(format!("could not refresh {view}")),
+            }
+        }
+        self.target.run("SET LOCAL search_path = ''")?;
+        Ok(views.len())
+    }
+
+    /// What has happened on the source since it was compared, if anything.
+    fn change_since(
+        &mut self,
+        compared: &Compared,
+        schema: &Schema,
+        tables: &[&Table],
+    ) -> Result<Option<String>> {
+        if Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?.definitions()
+            != schema.definitions()
+        {
+            return Ok(Some("its schema has changed".into()));
+        }
+        if let Some([_, who]) = self.source.rows(WRITERS)?.pop() {
+            return Ok(Some(format!("{who} is writing")));
+        }
+        // The commit may have been autovacuum's, or in another database.
+        if self.source.row(SNAPSHOT)? != compared.snapshot {
+            let now = jobs::run(
+                self.options,
+                "reading the source again",
+                tables,
+                |table| table.bytes,
+                |job, table| table.checksum(&mut job.source),
+            )?;
+            if let Some(at) = (0..tables.len()).find(|at| now[*at] != compared.checksums[*at]) {
+                return Ok(Some(format!("{} has changed", tables[at].name)));
+            }
+            if large_objects::list(&mut self.source)? != compared.large_objects {
+                return Ok(Some("a large object has changed".into()));
+            }
+        }
+        let names: Vec<String> = compared.sequences.iter().map(|[name, ..]| name.clone()).collect();
+        Ok((read_sequences(&mut self.source, &names)? != compared.sequences)
+            .then(|| "a sequence has moved".into()))
+    }
+}
+
+fn read_sequences(server: &mut Connection, names: &[String]) -> Result<Vec<[String; 3]>> {
+    let query = |name: &String| format!("SELECT {}, last_value, is_called FROM {name};", quote_literal(name));
+    let parts = names
+        .chunks(SEQUENCES_PER_QUERY)
+        .map(|some| server.rows(&some.iter().map(query).collect::<String>()));
+    Ok(parts.collect::<Result<Vec<_>>>()?.concat())
+}

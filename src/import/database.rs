@@ -1,0 +1,81 @@
+//! The target database and its locale.
+
+use super::Options;
+use super::connection::Connection;
+use crate::error::{Context, Result};
+use redoubt_commands::remote::quoted;
+use redoubt_functions::quote_literal;
+
+/// A database's locale, as the target spells it.
+#[derive(PartialEq)]
+pub(super) enum Locale {
+    Libc { collate: String, ctype: String },
+    Icu(String),
+}
+
+/// A session in the target database and true, or in `template1` and false if there is no such database.
+pub(super) fn connect(options: &Options) -> Result<(Connection, bool)> {
+    Connection::target(options).map(|target| (target, true)).or_else(|error| {
+        let mut info = options.target.clone();
+        info.set("dbname", "template1");
+        let mut other = Connection::target_at(&info)?;
+        let exists =
+            format!("EXISTS (SELECT FROM pg_database WHERE datname = {})", quote_literal(name(options)));
+        if other.holds(&exists)? { Err(error) } else { Ok((other, false)) }
+    })
+}
+
+pub(super) fn name(options: &Options) -> &str {
+    options.target.get("dbname").unwrap_or_default()
+}
+
+pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Connection) -> Result<()> {
+    let sql = format!(
+        "CREATE DATABASE {} TEMPLATE template0 {}",
+        quoted(name(options)),
+        Locale::of(source)?.clause()
+    );
+    target.run(&sql).context("could not create the database")
+}
+
+impl Locale {
+    /// The columns of `pg_database` differ between versions.
+    pub(super) fn of(server: &mut Connection) -> Result<Locale> {
+        let [provider, locale, collate, ctype] = server.row(
+            "SELECT j ->> 'datlocprovider', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), datcollate, datctype
+             FROM pg_database d, to_jsonb(d) j WHERE datname = current_database()",
+        )?;
+        let in_utf8 = |name: &str| match name {
+            "C" | "POSIX" => "C".to_owned(),
+            "PG_UNICODE_FAST" => "C.UTF-8".to_owned(),
+            _ => format!("{}.UTF-8", name.split(['.', '@']).next().unwrap_or(name)),
+        };
+        Ok(match provider.as_str() {
+            "i" => Locale::Icu(locale),
+            "b" => Locale::Libc { collate: in_utf8(&locale), ctype: in_utf8(&locale) },
+            _ => Locale::Libc { collate: in_utf8(&collate), ctype: in_utf8(&ctype) },
+        })
+    }
+
+    /// For CREATE DATABASE.
+    pub(super) fn clause(&self) -> String {
+        match self {
+            Locale::Icu(locale) => format!("LOCALE_PROVIDER icu ICU_LOCALE {}", quote_literal(locale)),
+            Locale::Libc { collate, ctype } => {
+                format!("LC_COLLATE {} LC_CTYPE {}", quote_literal(collate), quote_literal(ctype))
+            }
+        }
+    }
+
+    /// A statement that needs this locale and, unlike CREATE DATABASE, can be rolled back.
+    pub(super) fn rehearsal(&self) -> String {
+        let (provider, locale) = match self {
+            Locale::Icu(locale) => ("icu", locale),
+            Locale::Libc { collate, .. } => ("libc", collate),
+        };
+        format!(
+            "CREATE SCHEMA redoubt_import; CREATE COLLATION redoubt_import.locale (provider = {provider}, locale = {})",
+            quote_literal(locale)
+        )
+    }
+}

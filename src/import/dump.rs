@@ -1,0 +1,124 @@
+//! Running pg_dump, and reading the table of contents of its custom format.
+//!
+//! That format gives each object's statements and dependencies separately. In a plain dump, a function's body could pass
+//! for the beginning of another object.
+
+use super::Options;
+use super::connection::{SOURCE_VARIABLES, TARGET_PASSWORD};
+use crate::error::{Context, Error, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Earlier versions write dumps for servers in which everyone may create in `public`.
+const OLDEST_PG_DUMP: u32 = 15;
+pub(super) const NEWEST_VERSION: u32 = 18;
+const POST_DATA: i64 = 4;
+
+/// An entry of the table of contents.
+pub(super) struct TocEntry {
+    pub id: i64,
+    /// On the source; 0 for comments and privileges.
+    pub oid: u32,
+    pub tag: String,
+    /// Such as `TABLE` or `FK CONSTRAINT`.
+    pub kind: String,
+    pub is_post_data: bool,
+    pub create: String,
+    pub drop: String,
+    pub schema: String,
+    pub owner: String,
+    pub dependencies: Vec<i64>,
+}
+
+/// The source's schema without the tables in `omitted`, in an order in which it can be created.
+pub(super) fn read(options: &Options, source_version: u32, omitted: &[String]) -> Result<Vec<TocEntry>> {
+    let (mut command, mut info) =
+        (Command::new(find_program(options, source_version)?), options.source.clone());
+    for name in SOURCE_VARIABLES.iter().map(|(name, _)| *name).chain([TARGET_PASSWORD, "PGTZ"]) {
+        command.env_remove(name);
+    }
+    command.envs(info.get("password").map(|password| ("PGPASSWORD", password)));
+    info.set("password", "");
+    command.args(["--format=custom", "--compress=0", "--schema-only", "--encoding=UTF8", "--no-password"]);
+    command.args(["--no-subscriptions", "--no-blobs", "--dbname", &info.to_text()]);
+    command.args(omitted.iter().map(|name| format!("--exclude-table={name}")));
+    let output = command.output().context("pg_dump")?;
+    if !output.status.success() {
+        return Err(
+            format!("pg_dump has failed: {}", String::from_utf8_lossy(&output.stderr).trim_end()).into()
+        );
+    }
+    Reader(&output.stdout)
+        .contents()
+        .ok_or_else(|| "pg_dump has written an archive of an unknown format".into())
+}
+
+fn find_program(options: &Options, source_version: u32) -> Result<PathBuf> {
+    let oldest = source_version.max(OLDEST_PG_DUMP);
+    let installed =
+        (oldest..=NEWEST_VERSION).map(|version| format!("/usr/lib/postgresql/{version}/bin/pg_dump").into());
+    let candidates = match &options.pg_dump {
+        Some(path) => vec![path.clone()],
+        None => std::iter::once("pg_dump".into()).chain(installed).collect(),
+    };
+    let fits = |path: &PathBuf| version_of(path).is_some_and(|version| version >= oldest);
+    candidates.into_iter().find(fits).ok_or_else(|| {
+        Error::Refused(format!(
+            "found no pg_dump of version {oldest} or later; install one, or name it with --pg-dump"
+        ))
+    })
+}
+
+fn version_of(program: &Path) -> Option<u32> {
+    let text = String::from_utf8(Command::new(program).arg("--version").output().ok()?.stdout).ok()?;
+    text.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse().ok())
+}
+
+/// Reads archives of the versions 1.14 to 1.16. Its methods give nothing if the bytes are not what they should be.
+struct Reader<'a>(&'a [u8]);
+
+impl Reader<'_> {
+    fn contents(&mut self) -> Option<Vec<TocEntry>> {
+        self.0 = self.0.strip_prefix(b"PGDMP")?;
+        // The version, the sizes of an integer and an offset, and the format.
+        let &[1, minor @ 14..=16, _, 4, 8, 1] = self.bytes(6)? else { return None };
+        let _compression = self.bytes(if minor >= 15 { 1 } else { 5 })?;
+        let _seven_integers_of_time = self.bytes(7 * 5)?;
+        let _database_and_versions = [self.text()?, self.text()?, self.text()?];
+        let entries: Option<Vec<_>> = (0..self.integer()?).map(|_| self.entry(minor)).collect();
+        entries.filter(|_| self.0.is_empty())
+    }
+
+    fn entry(&mut self, minor: u8) -> Option<TocEntry> {
+        let (id, _has_data, _catalog, oid) =
+            (self.integer()?, self.integer()?, self.text()?, self.text()?.parse().ok()?);
+        let (tag, kind, is_post_data) = (self.text()?, self.text()?, self.integer()? == POST_DATA);
+        let (create, drop, _copy) = (self.text()?, self.text()?, self.text()?);
+        let (schema, _tablespace, _access_method) = (self.text()?, self.text()?, self.text()?);
+        if minor >= 16 {
+            let _relkind = self.integer()?;
+        }
+        let (owner, _with_oids, mut dependencies) = (self.text()?, self.text()?, Vec::new());
+        while let Some(id) = Some(self.text()?).filter(|id| !id.is_empty()) {
+            dependencies.push(id.parse().ok()?);
+        }
+        let _offset_of_data = self.bytes(9)?;
+        Some(TocEntry { id, oid, tag, kind, is_post_data, create, drop, schema, owner, dependencies })
+    }
+
+    fn bytes(&mut self, count: usize) -> Option<&[u8]> {
+        self.0.split_off(..count)
+    }
+
+    fn integer(&mut self) -> Option<i64> {
+        let (sign, magnitude) = self.bytes(5)?.split_first()?;
+        let magnitude = i64::from(u32::from_le_bytes(magnitude.try_into().ok()?));
+        Some(if *sign == 0 { magnitude } else { -magnitude })
+    }
+
+    /// An absent string has a negative length, and is read as empty.
+    fn text(&mut self) -> Option<String> {
+        let length = usize::try_from(self.integer()?).unwrap_or(0);
+        String::from_utf8(self.bytes(length)?.to_vec()).ok()
+    }
+}

@@ -1,0 +1,90 @@
+//! Work on several tables at once, and the locks that keep two runs apart.
+
+use super::Options;
+use super::connection::Connection;
+use crate::error::{Error, Result};
+use crate::progress;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+/// Keys of advisory locks on the target: a run holds the first, and its jobs share the second.
+const RUN_LOCK: &str = "1919183988, 1";
+const JOB_LOCK: &str = "1919183988, 2";
+const REDRAW: Duration = Duration::from_millis(100);
+
+/// A thread with a session on each server.
+pub(super) struct Job<'a> {
+    pub source: Connection,
+    pub target: Connection,
+    done: &'a AtomicU64,
+    /// Of the current item's weight.
+    left: u64,
+}
+
+impl Job<'_> {
+    /// Moves the progress bar, at most to the end of the current item.
+    pub(super) fn advance(&mut self, weight: u64) {
+        let step = weight.min(self.left);
+        self.left -= step;
+        self.done.fetch_add(step, Ordering::Relaxed);
+    }
+}
+
+/// Also waits for the sessions of a killed run, one of which may still be committing.
+pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
+    if !target.holds(&format!("pg_try_advisory_lock({RUN_LOCK})"))? {
+        tracing::info!("waiting for another run of this command");
+        target.run(&format!("SELECT pg_advisory_lock({RUN_LOCK})"))?;
+    }
+    target.run(&format!("SELECT pg_advisory_xact_lock({JOB_LOCK})"))
+}
+
+/// Does `work` for each item and gives the results in the items' order. After a failure no further item is begun.
+pub(super) fn run<I: Sync, T: Send>(
+    options: &Options,
+    label: &str,
+    items: &[I],
+    weight: impl Fn(&I) -> u64 + Sync,
+    work: impl Fn(&mut Job<'_>, &I) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    if items.is_empty() {
+        return Ok(Vec::new());
+    }
+    tracing::info!("{label}");
+    let (next, done, total) = (AtomicUsize::new(0), AtomicU64::new(0), items.iter().map(&weight).sum());
+    let take_items = &|| -> Result<Vec<(usize, T)>> {
+        let (source, target) = (Connection::source(options)?, Connection::target(options)?);
+        let (mut job, mut results) = (Job { source, target, done: &done, left: 0 }, Vec::new());
+        job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK})"))?;
+        loop {
+            let at = next.fetch_add(1, Ordering::Relaxed);
+            let Some(item) = items.get(at) else { return Ok(results) };
+            job.left = weight(item);
+            results.push((at, work(&mut job, item)?));
+            job.advance(u64::MAX);
+        }
+    };
+    let mut results = Vec::new();
+    std::thread::scope(|scope| {
+        let (sender, ended) = mpsc::channel();
+        for sender in vec![sender; options.jobs.min(items.len())] {
+            std::thread::Builder::new()
+                .spawn_scoped(scope, move || sender.send(take_items()).is_ok())
+                .map_err(Error::Threads)?;
+        }
+        let outcome: Result<()> = progress::show(label, |report| {
+            loop {
+                match ended.recv_timeout(REDRAW) {
+                    Ok(of_job) => results.extend(of_job?),
+                    Err(RecvTimeoutError::Timeout) => report(done.load(Ordering::Relaxed), total),
+                    Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                }
+            }
+        });
+        next.store(items.len(), Ordering::Relaxed);
+        outcome
+    })?;
+    results.sort_by_key(|(at, _)| *at);
+    Ok(results.into_iter().map(|(_, result)| result).collect())
+}

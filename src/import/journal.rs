@@ -1,0 +1,105 @@
+//! What an import has done: a table in the target database, written in the same transactions as the work.
+
+use super::connection::Connection;
+use crate::error::Result;
+use redoubt_functions::quote_literal;
+use std::collections::BTreeMap;
+
+/// Of the slot, the publications and the subscription.
+pub(super) const NAME_PREFIX: &str = "redoubt_import_";
+pub(super) const DROP: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
+
+/// The kinds of rows. Their names, and those of the phases, are stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Record {
+    Source,
+    Slot,
+    Phase,
+    Excluded,
+    /// So that a later run accepts the name of a dropped object.
+    Assumed,
+    /// An object, with the digest of its definition.
+    Created,
+    Copied,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Phase {
+    /// There is no journal.
+    New,
+    Copying,
+    Following,
+    /// Only the cleaning up is left.
+    Verified,
+}
+
+/// Digests by kind and name. Overloaded operators share a name.
+#[derive(Default)]
+pub(super) struct Journal(BTreeMap<String, BTreeMap<String, Vec<String>>>);
+
+/// The statement that adds a row.
+pub(super) fn insert(kind: Record, name: &str, digest: &str) -> String {
+    format!("INSERT INTO redoubt_import.journal VALUES ('{kind:?}', {}, '{digest}');", quote_literal(name))
+}
+
+pub(super) fn delete(kind: Record, name: &str) -> String {
+    format!("DELETE FROM redoubt_import.journal WHERE kind = '{kind:?}' AND name = {};", quote_literal(name))
+}
+
+pub(super) fn reach(phase: Phase) -> String {
+    insert(Record::Phase, &format!("{phase:?}"), "")
+}
+
+impl Journal {
+    pub(super) fn read(target: &mut Connection) -> Result<Journal> {
+        let mut journal = Journal::default();
+        if target.holds("to_regclass('redoubt_import.journal') IS NOT NULL")? {
+            for [kind, name, digest] in target.rows("TABLE redoubt_import.journal")? {
+                journal.0.entry(kind).or_default().entry(name).or_default().push(digest);
+            }
+        }
+        Ok(journal)
+    }
+
+    /// The slot's name is durable before the slot exists, so no slot is ever forgotten.
+    pub(super) fn create(target: &mut Connection, source: &str) -> Result<Journal> {
+        let slot = format!("{:016x}", getrandom::u64()?);
+        let rows =
+            [insert(Record::Source, source, ""), insert(Record::Slot, &slot, ""), reach(Phase::Copying)];
+        target.run(&format!(
+            "CREATE SCHEMA redoubt_import; CREATE TABLE redoubt_import.journal (kind text, name text, digest text); {}",
+            rows.concat()
+        ))?;
+        Journal::read(target)
+    }
+
+    pub(super) fn names(&self, kind: Record) -> impl Iterator<Item = &String> {
+        self.0.get(&format!("{kind:?}")).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    pub(super) fn digests(&self, kind: Record, name: &str) -> &[String] {
+        self.0.get(&format!("{kind:?}")).and_then(|names| names.get(name)).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn has(&self, kind: Record, name: &str) -> bool {
+        !self.digests(kind, name).is_empty()
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        let is_reached = |phase: &Phase| self.has(Record::Phase, &format!("{phase:?}"));
+        [Phase::Verified, Phase::Following, Phase::Copying].into_iter().find(is_reached).unwrap_or(Phase::New)
+    }
+
+    /// Also the subscription's name. It needs no quoting.
+    pub(super) fn slot(&self) -> String {
+        let digits = self.names(Record::Slot).flat_map(|name| name.chars()).filter(char::is_ascii_hexdigit);
+        NAME_PREFIX.chars().chain(digits).collect()
+    }
+
+    pub(super) fn check_source(&self, source: &str) -> Result<()> {
+        if self.phase() == Phase::New || self.has(Record::Source, source) {
+            return Ok(());
+        }
+        Err("the target holds an import from another source".into())
+    }
+}

@@ -1,0 +1,106 @@
+//! Large objects. Logical replication leaves them out, so those that differ are copied again.
+
+use super::connection::{Connection, number, state_of};
+use super::{Options, jobs};
+use crate::error::{Context, Result};
+use redoubt_error::code;
+use redoubt_functions::quote_literal;
+use std::collections::BTreeMap;
+
+const CHUNK_BYTES: usize = 1 << 20;
+const OBJECTS_PER_COMMIT: usize = 64;
+
+/// The same on both servers if the object is.
+#[derive(PartialEq)]
+pub(super) struct LargeObject {
+    properties: String,
+    /// One for each chunk.
+    digests: Vec<String>,
+}
+
+pub(super) type LargeObjects = BTreeMap<u32, LargeObject>;
+
+/// Reads all objects in one snapshot.
+pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
+    let chunk = |oid: &str, index: usize| {
+        let (start, end) = (index * CHUNK_BYTES, (index + 1) * CHUNK_BYTES);
+        format!("sha256(lo_get({oid}, {start}, {CHUNK_BYTES})), lo_get({oid}, {end}, 1) <> ''")
+    };
+    server.transaction(|server| {
+        server.run("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
+        let mut objects = BTreeMap::new();
+        let all =
+            format!("SELECT m.oid, {}, {} FROM pg_largeobject_metadata m", properties(), chunk("m.oid", 0));
+        for [oid, properties, first, mut has_more] in server.rows(&all)? {
+            let mut digests = vec![first];
+            while has_more == "t" {
+                let [digest, more] = server.row(&format!("SELECT {}", chunk(&oid, digests.len())))?;
+                digests.push(digest);
+                has_more = more;
+            }
+            objects.insert(number(&oid)?, LargeObject { properties, digests });
+        }
+        Ok(objects)
+    })
+}
+
+/// Copies while the source is in use, so that less is left for the cutover.
+pub(super) fn copy_ahead(options: &Options, source: &mut Connection) -> Result<()> {
+    synchronize(options, &list(source)?).map(drop)
+}
+
+/// Replaces the target's objects that differ from the source's `wanted`. Says whether there were any.
+pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bool> {
+    let present = list(&mut Connection::target(options)?)?;
+    let all = wanted.keys().chain(present.keys().filter(|oid| !wanted.contains_key(oid)));
+    let differing: Vec<u32> = all.copied().filter(|oid| wanted.get(oid) != present.get(oid)).collect();
+    let batches: Vec<&[u32]> = differing.chunks(OBJECTS_PER_COMMIT).collect();
+    jobs::run(
+        options,
+        "copying large objects",
+        &batches,
+        |_| 1,
+        |job, batch| {
+            job.target.run("BEGIN")?;
+            for oid in *batch {
+                if present.contains_key(oid) {
+                    job.target.run(&format!("SELECT lo_unlink({oid})"))?;
+                }
+                if let Some(object) = wanted.get(oid) {
+                    copy(job, *oid, object).context(format!("could not copy large object {oid}"))?;
+                }
+            }
+            job.target.run("COMMIT")
+        },
+    )?;
+    Ok(!differing.is_empty())
+}
+
+fn copy(job: &mut jobs::Job<'_>, oid: u32, object: &LargeObject) -> Result<()> {
+    job.target.run(&format!("SELECT lo_create({oid}); {}", object.properties))?;
+    for start in (0..object.digests.len()).map(|index| index * CHUNK_BYTES) {
+        let [bytes] = match job.source.row(&format!("SELECT lo_get({oid}, {start}, {CHUNK_BYTES})")) {
+            // It was unlinked meanwhile, which the next comparison finds.
+            Err(error) if state_of(&error) == Some(code::UNDEFINED_OBJECT) => break,
+            other => other?,
+        };
+        job.target.run(&format!("SELECT lo_put({oid}, {start}, {})", quote_literal(&bytes)))?;
+    }
+    Ok(())
+}
+
+/// An expression for the statements that give the new object `m` its owner, comment and privileges.
+fn properties() -> String {
+    // All names are quoted, because the servers' key words differ.
+    let role = |oid| format!(r#"'"' || replace(pg_get_userbyid({oid}), '"', '""') || '"'"#);
+    let [owner, grantor, grantee] = ["lomowner", "grantor", "grantee"].map(role);
+    format!(
+        "format('ALTER LARGE OBJECT %s OWNER TO %s; COMMENT ON LARGE OBJECT %1$s IS %3$L;',
+                m.oid, {owner}, obj_description(m.oid, 'pg_largeobject'))
+         || CASE WHEN lomacl IS NULL THEN '' ELSE concat(format('REVOKE ALL ON LARGE OBJECT %s FROM %s;', m.oid, {owner}),
+            (SELECT string_agg(format('SET ROLE %s; GRANT %s ON LARGE OBJECT %s TO %s %s; RESET ROLE;', {grantor},
+                        privilege_type, m.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE {grantee} END,
+                        CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END), '' ORDER BY grantor <> lomowner, ordinality)
+             FROM aclexplode(CASE WHEN cardinality(lomacl) > 0 THEN lomacl END) WITH ORDINALITY)) END"
+    )
+}

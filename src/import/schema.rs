@@ -1,0 +1,306 @@
+//! The source's objects: the statements that create each, and at which stage of the import they run.
+
+use super::connection::{Connection, number, state_of};
+use super::dump::{self, TocEntry};
+use super::journal::{self, Journal, NAME_PREFIX, Phase, Record};
+use super::tables::{Following, Table};
+use super::{Options, check, database, refusal, roles};
+use crate::error::{Error, Result};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use redoubt_commands::remote::quoted;
+use redoubt_error::code;
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
+
+/// The kinds that have an owner of their own, and a DROP that names them as ALTER does.
+const OWNED: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
+    MATERIALIZED VIEW,OPERATOR,OPERATOR CLASS,OPERATOR FAMILY,PROCEDURAL LANGUAGE,PROCEDURE,PUBLICATION,SEQUENCE,SERVER,\
+    STATISTICS,TABLE,TEXT SEARCH CONFIGURATION,TEXT SEARCH DICTIONARY,TYPE,VIEW";
+
+/// When an object is created. It is never earlier than for the objects that it depends on.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Definition,
+    /// Of partitions; the last stage before the copy.
+    Attachment,
+    Index,
+    Constraint,
+    Privilege,
+    /// Triggers, rules and publications, which would act on replicated changes.
+    Cutover,
+    /// They would apply to objects that are created after them.
+    DefaultPrivilege,
+    /// They would fire for the import's own statements.
+    EventTrigger,
+}
+
+/// An object, or its comment or privileges.
+pub(super) struct Entry {
+    pub id: i64,
+    /// On the source.
+    pub oid: u32,
+    pub kind: String,
+    /// For messages and options: kind, schema and name, as `pg_restore --list` shows them.
+    pub name: String,
+    pub stage: Stage,
+    pub sql: String,
+    pub dependencies: Vec<i64>,
+}
+
+/// What the source has at the beginning of a run.
+pub(super) struct Schema {
+    /// Each comes after those that it depends on.
+    pub entries: Vec<Entry>,
+    /// Names of what is left out.
+    pub excluded: BTreeSet<String>,
+}
+
+/// What this run and earlier ones were told to leave out.
+pub(super) fn exclusions(options: &Options, journal: &Journal) -> BTreeSet<String> {
+    options.exclude.iter().chain(journal.names(Record::Excluded)).cloned().collect()
+}
+
+impl Schema {
+    pub(super) fn read(
+        options: &Options,
+        source: &mut Connection,
+        target: &mut Connection,
+        journal: &Journal,
+    ) -> Result<Schema> {
+        let (unreadable, omitted): (Vec<_>, Vec<_>) =
+            source.rows::<2>(check::UNREADABLE)?.into_iter().map(<(_, _)>::from).unzip();
+        let dumped = dump::read(options, source.major_version(), &omitted)?;
+        let old_name = dumped.iter().find(|entry| entry.kind == "DATABASE").and_then(dropped_object);
+        let renaming = [
+            format!("{} ", old_name.ok_or("the dump names no database")?),
+            database_phrase(database::name(options)),
+        ];
+        let mut all = roles::read(source, target, journal)?;
+        all.extend(dumped.iter().filter_map(|entry| Entry::of_dump(entry, &renaming)));
+        let known =
+            || all.iter().map(|entry| &entry.name).chain(&unreadable).chain(journal.names(Record::Created));
+        let is_unknown = |name: &&String| {
+            known().all(|known| known != *name)
+                && !journal.has(Record::Excluded, name)
+                && !journal.has(Record::Assumed, name)
+        };
+        if let Some(name) = options.exclude.iter().chain(&options.assume).find(is_unknown) {
+            return Err(
+                format!("there is no object \"{name}\"; a name looks like \"TABLE public orders\"").into()
+            );
+        }
+        let wanted_out = exclusions(options, journal);
+        let mut schema = Schema { entries: Vec::new(), excluded: wanted_out.clone() };
+        let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        for mut entry in all {
+            let is_own = |kind| entry.name.starts_with(&format!("{kind} {NAME_PREFIX}"));
+            if is_own("PUBLICATION") || is_own("SCHEMA") || entry.depends_on(&own) {
+                own.insert(entry.id);
+            } else if wanted_out.contains(&entry.name) || entry.depends_on(&left_out) {
+                left_out.insert(entry.id);
+                schema.excluded.insert(entry.name);
+            } else {
+                let latest = entry
+                    .dependencies
+                    .iter()
+                    .filter_map(|id| stages.get(id).copied())
+                    .fold(entry.stage, Stage::max);
+                // Indexes are built side by side, so other objects that depend on one wait for all. A partition's key
+                // needs its parent's only when the two are attached.
+                let waits = latest == Stage::Index && entry.stage != Stage::Index;
+                entry.stage = if waits { Stage::Constraint } else { latest };
+                stages.insert(entry.id, entry.stage);
+                schema.entries.push(entry);
+            }
+        }
+        Ok(schema)
+    }
+
+    /// The statements that enter `--exclude` and `--assume` in the journal.
+    pub(super) fn record_choices(&self, options: &Options) -> String {
+        let excluded = options.exclude.iter().map(|name| journal::insert(Record::Excluded, name, ""));
+        let outdated = options
+            .assume
+            .iter()
+            .map(|name| journal::delete(Record::Created, name) + &journal::insert(Record::Assumed, name, ""));
+        let assumed = self.entries.iter().filter(|entry| options.assume.contains(&entry.name));
+        excluded.chain(outdated).chain(assumed.map(Entry::record)).collect()
+    }
+
+    /// The OIDs of one kind of object, as an array in SQL.
+    pub(super) fn oids(&self, kind: &str) -> String {
+        let oids: Vec<_> = self
+            .entries
+            .iter()
+            .filter(|entry| entry.kind == kind)
+            .map(|entry| entry.oid.to_string())
+            .collect();
+        format!("'{{{}}}'::oid[]", oids.join(","))
+    }
+
+    /// What has not been created yet in these stages, in order.
+    pub(super) fn pending(&self, journal: &Journal, stages: impl RangeBounds<Stage>) -> Vec<&Entry> {
+        let is_due = |entry: &&Entry| {
+            stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_settled(journal)
+        };
+        let mut entries: Vec<_> = self.entries.iter().filter(is_due).collect();
+        entries.sort_by_key(|entry| entry.stage);
+        entries
+    }
+
+    /// By the OIDs of their tables.
+    pub(super) fn pending_indexes(&self, journal: &Journal) -> BTreeMap<u32, Vec<&Entry>> {
+        let tables = self.entries.iter().filter(|entry| entry.kind == "TABLE");
+        let tables: BTreeMap<i64, u32> = tables.map(|table| (table.id, table.oid)).collect();
+        let mut indexes = BTreeMap::<u32, Vec<&Entry>>::new();
+        for index in self.pending(journal, Stage::Index..=Stage::Index) {
+            let table = index.dependencies.iter().find_map(|id| tables.get(id).copied());
+            indexes.entry(table.unwrap_or(0)).or_default().push(index);
+        }
+        indexes
+    }
+
+    /// What can be created once the target has caught up. A foreign key waits for the cutover if a table on either side
+    /// may be out of date.
+    pub(super) fn early_constraints(
+        &self,
+        source: &mut Connection,
+        journal: &Journal,
+        tables: &[Table],
+    ) -> Result<Vec<&Entry>> {
+        let stale = tables.iter().filter(|table| table.following != Following::Changes);
+        let stale: Vec<_> = stale.map(|table| table.oid.to_string()).collect();
+        let late = source.column(&format!(
+            "WITH stale AS (SELECT unnest('{{{}}}'::oid[]) AS oid)
+             SELECT c.oid FROM pg_constraint c, unnest(ARRAY[conrelid, confrelid]) side
+             WHERE contype = 'f' AND side IN (TABLE stale UNION SELECT pg_partition_ancestors(oid)::oid FROM stale)",
+            stale.join(",")
+        ))?;
+        let late: BTreeSet<u32> = late.iter().map(|oid| number(oid)).collect::<Result<_>>()?;
+        let (mut entries, mut postponed) =
+            (self.pending(journal, Stage::Constraint..=Stage::Privilege), BTreeSet::new());
+        entries.retain(|entry| {
+            let waits =
+                entry.kind == "FK CONSTRAINT" && late.contains(&entry.oid) || entry.depends_on(&postponed);
+            postponed.extend(waits.then_some(entry.id));
+            !waits
+        });
+        Ok(entries)
+    }
+
+    /// Fails if an object that the target has got was changed or dropped on the source since.
+    pub(super) fn check_unchanged(&self, journal: &Journal) -> Result<()> {
+        let present: BTreeSet<_> = self.entries.iter().map(|entry| (&entry.name, entry.digest())).collect();
+        let has_changed = |name: &&String| {
+            let mut digests = journal.digests(Record::Created, name).iter();
+            !self.excluded.contains(*name)
+                && digests.any(|digest| !present.contains(&(*name, digest.clone())))
+        };
+        let (mut global, changed): (BTreeSet<_>, _) =
+            journal.names(Record::Created).filter(has_changed).partition(|name| is_global(name));
+        let passed_over =
+            self.entries.iter().filter(|entry| entry.is_settled(journal) && !entry.is_created(journal));
+        global.extend(passed_over.map(|entry| &entry.name));
+        global
+            .iter()
+            .for_each(|name| tracing::warn!("{name} has changed on the source; the change is not copied"));
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let reason = "these objects were changed or dropped on the source; do the same on the target, and name each with --assume";
+        Err(refusal(reason, changed))
+    }
+
+    /// Apart from roles and the database's own properties.
+    pub(super) fn definitions(&self) -> BTreeSet<&String> {
+        self.entries.iter().filter(|entry| !is_global(&entry.name)).map(|entry| &entry.sql).collect()
+    }
+}
+
+impl Entry {
+    fn of_dump(dumped: &TocEntry, [old_database, new_database]: &[String; 2]) -> Option<Entry> {
+        let kind = dumped.kind.as_str();
+        let stage = match kind {
+            "ENCODING" | "STDSTRINGS" | "SEARCHPATH" => return None,
+            "TABLE ATTACH" => Stage::Attachment,
+            "INDEX" | "CONSTRAINT" => Stage::Index,
+            "ACL" | "DATABASE PROPERTIES" => Stage::Privilege,
+            "TRIGGER" | "RULE" | "PUBLICATION" => Stage::Cutover,
+            "DEFAULT ACL" => Stage::DefaultPrivilege,
+            "EVENT TRIGGER" => Stage::EventTrigger,
+            _ if dumped.is_post_data => Stage::Constraint,
+            _ => Stage::Definition,
+        };
+        let words: Vec<&str> =
+            [kind, &dumped.schema, &dumped.tag].into_iter().filter(|word| !word.is_empty()).collect();
+        let (name, create) = (words.join(" "), dumped.create.clone());
+        let (mut sql, owned) = match kind {
+            "DATABASE" => (String::new(), Some(new_database.clone())),
+            "SCHEMA" => (create, Some(format!("SCHEMA {}", quoted(&dumped.tag)))),
+            _ if dumped.schema.is_empty() && is_global(&name) => {
+                (create.replace(old_database, new_database), None)
+            }
+            _ => (create, dropped_object(dumped).filter(|_| OWNED.split(',').any(|owned| owned == kind))),
+        };
+        if let Some(object) = owned.filter(|_| !dumped.owner.is_empty()) {
+            sql += &format!("\nALTER {object} OWNER TO {};", quoted(&dumped.owner));
+        }
+        let dependencies = dumped.dependencies.clone();
+        Some(Entry { id: dumped.id, oid: dumped.oid, kind: kind.into(), name, stage, sql, dependencies })
+    }
+
+    pub(super) fn depends_on(&self, ids: &BTreeSet<i64>) -> bool {
+        self.dependencies.iter().any(|id| ids.contains(id))
+    }
+
+    /// Runs its statements and enters it in the journal, in the caller's transaction.
+    pub(super) fn create(&self, target: &mut Connection) -> Result<()> {
+        self.run(target).and_then(|()| target.run(&self.record()))
+    }
+
+    pub(super) fn run(&self, target: &mut Connection) -> Result<()> {
+        target.run(&self.sql).map_err(|error| match state_of(&error) {
+            Some(code::CONNECTION_FAILURE | code::ADMIN_SHUTDOWN) => error,
+            _ => Error::Refused(format!(
+                "{}: {error}; name it with --exclude, or create it and name it with --assume",
+                self.name
+            )),
+        })
+    }
+
+    fn digest(&self) -> String {
+        BASE64_STANDARD.encode(Sha256::digest(&self.sql))
+    }
+
+    fn record(&self) -> String {
+        journal::insert(Record::Created, &self.name, &self.digest())
+    }
+
+    fn is_created(&self, journal: &Journal) -> bool {
+        journal.digests(Record::Created, &self.name).contains(&self.digest())
+    }
+
+    /// Whether it is too late to copy it. People stop the source's writers by NOLOGIN, REVOKE CONNECT or a read-only
+    /// default, which must not reach the target.
+    fn is_settled(&self, journal: &Journal) -> bool {
+        let is_late = || self.stage == Stage::Privilege && journal.phase() == Phase::Following;
+        is_global(&self.name) && (journal.has(Record::Created, &self.name) || is_late())
+    }
+}
+
+/// How the statements of entries name the target database.
+pub(super) fn database_phrase(name: &str) -> String {
+    format!("DATABASE {} ", quoted(name))
+}
+
+/// Whether an entry is about a role or the database itself.
+fn is_global(name: &str) -> bool {
+    ["ROLE ", "DATABASE ", "ACL DATABASE ", "COMMENT DATABASE "].iter().any(|start| name.starts_with(start))
+}
+
+/// Such as `FUNCTION public.f(integer)`.
+fn dropped_object(entry: &TocEntry) -> Option<String> {
+    let object = entry.drop.strip_prefix("DROP ")?.trim_end().strip_suffix(';')?;
+    Some(object.strip_suffix(" CASCADE").unwrap_or(object).to_owned())
+}
