@@ -152,7 +152,6 @@ pub fn check_allocation(bytes: usize) -> PgResult<()> {
 
 /// The value of a `bpchar` for comparison: without trailing blanks.
 #[inline]
-#[inline]
 pub fn bpchar_key(text: &str) -> &str {
     &text[..text.bytes().rposition(|byte| byte != b' ').map_or(0, |last| last + 1)]
 }
