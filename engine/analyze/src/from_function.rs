@@ -64,9 +64,14 @@ impl Analyzer<'_> {
             let definitions = if definitions.is_empty() { &raw.columns[..] } else { definitions };
             let alias = raw.alias.as_ref().filter(|_| single);
             let column = alias.map_or(&name, |alias| &alias.name.name);
-            let yielded = self.function_columns(&value, &name, column, definitions, call.location())?;
+            let mut yielded = self.function_columns(&value, &name, column, definitions, call.location())?;
             if single && !raw.ordinality {
                 row_type = yielded.row_type;
+            } else {
+                // Aliases name the columns that follow by their positions, which must not move.
+                let count = (0..yielded.names.len()).take_while(|index| is_in_star(&value, *index)).count();
+                yielded.names.truncate(count);
+                yielded.columns.truncate(count);
             }
             first_name.get_or_insert(name);
             functions.push(RangeFunction { call: value, columns: yielded.columns.clone() });
