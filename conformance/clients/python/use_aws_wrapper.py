@@ -47,14 +47,15 @@ def wait_for_reader() -> None:
         time.sleep(0.1)
 
 
-def check_failover(connection: AwsWrapperConnection, writer: str) -> None:
+def check_failover(connection: AwsWrapperConnection, writer: str, may_move: bool = False) -> None:
+    """A switchover moves the session, which the wrapper does not notice."""
     try:
-        ask(connection, WRITE)
+        assert ask(connection, WRITE) == writer
     except FailoverSuccessError:
         connection.autocommit = True
         assert ask(connection, WRITE) == writer
     else:
-        raise AssertionError("the wrapper has not failed over")
+        assert may_move, "the wrapper has not failed over"
 
 
 def main(data: str) -> None:
@@ -70,8 +71,11 @@ def main(data: str) -> None:
         check_failover(connection, "instance-2")
         wait_for_reader()
         subprocess.run([BINARY, "ctl", "failover", "-D", data], check=True, capture_output=True)
-        check_failover(connection, "instance-1")
-    assert psql("SELECT count(*) FROM writes") == "3"
+        check_failover(connection, "instance-1", may_move=True)
+        wait_for_reader()
+        os.kill(int(pathlib.Path(data, "writer/pid").read_text()), 9)
+        check_failover(connection, "instance-2")
+    assert psql("SELECT count(*) FROM writes") == "4"
 
 
 with tempfile.TemporaryDirectory() as home:
