@@ -70,11 +70,9 @@ impl ModifyTableState {
                 }
                 match self.after_failure(x, node, target, queue, result)? {
                     Next::Skip => return Ok(false),
-                    Next::Retry(newer) => {
-                        tid = newer;
-                        continue;
-                    }
+                    Next::Retry(newer) => tid = newer,
                 }
+                continue;
             }
             self.make_new(x, node, target)?;
             let old = target.old.tuple();
