@@ -158,3 +158,24 @@ fn a_graph_beyond_memory_is_whole_and_vacuum_frees_its_nodes() {
     client.check(all, "140");
     assert!(size(&mut client) < built * 7 / 4);
 }
+
+#[test]
+fn a_graph_search_finds_vectors_where_they_were_or_have_moved() {
+    let (_server, client) = start(&["-cautovacuum=off", "-cenable_seqscan=off"]);
+    let fill = |from| {
+        format!("INSERT INTO t SELECT i, array_fill(i, '{{600}}') FROM generate_series({from}, 120, 2) i")
+    };
+    let mut client = client
+        .after("CREATE EXTENSION vector; CREATE TABLE t (n int, v vector(600))")
+        .after(&fill(0))
+        .after("CREATE INDEX ON t USING hnsw (v vector_l2_ops) WITH (m = 4, ef_construction = 8)");
+    let search = "SELECT n FROM t ORDER BY v <-> array_fill(50.2, '{600}')::vector LIMIT 3";
+    let [first, second] = [(); 2].map(|()| {
+        let plan = client.run(&format!("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {search}"));
+        let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
+        plan[0]["Plan"]["Shared Hit Blocks"].as_u64().expect("a count")
+    });
+    assert!(second + 50 < first, "{first} pages, then {second}");
+    client.check(search, "50\n52\n48");
+    client.after(&fill(1)).check(search, "50\n51\n49");
+}

@@ -8,6 +8,7 @@ mod build;
 pub(crate) mod check;
 mod cleanup;
 mod descend;
+mod hinted;
 mod insert;
 mod item;
 mod long_keys;
@@ -19,6 +20,7 @@ mod unique;
 mod vacuum;
 
 pub use build::BulkBuilder;
+pub(crate) use hinted::Hints;
 pub use insert::Inserted;
 pub use long_keys::LongKey;
 pub use scan::{BTreeScan, IndexEntry, KeyRange, ScanMark};
@@ -64,6 +66,7 @@ pub struct BTree {
     leaf_deletion: parking_lot::Mutex<()>,
     /// For the HNSW graph that the tree holds, if it holds one.
     pub(crate) graph_locks: crate::nearest::GraphLocks,
+    hints: parking_lot::Mutex<Hints>,
 }
 
 impl BTree {
@@ -104,6 +107,7 @@ impl BTree {
             vacuum_cycles: 0.into(),
             leaf_deletion: ().into(),
             graph_locks: Default::default(),
+            hints: Default::default(),
         };
         tree.reload_root()?;
         Ok(tree)

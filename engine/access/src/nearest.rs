@@ -6,7 +6,7 @@ mod ivfflat;
 pub use hnsw::GraphBuilder;
 pub(crate) use hnsw::GraphLocks;
 
-use crate::btree::{BTree, BTreeScan, KeyRange};
+use crate::btree::{BTree, BTreeScan, Hints, KeyRange};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use redoubt_error::{PgError, PgResult, code};
@@ -32,6 +32,9 @@ pub struct Nearest {
     /// Vectors of graph nodes, which never change.
     nodes: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
+    /// Where those vectors are, and the last one that was read.
+    hints: Option<Hints>,
+    buffer: Vec<u8>,
     /// As of the last change of the graph through this handle.
     doomed: Arc<hnsw::Doomed>,
     /// The centres of the lists, once read.
@@ -65,6 +68,8 @@ impl Nearest {
             class,
             nodes: FxHashMap::default(),
             cache_bytes,
+            hints: None,
+            buffer: Vec::new(),
             doomed: Arc::default(),
             centres: None,
         }

@@ -143,6 +143,27 @@ impl Nearest {
         Ok(newest)
     }
 
+    /// A node's vector; nothing if it lacks a piece, because it is being written or vacuumed.
+    fn read_node(&mut self, node: u64) -> PgResult<Option<&[u8]>> {
+        let Self { tree, hints, buffer, .. } = self;
+        let (hints, mut prefix) = (&*hints.get_or_insert_with(|| tree.hints()), [VECTOR; 10]);
+        prefix[1..9].copy_from_slice(&node.to_be_bytes());
+        buffer.clear();
+        for piece in 1..=u8::MAX {
+            prefix[9] = piece;
+            let is_last = tree.read_hinted(hints, &prefix, |key, payload| {
+                buffer.extend_from_slice(payload);
+                key.last() == Some(&piece)
+            })?;
+            match is_last {
+                None => return Ok(None),
+                Some(true) => return Ok(Some(&buffer[..])),
+                Some(false) => {}
+            }
+        }
+        Err(damaged())
+    }
+
     fn has(&self, kind: u8, node: u64) -> PgResult<bool> {
         self.scan(&key(kind, node, &[])).advance(Direction::Forward)
     }
@@ -160,17 +181,23 @@ impl Graph for Nearest {
         if let Some(known) = self.nodes.get(&node) {
             return Ok(Some(known.clone()));
         }
-        let mut found: Option<Arc<[u8]>> = None;
-        self.read_vectors(&key(VECTOR, node, &[]), |_, _, vector| {
-            found = Some(vector.into());
-            Ok(())
-        })?;
-        let Some(vector) = found else { return Ok(None) };
+        let Some(vector) = self.read_node(node)?.map(Arc::<[u8]>::from) else { return Ok(None) };
         if self.nodes.len() * (size_of_val(&*vector) + CACHED_BYTES) > self.cache_bytes {
             self.nodes.clear();
         }
         self.nodes.insert(node, vector.clone());
         Ok(Some(vector))
+    }
+
+    /// Most candidates are looked at once, so they do not enter the cache.
+    fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
+        let class = self.class;
+        let measure =
+            |vector: &[u8]| Distance::between(class, vector, query).map(|distance| (distance, node));
+        if let Some(known) = self.nodes.get(&node) {
+            return measure(known).map(Some);
+        }
+        self.read_node(node)?.map(measure).transpose()
     }
 
     fn links(&self, node: u64, level: u8) -> PgResult<Vec<u64>> {

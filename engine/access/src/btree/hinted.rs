@@ -1,0 +1,83 @@
+//! Look-ups of single entries that try first where the entry was last seen: one page instead of a descent.
+//!
+//! A hint is believed only if a living leaf has the key in that slot, so nothing has to keep hints up to date.
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use redoubt_buffer::BlockNo;
+use redoubt_error::PgResult;
+use rustc_hash::FxBuildHasher;
+
+use crate::btree::BTree;
+use crate::btree::descend::{Found, right_of};
+use crate::btree::item::LeafItem;
+use crate::btree::node::{FIRST, Node};
+
+const HINTS_PER_BLOCK: usize = 32;
+/// 16 MiB for one tree.
+const MAX_HINTS: usize = 1 << 21;
+const TAG_MASK: u64 = 0xffff << 48;
+
+/// By the hash of a key: 16 further bits of that hash, a block and a slot. Zero is no hint.
+#[derive(Clone, Default)]
+pub(crate) struct Hints(Arc<[AtomicU64]>);
+
+impl BTree {
+    /// The hints that all its users share. They begin anew when the tree has doubled.
+    pub(crate) fn hints(&self) -> Hints {
+        let wanted = (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().min(MAX_HINTS);
+        let mut hints = self.hints.lock();
+        if hints.0.len() < wanted {
+            *hints = Hints((0..wanted).map(|_| AtomicU64::new(0)).collect());
+        }
+        hints.clone()
+    }
+
+    /// Calls `read`, under a latch, with the key and the payload of the only entry that begins with `prefix`.
+    pub(crate) fn read_hinted<T>(
+        &self,
+        hints: &Hints,
+        prefix: &[u8],
+        read: impl FnOnce(&[u8], &[u8]) -> T,
+    ) -> PgResult<Option<T>> {
+        let hash = FxBuildHasher.hash_one(prefix);
+        let cell = &hints.0[hash as usize & (hints.0.len() - 1)];
+        let hint = cell.load(Ordering::Relaxed);
+        let (block, slot) = ((hint >> 16) as BlockNo, hint as u16);
+        if hint & TAG_MASK == hash & TAG_MASK && slot >= FIRST && block < self.nblocks() {
+            let pin = self.pin(block)?;
+            let page = pin.read();
+            if let Some(item) = Node::new(&page).ok().and_then(|node| entry_at(node, slot, prefix)) {
+                return Ok(Some(read(item.key, item.payload)));
+            }
+        }
+        let mut found = self.find(prefix, 0)?;
+        loop {
+            let page = found.pin.read();
+            let node = Node::new(&page)?;
+            let slot = node.lower_bound(prefix);
+            if let Some(item) = entry_at(node, slot, prefix) {
+                cell.store(
+                    hash & TAG_MASK | u64::from(found.block) << 16 | u64::from(slot),
+                    Ordering::Relaxed,
+                );
+                return Ok(Some(read(item.key, item.payload)));
+            }
+            if !(node.is_left_of(prefix) || node.high().is_some_and(|high| high.starts_with(prefix))) {
+                return Ok(None);
+            }
+            let block = right_of(node, &page)?;
+            drop(page);
+            found = Found { block, pin: self.pin(block)? };
+        }
+    }
+}
+
+fn entry_at<'a>(node: Node<'a>, slot: u16, prefix: &[u8]) -> Option<LeafItem<'a>> {
+    if node.level() > 0 || node.is_deleted() || node.is_free() || slot >= node.end() {
+        return None;
+    }
+    LeafItem::parse(node.item(slot)).filter(|item| item.key.starts_with(prefix))
+}
