@@ -87,6 +87,10 @@ select change, cost(change) from unnest(array[
   'alter type mood rename value ''calm'' to ''x''', 'alter type pair rename attribute a to b',
   'alter domain checked add check (value > '''') not valid', 'alter domain checked set default ''x''', 'truncate low', 'cluster t using t_n'
 ]) change;
+create table referring (id int references parted) partition by list (id);
+create table newcomer (id int);
+select cost('alter table referring attach partition newcomer default');
+drop table referring;
 
 -- Changes of type, under each kind of index.
 create function retyped(old text, new text, value text) returns text language plpgsql as $$
@@ -112,12 +116,15 @@ create table mixed (id int, at timestamp, back timestamptz, mail text);
 insert into mixed select g, timestamp '2001-01-01' + g % 3 * interval '1 day', '2002-02-02', 'Äb' || g % 2 from generate_series(1, 4000) g;
 alter table mixed add late timestamp default '2003-03-03', add tag text default 'Tag';
 create index on mixed (id) include (at, mail);
+create statistics on_mixed on at, mail from mixed;
+analyze mixed;
 alter table mixed alter at type moment, alter back type timestamp, alter mail type citext, alter late type timestamptz, alter tag type citext;
 insert into mixed values (0, '2001-01-01', '2002-02-02', 'äB0');
 create view over_mixed as select * from mixed;
 select at, back, late, count(*), count(distinct mail), max(tag) from over_mixed group by 1, 2, 3 order by 1;
 select min(at), max(back), count(*) from mixed where at < '2001-01-02';
 select count(*) from mixed where mail = 'ÄB0' and tag = 'TAG';
+select count(*) from mixed where mail = 'ÄB0' and at = '2001-01-01';
 update mixed set id = -1 where id = 1 returning to_json(mixed);
 create index on mixed (mail, at);
 vacuum full mixed;

@@ -23,14 +23,14 @@ fn every_function_answers_or_is_listed_in_the_manual() {
         "{CALLS}
          CREATE TEMP TABLE failed AS SELECT * FROM calls, pg_temp.answers(sql)
          WHERE state = 'XX000' AND said !~ '{AS_IN_POSTGRESQL}' OR state = '0A000' AND said ~ 'not supported yet' AND said !~ '{MISSING_FEATURES}';
-         SELECT DISTINCT 'failed: ' || coalesce(sql || ': ' || said, 'listed, but works: ' || pattern)
+         SELECT DISTINCT coalesce(sql || ': ' || said, 'listed, but works: ' || pattern)
          FROM (SELECT * FROM failed LEFT JOIN unnest('{{{0}}}'::text[]) pattern ON proname LIKE pattern) f
               FULL JOIN unnest('{{{0}}}'::text[]) pattern USING (pattern)
          WHERE pattern IS NULL OR sql IS NULL;
          SELECT count(*) > 3000 FROM calls",
         listed.join(",").replace('*', "%")
     ));
-    assert!(!printed.contains("failed: ") && printed.ends_with("\nt"), "{printed}");
+    assert!(printed == "t", "{printed}");
 }
 
 #[test]

@@ -10,7 +10,8 @@ update busy set n = 1 where id = 2; delete from busy where id = 3; insert into b
 create function slow() returns void language plpgsql as 'begin perform pg_sleep(0.002); end'; select slow();
 select count(*) from pg_logical_slot_get_changes('s', null, null);
 select pg_replication_origin_create('o'), pg_replication_origin_advance('o', '0/1');
-begin; insert into busy default values; rollback;
+begin; insert into busy default values;
+rollback;
 begin; insert into busy default values; prepare transaction 'p';
 prepare one(int) as select $1; execute one(1); select pg_advisory_lock(1, 2);
 select pg_stat_force_next_flush();

@@ -57,8 +57,14 @@ pub(super) fn copy_from(
         let message = "cannot execute COPY FROM in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
-    let scope = StatementScope::current(tx)?;
-    let plan = plan_copy_from(&scope, copy, &target)?;
+    let (scope, plan) = loop {
+        let scope = StatementScope::current(tx)?;
+        let plan = plan_copy_from(&scope, copy, &target)?;
+        // A partition may have been attached or altered until its locks were granted.
+        if !tx.lock_tables(&scope, &plan)? {
+            break (scope, plan);
+        }
+    };
     let columns = target.read_columns(&options)?;
     let file = super::files::open_to_read(tx, copy)?;
     let _shown = super::show_copy(tx, target.relation.oid, true, file.is_some());
@@ -124,7 +130,6 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
         .with_planner(scope, &settings, |context| redoubt_plan::plan_copy(query, condition, context))?;
     scope.tx.check_permissions(scope, &plan)?;
     scope.tx.check_read_only(&plan)?;
-    scope.tx.lock_tables(scope, &plan)?;
     Ok(Arc::new(plan))
 }
 

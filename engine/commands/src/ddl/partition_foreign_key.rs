@@ -69,6 +69,12 @@ fn inherit_foreign_key(
     // The referenced rows must stay as they are until the partition's constraint is there for all.
     tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
+    if scope.relation(key.confrelid)?.kind == 'p' {
+        for (part, _) in scope.catalog().tree_of(key.confrelid)? {
+            tx.lock_relation(&scope, part, LockMode::ShareRowExclusive)?;
+        }
+    }
+    let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let columns = columns_in(&table, parent, key.conkey.as_deref())?;
     if let Some(own) = table.foreign_keys().find(|own| is_alike(own, key, &columns)) {
