@@ -52,14 +52,15 @@ pub(crate) fn follow(options: &Options) -> Result<()> {
     import.follow(&schema).map(drop)
 }
 
-/// Finishes an import. Nothing is verified if an earlier run has done that and was interrupted while cleaning up.
-pub(crate) fn cut_over(options: &Options, recopies: bool) -> Result<Option<cutover::Verified>> {
+/// Finishes an import.
+pub(crate) fn cut_over(options: &Options, recopies: bool) -> Result<cutover::Verified> {
     let (mut import, schema) = Import::open(options)?;
-    let mut verified = None;
-    if import.journal.phase() != Phase::Verified {
+    let verified = if import.journal.phase() == Phase::Verified {
+        import.verify_again(&schema)?
+    } else {
         let tables = import.follow(&schema)?;
-        verified = Some(import.cut_over(&schema, &tables, recopies)?);
-    }
+        import.cut_over(&schema, &tables, recopies)?
+    };
     import.clean_up(&schema.pending(&import.journal, Stage::EventTrigger..))?;
     Ok(verified)
 }

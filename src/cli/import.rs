@@ -69,11 +69,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         print_findings(&import::check(&options)?)
     } else if arguments.abort {
         import::abort(&options)?;
-        output::line("The import is given up. The target keeps an incomplete copy.")
+        output::line("The import is given up. The target's copy may be incomplete.")
     } else if arguments.cutover {
-        if let Some(verified) = import::cut_over(&options, arguments.recopy)? {
-            output::line(verified)?;
-        }
+        output::line(import::cut_over(&options, arguments.recopy)?)?;
         output::line("The import is complete, and its slot is removed.")
     } else {
         import::follow(&options)?;

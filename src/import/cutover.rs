@@ -31,14 +31,27 @@ pub(crate) struct Verified {
     excluded: BTreeSet<String>,
 }
 
-/// What the source held when it was compared.
+/// What the target holds, and the source must still hold.
 struct Compared {
-    /// Taken before anything else. While it stays the same, nothing has committed.
-    snapshot: [String; 1],
+    /// The source's, from before it was compared. While it stays the same, nothing has committed.
+    snapshot: Option<[String; 1]>,
     checksums: Vec<Checksum>,
     large_objects: LargeObjects,
     /// Name, last value, and whether that has been handed out.
     sequences: Vec<[String; 3]>,
+}
+
+impl Compared {
+    fn summary(&self, schema: &Schema, refreshed_views: usize) -> Verified {
+        Verified {
+            tables: self.checksums.len(),
+            rows: self.checksums.iter().map(|checksum| checksum.rows).sum(),
+            sequences: self.sequences.len(),
+            large_objects: self.large_objects.len(),
+            refreshed_views,
+            excluded: schema.excluded.clone(),
+        }
+    }
 }
 
 impl std::fmt::Display for Verified {
@@ -80,7 +93,7 @@ impl Import<'_> {
 
     fn verify(&mut self, schema: &Schema, tables: &[&Table], recopies: bool) -> Result<Verified> {
         let compared = Compared {
-            snapshot: self.source.row(SNAPSHOT)?,
+            snapshot: Some(self.source.row(SNAPSHOT)?),
             checksums: self.equalize_tables(tables, recopies)?,
             large_objects: self.equalize_large_objects()?,
             sequences: self.equalize_sequences(schema)?,
@@ -97,14 +110,39 @@ impl Import<'_> {
         }
         self.target.run(&format!("{} COMMIT", journal::reach(Phase::Verified)))?;
         self.reread_journal()?;
-        Ok(Verified {
-            tables: compared.checksums.len(),
-            rows: compared.checksums.iter().map(|checksum| checksum.rows).sum(),
-            sequences: compared.sequences.len(),
-            large_objects: compared.large_objects.len(),
-            refreshed_views,
-            excluded: schema.excluded.clone(),
-        })
+        Ok(compared.summary(schema, refreshed_views))
+    }
+
+    /// After a cutover was interrupted while cleaning up. Either side may have been put to use since, so nothing is copied.
+    pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<Verified> {
+        let diverged = |what: &str| -> Result<Verified> {
+            Err(format!(
+                "a cutover was interrupted, and one side has been used since: {what}; --abort leaves both as they are"
+            ).into())
+        };
+        schema.check_unchanged(&self.journal)?;
+        if let Some(entry) = schema.pending(&self.journal, ..Stage::EventTrigger).first() {
+            return diverged(&format!("{} is new", entry.name));
+        }
+        let tables = tables::list(&mut self.source, schema)?;
+        let tables = Vec::from_iter(&tables);
+        let checksums = jobs::run(
+            self.options,
+            "reading the target",
+            &tables,
+            |table| table.bytes,
+            |job, table| table.checksum(&mut job.target),
+        )?;
+        let compared = Compared {
+            snapshot: None,
+            checksums,
+            large_objects: large_objects::list(&mut self.target)?,
+            sequences: read_sequences(&mut self.target, &sequence_names(&mut self.source, schema)?)?,
+        };
+        match self.change_since(&compared, schema, &tables)? {
+            Some(change) => diverged(&change),
+            None => Ok(compared.summary(schema, 0)),
+        }
     }
 
     /// The checksums, which both sides have.
@@ -166,9 +204,7 @@ impl Import<'_> {
     }
 
     fn equalize_sequences(&mut self, schema: &Schema) -> Result<Vec<[String; 3]>> {
-        let names = self
-            .source
-            .column(&format!("SELECT c.oid::regclass FROM {}", tables::imported(schema, "SEQUENCE", 'S')))?;
+        let names = sequence_names(&mut self.source, schema)?;
         let values = read_sequences(&mut self.source, &names)?;
         let setval = |row: &[String; 3]| {
             format!("SELECT setval({});", row.each_ref().map(|text| quote_literal(text)).join(", "))
@@ -224,7 +260,7 @@ impl Import<'_> {
             return Ok(Some(format!("{who} is writing")));
         }
         // The commit may have been autovacuum's, or in another database.
-        if self.source.row(SNAPSHOT)? != compared.snapshot {
+        if Some(self.source.row(SNAPSHOT)?) != compared.snapshot {
             let now = jobs::run(
                 self.options,
                 "reading the source again",
@@ -243,6 +279,10 @@ impl Import<'_> {
         Ok((read_sequences(&mut self.source, &names)? != compared.sequences)
             .then(|| "a sequence has moved".into()))
     }
+}
+
+fn sequence_names(source: &mut Connection, schema: &Schema) -> Result<Vec<String>> {
+    source.column(&format!("SELECT c.oid::regclass FROM {}", tables::imported(schema, "SEQUENCE", 'S')))
 }
 
 fn read_sequences(server: &mut Connection, names: &[String]) -> Result<Vec<[String; 3]>> {

@@ -284,7 +284,9 @@ impl Entry {
     /// Whether it is too late to copy it. People stop the source's writers by NOLOGIN, REVOKE CONNECT or a read-only
     /// default, which must not reach the target.
     fn is_settled(&self, journal: &Journal) -> bool {
-        let is_late = || self.stage == Stage::Privilege && journal.phase() == Phase::Following;
+        let is_late = || {
+            self.stage == Stage::Privilege && matches!(journal.phase(), Phase::Following | Phase::Verified)
+        };
         is_global(&self.name) && (journal.has(Record::Created, &self.name) || is_late())
     }
 }

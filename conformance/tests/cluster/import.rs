@@ -282,6 +282,8 @@ fn a_cutover_refuses_every_difference_until_it_is_mended() {
             new.run("SELECT pg_advisory_unlock(7)");
         });
     }
+    // This interrupts the cutover at its last step, when it drops its journal.
+    new.run("CREATE VIEW obstacle AS TABLE redoubt_import.journal");
     let log = servers.postgres.home.join("cutover.log");
     let mut cutover = Running(
         servers
@@ -294,7 +296,12 @@ fn a_cutover_refuses_every_difference_until_it_is_mended() {
         fs::read_to_string(&log).expect("read").contains("waiting for the source's")
     });
     old.run("COMMIT");
-    assert!(cutover.0.wait().expect("it ends").success(), "{:?}", fs::read_to_string(&log));
+    assert!(!cutover.0.wait().expect("it ends").success());
+    new.run("DROP VIEW obstacle");
+    old.run("UPDATE added SET n = 2");
+    servers.fails(&["--cutover"], &["has been used since: public.added has changed"]);
+    old.run("UPDATE added SET n = 1");
+    servers.succeeds(&["--cutover"], &["Compared and equal: 3 tables with 5 rows"]);
     servers.assert_equal_dumps("postgres");
     let password = "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'";
     new.check(password, &old.run(password));
