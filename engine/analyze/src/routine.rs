@@ -59,6 +59,10 @@ fn is_same_value(analyzer: &crate::analyzer::Analyzer<'_>, found: Oid, wanted: O
     if analyzer.catalog.type_info_must(wanted)?.typtype == 'd' {
         return Ok(false);
     }
+    // An `integer` is another kind of datum than the object identifiers that it is coercible to.
+    if analyzer.catalog.base_type(found, -1)?.0 == types::INT4 {
+        return Ok(wanted == types::INT4);
+    }
     Ok(wanted != types::RECORD && analyzer.catalog.is_binary_coercible(found, wanted)?)
 }
 

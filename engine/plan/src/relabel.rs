@@ -11,6 +11,11 @@ pub(crate) fn conversion(from: Oid, to: Oid) -> Option<ScalarFn> {
     (std::mem::discriminant(&from) != std::mem::discriminant(&to)).then_some(reinterpret as ScalarFn)
 }
 
+/// Whether a datum of one built-in type is one of the other as it stands, given that they can be relabelled.
+pub fn relabel_keeps_datum(from: Oid, to: Oid) -> bool {
+    conversion(from, to).is_none()
+}
+
 /// A constant under another label.
 pub(crate) fn relabel(value: Datum, to: Oid) -> Datum {
     bits(&value).and_then(|bits| of_bits(to, bits)).unwrap_or(value)

@@ -19,12 +19,15 @@ const CITEXT_CASTS: [&str; 2] = ["citext:citext(text)", "citext:citext(varchar)"
 
 /// Whether reading the column under its new type gives what `transform` computes.
 pub(super) fn keeps_values(scope: &StatementScope<'_>, transform: &Expr, attnum: i16) -> PgResult<bool> {
-    let is_integer = |expr: &Expr| base_of(scope, expr.ty().type_oid).map(|base| base == types::INT4);
+    let stored_as = |expr: &Expr| -> PgResult<Oid> {
+        let base = scope.catalog().type_info_must(base_of(scope, expr.ty().type_oid)?)?;
+        Ok(if base.alike == 0 { base.oid } else { base.alike })
+    };
     Ok(match transform {
         Expr::Var(var) => var.attno == attnum,
-        // An `integer` and an `oid` are stored with different tags.
+        // An `integer` and an `oid` are stored with different tags, as may be the types of a user's cast.
         Expr::Relabel { arg, ty, .. } => {
-            is_integer(arg)? == is_integer(transform)?
+            redoubt_plan::relabel_keeps_datum(stored_as(arg)?, stored_as(transform)?)
                 && !has_constraints(scope, ty.type_oid)?
                 && keeps_values(scope, arg, attnum)?
         }
