@@ -116,6 +116,9 @@ fn slow_statements_have_their_plans_logged() {
         "CREATE FUNCTION p() RETURNS void LANGUAGE plpgsql AS 'BEGIN UPDATE t SET n = n WHERE n = 1; END'",
     );
     assert!(!Server::log(&server.dir).contains("plan:"));
+    let unprivileged = "SET ROLE pg_monitor; SET auto_explain.log_analyze = on";
+    server.psql(unprivileged);
+    refused(&server, &format!("LOAD 'auto_explain'; {unprivileged}"), "permission denied");
     let plans = |setting: &str, sql: &str| {
         let (before, set) =
             (Server::log(&server.dir).len(), format!("LOAD 'auto_explain'; SET auto_explain.{setting}"));
@@ -138,7 +141,7 @@ fn slow_statements_have_their_plans_logged() {
     }
     server.psql("ALTER ROLE postgres SET session_preload_libraries = auto_explain");
     let file = server.dir.with_extension("sql");
-    fs::write(&file, "SELECT n FROM t WHERE n = :client_id").expect("writable");
+    fs::write(&file, "SELECT n FROM t WHERE n = :client_id;\n").expect("writable");
     succeed(client(redoubt_conformance::pgbench(), &server).args(["-nt2", "-Mprepared", "-f"]).arg(file));
     assert_eq!(Server::log(&server.dir).matches("Query Text: SELECT n FROM t WHERE n = $1").count(), 2);
 }

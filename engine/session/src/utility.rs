@@ -464,7 +464,11 @@ impl Session {
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
             _ => {}
         }
-        let is_privileged = self.tx().may_set_restricted(name)?;
+        // Until a library is loaded its settings do nothing, and anybody may set them.
+        let is_unloaded = name.starts_with("auto_explain.")
+            && !self.state.has_loaded_auto_explain.get()
+            && !self.settings.borrow().preloads("auto_explain");
+        let is_privileged = is_unloaded || self.tx().may_set_restricted(name)?;
         self.settings.set(name, text, local, self.tx().setting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;
         if text.is_some() && Parameter::by_name(name) == Some(Parameter::Seed) {

@@ -72,17 +72,6 @@ pub(crate) struct SortedKeys {
 }
 
 impl SortedKeys {
-    /// The first row whose entry a B-tree lacks.
-    pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
-        while let Some(pair) = self.pairs.next(&mut Pair::order)? {
-            redoubt_functions::interrupts::check()?;
-            if !tree.contains(pair.key(), pair.tid)? {
-                return Ok(Some(pair.tid));
-            }
-        }
-        Ok(None)
-    }
-
     /// The root of the next row.
     pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
         Ok(self.pairs.next(&mut Pair::key_order)?.map(|pair| pair.tid))

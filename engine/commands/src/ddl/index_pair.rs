@@ -1,6 +1,6 @@
 //! Index entries on their way from the table to a new index: sorted in files where memory does not hold them.
 
-use redoubt_access::{LongKey, Tid};
+use redoubt_access::{BTree, LongKey, Tid};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExternalSort, Sortable};
 use smallvec::SmallVec;
@@ -95,6 +95,19 @@ impl Pair {
 
     pub(super) fn key_order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
         Ok(a.prefix.cmp(&b.prefix).then_with(|| a.key().cmp(b.key())))
+    }
+}
+
+impl super::index_build::SortedKeys {
+    /// The first row whose entry a B-tree lacks.
+    pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
+        while let Some(pair) = self.pairs.next(&mut Pair::order)? {
+            redoubt_functions::interrupts::check()?;
+            if !tree.contains(pair.key(), pair.tid)? {
+                return Ok(Some(pair.tid));
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -49,6 +49,9 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     if !args[1].is_null() {
         CronSchedule::parse(args[1].as_str()?)?;
     }
+    if !args[4].is_null() {
+        check_may_act_for(env, args[4].as_str()?)?;
+    }
     let caller = [Datum::Text(env.facts.current_user()), Datum::Bool(env.facts.superuser())];
     let missing =
         || PgError::new(code::UNDEFINED_OBJECT, format!("Job {id} does not exist or you don't own it"));
@@ -95,11 +98,16 @@ fn denied(message: impl Into<String>) -> PgResult<()> {
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
+fn check_may_act_for(env: &Env<'_>, user: &str) -> PgResult<()> {
+    if user == &*env.facts.current_user() || env.facts.superuser() {
+        return Ok(());
+    }
+    denied("must be superuser to create a job for another role")
+}
+
 /// Whether the caller may have a job run as a role in a database.
 fn check_login(env: &Env<'_>, database: &str, user: &str) -> PgResult<()> {
-    if user != &*env.facts.current_user() && !env.facts.superuser() {
-        return denied("must be superuser to create a job for another role");
-    }
+    check_may_act_for(env, user)?;
     let no_role = || PgError::new(code::UNDEFINED_OBJECT, format!("role \"{user}\" does not exist"));
     let role = env.catalog.role_by_name(user)?.ok_or_else(no_role)?;
     if !role.rolcanlogin {
