@@ -26,6 +26,11 @@ impl DiskReserve {
         statvfs(&self.0).is_ok_and(|space| has_less(&space, LOW_BYTES))
     }
 
+    /// Whether some of it is taken although it is not open.
+    pub fn is_overdrawn(&self) -> bool {
+        !is_open() && statvfs(&self.0).is_ok_and(|space| has_less(&space, reserve_bytes(&space)))
+    }
+
     /// The free space of the file system, if it has a size.
     pub fn free_bytes(&self) -> Option<u64> {
         let space = statvfs(&self.0).ok().filter(|space| space.f_blocks > 0)?;
@@ -39,13 +44,32 @@ impl DiskReserve {
     }
 }
 
+/// What a file is for.
+#[derive(Clone, Copy)]
+pub(crate) enum FileKind {
+    Log,
+    /// May take half of the reserve: a log can shrink only after its records are in the page files.
+    Pages,
+}
+
 /// Whether a file may grow by `len` bytes.
-pub(crate) fn has_room(file: &File, len: u64) -> bool {
+pub(crate) fn has_room(file: &File, kind: FileKind, len: u64) -> bool {
     let Ok(space) = fstatvfs(file) else { return true };
-    let reserve = RESERVE_BYTES.min(space.f_blocks.saturating_mul(space.f_frsize) / 16);
-    let is_open =
-        OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|end| Instant::now() < end);
-    !has_less(&space, len.saturating_add(if is_open { reserve / 16 } else { reserve }))
+    let part = match (kind, is_open()) {
+        (FileKind::Log, false) => 1,
+        (FileKind::Pages, false) => 2,
+        (FileKind::Log, true) => 16,
+        (FileKind::Pages, true) => 64,
+    };
+    !has_less(&space, len.saturating_add(reserve_bytes(&space) / part))
+}
+
+fn reserve_bytes(space: &StatVfs) -> u64 {
+    RESERVE_BYTES.min(space.f_blocks.saturating_mul(space.f_frsize) / 16)
+}
+
+fn is_open() -> bool {
+    OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|end| Instant::now() < end)
 }
 
 fn has_less(space: &StatVfs, bytes: u64) -> bool {

@@ -15,6 +15,7 @@ use super::threads::Threads;
 use super::{create_atomically, create_directories, sync_parent};
 use crate::buffer::{IO_ALIGNMENT, IoBuf};
 use crate::device::{LogDevice, PageDevice};
+use crate::reserve::{FileKind, has_room};
 use crate::shipping::Stretch;
 
 /// How much is written at a time while a log file is filled with zeroes.
@@ -151,7 +152,7 @@ impl FileCore {
     }
 
     pub(super) fn allocate_log(path: &Path, len_bytes: u64) -> io::Result<()> {
-        create_log(path, |file, _| match allocate(file, 0, len_bytes)? {
+        create_log(path, |file, _| match allocate(file, FileKind::Log, 0, len_bytes)? {
             true => Ok(()),
             // Without space of its own a write to the log could meet a full disk.
             false => fill_with_zeroes(file, path, len_bytes, false),
@@ -249,7 +250,7 @@ impl FileCore {
         if len_bytes <= old_bytes {
             return Ok(());
         }
-        if let Err(error) = allocate(&self.cached, old_bytes, len_bytes - old_bytes) {
+        if let Err(error) = allocate(&self.cached, FileKind::Pages, old_bytes, len_bytes - old_bytes) {
             // Part of it may have been allocated. That the file is too long matters less than the error.
             let _ = self.cached.set_len(old_bytes);
             return Err(error);
@@ -269,7 +270,7 @@ impl FileCore {
 
     pub(crate) fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
         self.check_writable(offset, len as usize)?;
-        allocate(&self.cached, offset, len).map(drop)
+        allocate(&self.cached, FileKind::Pages, offset, len).map(drop)
     }
 
     /// The descriptor for a write: the one past the page cache when place, length and memory are aligned.
@@ -337,8 +338,8 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
 }
 
 /// Allocates a hole, or a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
-fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
-    if !crate::reserve::has_room(file, len) {
+fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bool> {
+    if !has_room(file, kind, len) {
         return Err(Errno::NOSPC.into());
     }
     match fallocate(file, FallocateFlags::empty(), offset, len) {
@@ -355,7 +356,7 @@ fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
 /// have to wait for.
 fn fill_with_zeroes(file: &File, path: &Path, len_bytes: u64, direct: bool) -> io::Result<()> {
     if len_bytes > 0 {
-        allocate(file, 0, len_bytes)?;
+        allocate(file, FileKind::Log, 0, len_bytes)?;
     }
     let direct = if direct { open_direct(path)? } else { None };
     let zeroes = IoBuf::zeroed(FILL_BYTES);

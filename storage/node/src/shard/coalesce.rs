@@ -66,7 +66,10 @@ impl<S: Storage> Shard<S> {
             while !self.closed.get()
                 && let Some(urge) = self.take_urge()
             {
-                if !self.coalesce_oldest(urge).await? {
+                self.reclaim.is_coalescing.set(true);
+                let is_recycled = self.coalesce_oldest(urge).await?;
+                self.reclaim.is_coalescing.set(false);
+                if !is_recycled {
                     self.idle_work_left.set((self.handle.nudges(), 0));
                     break;
                 }
@@ -91,7 +94,8 @@ impl<S: Storage> Shard<S> {
             step_back().await;
         }
         // Not at once: after a start, filling a file with zeroes would hold up the recovery's flushes.
-        self.log.keep_free(RESERVED_CHUNKS + usize::from(self.log.is_well_begun())).await?;
+        let wants_stock = self.log.is_well_begun() && !self.reclaim.is_disk_low.get();
+        self.log.keep_free(RESERVED_CHUNKS + usize::from(wants_stock)).await?;
         Ok(())
     }
 

@@ -18,11 +18,13 @@ impl<S: Storage> Shard<S> {
                 self.tell_writers(DISK_LOW_NOTICE);
             }
         }
-        let is_full = self.log.is_device_full() || self.is_store_full.get();
+        let is_full = self.log.is_device_full()
+            || self.is_store_full.get()
+            || self.starved.get() && self.is_reserve_overdrawn();
         if !is_full && self.disk_full_told_at.take().is_some() {
             tracing::info!("the disk has room again");
         }
-        if !is_full || !self.starved.get() {
+        if !is_full || !self.starved.get() || self.is_room_coming() {
             return;
         }
         match self.disk_full_told_at.replace(Some(nudges)) {
@@ -41,6 +43,15 @@ impl<S: Storage> Shard<S> {
             reserve.open_for(USE_RESERVE_FOR);
             self.background_wanted.set();
         }
+    }
+
+    /// Then records get no new chunk, not even a free one: its space pays back what the page files have borrowed.
+    pub(super) fn is_reserve_overdrawn(&self) -> bool {
+        self.storage.reserve().is_some_and(|reserve| reserve.is_overdrawn())
+    }
+
+    fn is_room_coming(&self) -> bool {
+        self.reclaim.is_coalescing.get() && !self.is_store_full.get() || self.has_surplus_log()
     }
 
     fn tell_writers(&self, request: RequestId) {

@@ -35,6 +35,8 @@ const FREE_PER_SWEEP: u64 = 16;
 pub(super) struct Reclaim {
     /// The disk was nearly full at the last nudge. Then no space is kept to save writes.
     pub(super) is_disk_low: Cell<bool>,
+    /// A chunk is on its way into the stores.
+    pub(super) is_coalescing: Cell<bool>,
     /// Discard records in the log that the stores may not have yet.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// Retired segments whose pages are gone.
@@ -228,7 +230,7 @@ impl<S: Storage> Shard<S> {
 
     /// Making a file again costs as much as writing it once more. So an idle log keeps as many as its pages would fill, up to
     /// its window, and a busy one twice the window.
-    fn has_surplus_log(&self) -> bool {
+    pub(super) fn has_surplus_log(&self) -> bool {
         let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
             0
         } else if self.handle.is_quiet() {

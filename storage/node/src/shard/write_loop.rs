@@ -319,7 +319,7 @@ impl<S: Storage> Shard<S> {
         self.background_wanted.set();
         // The reserve is made of files that exist: a full device must not take it away.
         let wanted = if is_urgent { 1 } else { RESERVED_CHUNKS + 1 };
-        if !self.log.keep_free(wanted).await? {
+        if !is_urgent && self.is_reserve_overdrawn() || !self.log.keep_free(wanted).await? {
             return Ok(false);
         }
         self.begin_lap().await?;
