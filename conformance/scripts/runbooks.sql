@@ -240,8 +240,10 @@ select pg_read_file('pg_hba.conf');
 select * from pg_ls_dir('.');
 select pg_read_file_old('pg_hba.conf', 0, 1);
 do $$ declare t text; begin t := pg_read_file('pg_hba.conf'); end $$;
-create temp table by_default (t text default pg_read_file('pg_hba.conf'));
+create temp table by_default (n int, t text default pg_read_file('pg_hba.conf'));
 insert into by_default default values;
+\copy by_default (n) from '/dev/null'
+\copy by_default from '/dev/null' csv where pg_read_file(t) <> ''
 select isdir from pg_stat_file('pg_hba.conf');
 select pg_stat_file('../absent');
 select pg_stat_file('/absent');
@@ -262,3 +264,5 @@ select txid_current() as own \gset
 \! psql -Xqc 'insert into tally values (0)'
 select txid_snapshot_xmin(txid_current_snapshot()) <= :own;
 commit;
+set client_min_messages = warning;
+reindex table concurrently information_schema.sql_parts;

@@ -1,5 +1,6 @@
 # PostgreSQL's maintenance programs end without an error or a warning.
 set -eu
+export PGOPTIONS=-cclient_min_messages=warning
 psql -Xq -c 'CREATE TABLE plain (id int PRIMARY KEY, tags int[]); CREATE INDEX ON plain USING gin (tags);
     CREATE TABLE parted (LIKE plain INCLUDING ALL) PARTITION BY HASH (id);
     CREATE TABLE part PARTITION OF parted FOR VALUES WITH (MODULUS 1, REMAINDER 0);

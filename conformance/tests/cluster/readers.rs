@@ -172,6 +172,17 @@ fn exclusive_locks_wait_for_readers_and_then_end_them() {
 }
 
 #[test]
+fn an_index_that_is_dropped_concurrently_ends_its_readers_and_that_is_counted() {
+    let cluster = Cluster::start(1, &["max_standby_streaming_delay=0"]);
+    let mut writer = cluster.writer().after("CREATE TABLE t (n int); CREATE INDEX i ON t (n)");
+    let mut holder = cluster.reader().after("BEGIN; SELECT FROM t WHERE n = 1");
+    writer.run("DROP INDEX CONCURRENTLY i");
+    assert_eq!(holder.answer(), Err(CONFLICT.into()));
+    let mut observer = cluster.reader();
+    wait("it is counted", || observer.run("SELECT sum(confl_lock) FROM pg_stat_database_conflicts") == "1");
+}
+
+#[test]
 fn vacuum_truncates_a_table_under_a_reader_s_scan() {
     let cluster = Cluster::start(1, &["max_standby_streaming_delay=0", "autovacuum=off"]);
     let mut writer = cluster.writer().after(TABLE).after("DELETE FROM t WHERE id > 2");

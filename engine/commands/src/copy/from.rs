@@ -124,6 +124,7 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
         let message = "COPY FROM not supported with row-level security";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
     }
+    scope.check_may_compute(query.target_list.iter().map(|entry| &entry.expr).chain(&condition))?;
     let settings = scope.tx.planner_settings();
     let plan = scope
         .tx

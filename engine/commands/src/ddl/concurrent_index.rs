@@ -159,7 +159,7 @@ pub fn reindex_concurrently(
         }
     };
     check_may_maintain(&scope, &found)?;
-    if found.oid < FIRST_NORMAL_OID {
+    if redoubt_catalog::is_system_relation(found.oid) {
         return Err(of_catalogs());
     }
     drop(scope);
