@@ -145,3 +145,16 @@ fn an_update_adds_what_vector_lacks() {
         assert_eq!(server.psql("\\dx+ vector"), members);
     }
 }
+
+#[test]
+fn untyped_arguments_mean_vector() {
+    let server = Server::start(&scratch_dir("vector-untyped").join("data"));
+    let output = server.psql(
+        "CREATE EXTENSION vector; PREPARE p AS SELECT l2_distance($1, $2);
+         SELECT concat_ws(' ', parameter_types, vector_dims('[1]'), '[2049]' <+> '[0]', pg_typeof(subvector('[1]', 1, 1)),
+             pg_typeof(coalesce('[1]'::vector, '[1]'::halfvec))) FROM pg_prepared_statements",
+    );
+    assert_eq!(output.lines().last(), Some("{vector,vector} 1 2049 vector halfvec"));
+    let refused = server.try_psql("SELECT l2_norm('[1]')");
+    assert!(refused.as_ref().is_err_and(|error| error.contains("not unique")), "{refused:?}");
+}

@@ -78,7 +78,11 @@ impl Analyzer<'_> {
         if candidates.len() == 1 {
             return Ok(candidates.pop());
         }
-        self.assume_same_type(&inputs, &known, candidates)
+        let chosen = match self.assume_same_type(&inputs, &known, &candidates)? {
+            None => self.assume_vector(&candidates)?,
+            chosen => chosen,
+        };
+        Ok(chosen.map(|at| candidates.swap_remove(at)))
     }
 
     /// Unknown literals: each position settles on one category, strings winning over all others.
@@ -132,15 +136,39 @@ impl Analyzer<'_> {
         &self,
         inputs: &[Oid],
         known: &[usize],
-        candidates: Vec<Candidate<T>>,
-    ) -> PgResult<Option<Candidate<T>>> {
+        candidates: &[Candidate<T>],
+    ) -> PgResult<Option<usize>> {
         let Some(&first) = known.first() else { return Ok(None) };
         let same = inputs[first];
         if known.iter().any(|i| inputs[*i] != same) {
             return Ok(None);
         }
         let assumed = vec![same; inputs.len()];
-        let mut fitting = self.matching(&assumed, candidates)?;
+        let mut fitting = Vec::new();
+        for (at, candidate) in candidates.iter().enumerate() {
+            if self.can_coerce_types(&assumed, &candidate.args, Coercion::Implicit)? {
+                fitting.push(at);
+            }
+        }
+        Ok(if fitting.len() == 1 { fitting.pop() } else { None })
+    }
+
+    /// The candidate from which all others differ only by taking `halfvec` or `sparsevec` for its `vector`. PostgreSQL has no
+    /// such step; releases without those overloads accepted the call. Were `vector` a preferred type instead, it would have no
+    /// common type with the other two.
+    fn assume_vector<T>(&self, candidates: &[Candidate<T>]) -> PgResult<Option<usize>> {
+        let name = |oid: Oid| self.type_info(oid).map(|info| info.extension.map(|code| code.name));
+        let mut fitting = Vec::new();
+        'candidates: for (at, candidate) in candidates.iter().enumerate() {
+            for (&own, &other) in candidates.iter().flat_map(|other| candidate.args.iter().zip(&other.args)) {
+                if own != other
+                    && !matches!((name(own)?, name(other)?), (Some("vector"), Some("halfvec" | "sparsevec")))
+                {
+                    continue 'candidates;
+                }
+            }
+            fitting.push(at);
+        }
         Ok(if fitting.len() == 1 { fitting.pop() } else { None })
     }
 }
