@@ -442,17 +442,18 @@ impl Pool {
             }
             if now - last_round >= ROUND {
                 last_round = now;
-                first =
-                    if first + THREADS_PER_ROUND < state.slots.len() { first + THREADS_PER_ROUND } else { 0 };
-                let turns = state.slots[first..].iter().take(THREADS_PER_ROUND).flat_map(|slot| &slot.turn);
+                // The slots of threads that are idle or have ended do not count.
+                let mut slots = state.slots[first..].iter();
+                let turns = slots.by_ref().flat_map(|slot| &slot.turn).take(THREADS_PER_ROUND);
                 long.extend(turns.filter(|(_, since)| now - *since >= SLICE).cloned());
+                first = if slots.as_slice().is_empty() { 0 } else { state.slots.len() - slots.len() };
             }
             state.pace = match state.last_turn {
                 Some((_, at)) if now - at < ROUND => state.pace_of_turns(now),
                 _ if state.turns().next().is_some() => Pace::EveryRound,
                 _ => Pace::Never,
             };
-            let for_sockets = !state.over && (state.seated.len() < before || state.seated.len() == 0);
+            let for_sockets = !state.over && (state.seated.len() < before || state.seated.is_empty());
             let call = self.find_help(&mut state, for_sockets);
             MutexGuard::unlocked(&mut state, || {
                 self.call(call);
