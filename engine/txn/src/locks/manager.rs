@@ -489,7 +489,7 @@ fn held(tag: LockTag, mode: LockMode, backend: &Arc<Backend>, fast_path: bool) -
     LockInfo { tag, mode, granted: true, fast_path, wait_start: None, backend: backend.clone() }
 }
 
-fn shard_index(tag: LockTag) -> usize {
+pub(super) fn shard_index(tag: LockTag) -> usize {
     (hash(tag) >> 32) as usize % SHARDS
 }
 

@@ -9,6 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
 use crate::locks::deadlock::find_deadlock;
+use crate::locks::manager::{Shard, shard_index};
 use crate::locks::{LockManager, LockMode, LockTag};
 use crate::xid::Xid;
 
@@ -76,11 +77,7 @@ impl LockManager {
             victim.wait.lock().is_suspect = true;
             victim.interrupts().wake();
         }
-        while let Err(failure) = blocking(|| self.sleep(backend)) {
-            // An interrupt is consumed only under the shard's lock, so a grant at the same moment cannot swallow it.
-            self.give_up(backend, || failure.map_or_else(|| backend.check_for_interrupts(), Err))?;
-        }
-        Ok(())
+        blocking(|| self.sleep(backend))
     }
 
     /// If the waits for rows lead from `start` into a cycle: the member whose `deadlock_timeout` would find it. This
@@ -117,36 +114,35 @@ impl LockManager {
         if backend.last_wait().is_over {
             return Ok(());
         }
-        let Err(failure) = reason() else { return Ok(()) };
-        shard.get_mut(&tag).expect("the lock is waited for").leave_queue(backend);
-        // A transaction's lock on itself is in the table only for those who wait for it.
-        let for_waiters = matches!(tag, LockTag::Transaction(_) | LockTag::VirtualTransaction { .. });
-        if shard.get(&tag).is_some_and(|lock| lock.is_unused() || for_waiters && lock.queue.is_empty()) {
-            shard.remove(&tag);
-        }
-        Err(failure)
+        reason().inspect_err(|_| leave_queue(&mut shard, backend, tag))
     }
 
-    /// Fails without an error when an interrupt is pending.
-    fn sleep(&self, backend: &Arc<Backend>) -> Result<(), Option<PgError>> {
+    fn sleep(&self, backend: &Arc<Backend>) -> PgResult<()> {
         let is_granted = || backend.granted.load(Ordering::SeqCst);
         let mut counted = self.contention.count(backend.last_wait().since);
         while !is_granted() {
             if backend.interrupts().is_pending() {
-                return Err(None);
+                // An interrupt is consumed only under the shard's lock, so a grant at the same moment cannot swallow it.
+                self.give_up(backend, || backend.check_for_interrupts())?;
+                continue;
             }
             let (LastWait { since, is_suspect, is_checked, .. }, now) = (backend.last_wait(), Instant::now());
             counted.review(now, since);
             let give_up = backend.lock_timeout().map(|timeout| since + timeout);
             if give_up.is_some_and(|at| at <= now) {
                 let message = "canceling statement due to lock timeout";
-                return Err(Some(PgError::new(code::LOCK_NOT_AVAILABLE, message)));
+                return self.give_up(backend, || Err(PgError::new(code::LOCK_NOT_AVAILABLE, message)));
             }
             let check = (!is_checked).then(|| since + backend.deadlock_timeout());
             if check.is_some_and(|at| is_suspect || at <= now) {
                 let mut shards = self.all_shards();
                 backend.wait.lock().is_checked = true;
-                find_deadlock(&mut shards, backend).map_or(Ok(()), Err)?;
+                if let Some(deadlock) = find_deadlock(&mut shards, backend) {
+                    // Before anybody else can look, or the same cycle would have a second victim.
+                    let tag = backend.last_wait().tag;
+                    leave_queue(&mut shards[shard_index(tag)], backend, tag);
+                    return Err(deadlock);
+                }
                 drop(shards);
                 backend.log_wait("still waiting for");
                 continue;
@@ -159,6 +155,15 @@ impl LockManager {
             backend.log_wait("acquired");
         }
         Ok(())
+    }
+}
+
+fn leave_queue(shard: &mut Shard, backend: &Backend, tag: LockTag) {
+    shard.get_mut(&tag).expect("the lock is waited for").leave_queue(backend);
+    // A transaction's lock on itself is in the table only for those who wait for it.
+    let for_waiters = matches!(tag, LockTag::Transaction(_) | LockTag::VirtualTransaction { .. });
+    if shard.get(&tag).is_some_and(|lock| lock.is_unused() || for_waiters && lock.queue.is_empty()) {
+        shard.remove(&tag);
     }
 }
 
