@@ -41,6 +41,8 @@ const SOURCE_NOTES: &str = "
     SELECT format('the options of the user mapping for %I on %I are empty or hidden', usename, srvname) FROM pg_user_mappings
     WHERE umoptions IS NULL;
     SELECT format('text is converted from %s to UTF8', e) FROM current_setting('server_encoding') e WHERE e <> 'UTF8';
+    SELECT 'synchronous_standby_names has *, so the target may count as a synchronous standby; name the standbys instead'
+    WHERE current_setting('synchronous_standby_names') LIKE '%*%';
     SELECT 'the ICU rules of the database are not copied' FROM pg_database d
     WHERE datname = current_database() AND to_jsonb(d) ->> 'daticurules' <> '';
     SELECT partrelid::regclass || ' is partitioned by the hash of an enum, which differs between servers; its copy will fail'

@@ -54,6 +54,13 @@ pub(super) struct Connection {
 
 /// The parser's errors quote the text, so they are withheld if it may have a password.
 pub(crate) fn parse(text: &str) -> Result<ConnectionInfo> {
+    // The rest of a password with a slash would pass for the port and the database, which messages show.
+    let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
+    if let Some((login, _)) = uri.and_then(|uri| uri.split('?').next()?.rsplit_once('@'))
+        && login.contains('/')
+    {
+        return Err("invalid URI; write / in a password as %2F, and @ in a database's name as %40".into());
+    }
     ConnectionInfo::parse(text).map_err(|error| match text.contains('@') || text.contains("password") {
         true => "invalid URI or connection string".into(),
         false => error.message().trim_end().into(),

@@ -6,7 +6,7 @@ use super::large_objects::{self, LargeObjects};
 use super::replication::POLL;
 use super::schema::{Schema, Stage};
 use super::tables::{self, Checksum, Following, Table};
-use super::{Import, jobs, refusal};
+use super::{Import, check, jobs, refusal};
 use crate::error::{Context, Result};
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
@@ -19,6 +19,8 @@ const WRITERS: &str = "
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usesysid IS NOT NULL
     UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
 const SNAPSHOT: &str = "SELECT pg_current_snapshot()";
+/// How often the source is read again, because something has committed during the reading before.
+const MAX_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
 
 /// What was read from both servers and found to be the same.
@@ -251,16 +253,31 @@ impl Import<'_> {
         schema: &Schema,
         tables: &[&Table],
     ) -> Result<Option<String>> {
-        if Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?.definitions()
-            != schema.definitions()
-        {
-            return Ok(Some("its schema has changed".into()));
-        }
-        if let Some([_, who]) = self.source.rows(WRITERS)?.pop() {
-            return Ok(Some(format!("{who} is writing")));
-        }
-        // The commit may have been autovacuum's, or in another database.
-        if Some(self.source.row(SNAPSHOT)?) != compared.snapshot {
+        let mut seen = compared.snapshot.clone();
+        for rereads in 0..=MAX_REREADS {
+            let current = Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?;
+            // The dump lacks what the role cannot read.
+            let unreadable = self.source.rows(check::UNREADABLE)?;
+            if current.definitions() != schema.definitions()
+                || unreadable.iter().any(|[name, _]| !schema.excluded.contains(name))
+            {
+                return Ok(Some("its schema has changed".into()));
+            }
+            if let Some([_, who]) = self.source.rows(WRITERS)?.pop() {
+                return Ok(Some(format!("{who} is writing")));
+            }
+            let snapshot = Some(self.source.row(SNAPSHOT)?);
+            if snapshot == seen {
+                break;
+            }
+            // The commits may have been autovacuum's, or in another database.
+            if rereads == MAX_REREADS {
+                tracing::warn!(
+                    "the source's server keeps committing, perhaps in other databases; a write during the last reading would be missed"
+                );
+                break;
+            }
+            seen = snapshot;
             let now = jobs::run(
                 self.options,
                 "reading the source again",

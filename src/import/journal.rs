@@ -50,6 +50,12 @@ pub(super) fn reach(phase: Phase) -> String {
     insert(Record::Phase, &format!("{phase:?}"), "")
 }
 
+/// Whether this or another import has given the name to a schema or a publication on the source.
+pub(super) fn is_generated_name(name: &str) -> bool {
+    let digits = name.strip_suffix("_inserts").unwrap_or(name).strip_prefix(NAME_PREFIX);
+    digits.is_some_and(|digits| digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
 impl Journal {
     pub(super) fn read(target: &mut Connection) -> Result<Journal> {
         let mut journal = Journal::default();

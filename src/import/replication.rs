@@ -83,6 +83,9 @@ impl Import<'_> {
             list(Following::Inserts)
         ))?;
         self.guard_identities()?;
+        // A table may have lost its identity since the list was made.
+        let [statement] = self.source.row(&unpublishing(&slot))?;
+        self.source.run(&statement)?;
         self.source.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
         self.target.run(&create_subscription(self.options, &slot))
     }

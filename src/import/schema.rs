@@ -2,7 +2,7 @@
 
 use super::connection::{Connection, number, state_of};
 use super::dump::{self, TocEntry};
-use super::journal::{self, Journal, NAME_PREFIX, Phase, Record};
+use super::journal::{self, Journal, Phase, Record};
 use super::tables::{Following, Table};
 use super::{Options, check, database, refusal, roles};
 use crate::error::{Error, Result};
@@ -94,8 +94,8 @@ impl Schema {
         let mut schema = Schema { entries: Vec::new(), excluded: wanted_out.clone() };
         let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for mut entry in all {
-            let is_own = |kind| entry.name.starts_with(&format!("{kind} {NAME_PREFIX}"));
-            if is_own("PUBLICATION") || is_own("SCHEMA") || entry.depends_on(&own) {
+            let is_own = |kind: &str| entry.name.strip_prefix(kind).is_some_and(journal::is_generated_name);
+            if is_own("PUBLICATION ") || is_own("SCHEMA ") || entry.depends_on(&own) {
                 own.insert(entry.id);
             } else if wanted_out.contains(&entry.name) || entry.depends_on(&left_out) {
                 left_out.insert(entry.id);
@@ -212,9 +212,13 @@ impl Schema {
         Err(refusal(reason, changed))
     }
 
-    /// Apart from roles and the database's own properties.
-    pub(super) fn definitions(&self) -> BTreeSet<&String> {
-        self.entries.iter().filter(|entry| !is_global(&entry.name)).map(|entry| &entry.sql).collect()
+    /// Apart from roles and the database's own properties. The OID tells a table from its replacement.
+    pub(super) fn definitions(&self) -> BTreeSet<(u32, &String)> {
+        self.entries
+            .iter()
+            .filter(|entry| !is_global(&entry.name))
+            .map(|entry| (entry.oid, &entry.sql))
+            .collect()
     }
 }
 

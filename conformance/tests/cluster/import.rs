@@ -318,7 +318,9 @@ fn what_cannot_be_imported_is_listed_and_an_import_can_be_given_up() {
     servers.fails(&["--exclude", "seg"], &["there is no object"]);
     servers.fails(&[], &["EXTENSION seg", "--exclude"]);
     old.check(LEFT_ON_SOURCE, "");
+    old.run("CREATE SCHEMA redoubt_import_notes; CREATE TABLE redoubt_import_notes.n AS SELECT 7");
     servers.succeeds(&["--exclude", "EXTENSION seg"], &[]);
+    new.check("TABLE redoubt_import_notes.n", "7");
     let mark = format!(
         "SELECT redoubt_mark_table_copied('{}', 't', '0/1')",
         new.run("SELECT subname FROM pg_subscription")
@@ -339,4 +341,23 @@ fn what_cannot_be_imported_is_listed_and_an_import_can_be_given_up() {
     new.check("SELECT count(*), to_regnamespace('redoubt_import') FROM pg_subscription", "0|");
     std::mem::swap(&mut servers.source, &mut servers.target);
     servers.fails(&[], &["not the writer of a Redoubt cluster"]);
+    servers.source = servers.source.replace('@', ":open/sesame@");
+    servers.fails(&[], &["invalid URI"]);
+}
+
+#[test]
+fn a_cutover_notices_a_new_table_that_the_role_cannot_read() {
+    let (mut servers, mut old, mut new) = Servers::start();
+    old.run(&format!(
+        "CREATE USER mover REPLICATION; ALTER DATABASE postgres OWNER TO mover;
+         SET ROLE mover; {GATE}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); RESET ROLE"
+    ));
+    servers.source = servers.source.replace("postgres@", "mover@");
+    new.run("SELECT pg_advisory_lock(7)");
+    std::thread::scope(|scope| {
+        scope.spawn(|| servers.fails(&["--cutover"], &["its schema has changed"]));
+        wait("the tables have been compared", || new.run(AT_GATE) == "1");
+        old.run("CREATE TABLE hidden AS SELECT 1");
+        new.run("SELECT pg_advisory_unlock(7)");
+    });
 }
