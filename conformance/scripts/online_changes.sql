@@ -152,3 +152,10 @@ create table middle partition of top for values from (0) to (10) partition by ra
 alter table middle attach partition unproved default;
 update unproved set id = 1;
 alter table middle attach partition unproved for values from (0) to (5);
+
+-- A column that needs no rewrite is changed beside one that does.
+create table both_kinds (id int, at timestamp, back timestamptz, mail text);
+insert into both_kinds values (1, '2001-01-01', '2002-02-02', 'Ab');
+alter table both_kinds add late timestamp default '2003-03-03';
+alter table both_kinds alter at type timestamptz, alter id type bigint, alter back type timestamp, alter mail type citext, alter late type timestamptz;
+select * from both_kinds where mail = 'aB';

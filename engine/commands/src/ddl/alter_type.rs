@@ -98,6 +98,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
+    let mut rewrites = false;
     for Change { attnum, mut new, cast } in changes {
         // The same statement may have dropped it.
         column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
@@ -107,22 +108,24 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
         if !keeps_values(&scope, &value, attnum)? {
-            values.push((attnum, value));
+            rewrites = true;
         } else if let Some(missing) = &desc.attrs[attnum as usize - 1].missing {
-            new.missing = Some(evaluate(&scope, &applied_to(value, missing))?);
+            new.missing = Some(evaluate(&scope, &applied_to(value.clone(), missing))?);
         }
+        // If one column needs a rewrite, all are computed: a new row holds no value of an old type.
+        values.push((attnum, value));
         desc = with_type(&desc, attnum, &new);
         adopted.push((attnum, new, default));
     }
-    if !values.is_empty() {
+    if rewrites {
         super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::ColumnType)?;
         rewrite_table(tx, relation.oid, &values, [&before.desc, &desc])?;
     }
     for (attnum, mut new, default) in adopted {
-        new.missing = new.missing.filter(|_| values.is_empty());
+        new.missing = new.missing.filter(|_| !rewrites);
         adopt_type(tx, &relation, attnum, &new, default)?;
     }
-    if !values.is_empty() {
+    if rewrites {
         rebuild_indexes(tx, relation.oid)?;
     }
     super::reshape::rebuild_row_indexes(tx, relation.oid)?;
