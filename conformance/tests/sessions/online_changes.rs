@@ -135,3 +135,29 @@ fn a_superusers_edit_of_a_catalog_reaches_other_sessions() {
         assert_eq!(ask(admin, sql), error, "{sql}");
     }
 }
+
+#[test]
+fn a_command_that_waits_for_a_partition_finds_the_tree_as_it_is_afterwards() {
+    const ATTACH: &str = "ATTACH PARTITION two FOR VALUES IN (2)";
+    let server = start("changed-tree", &["-cautovacuum=off"]);
+    let [admin, waiting] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    for (change, command, expect) in [
+        (ATTACH, "ALTER TABLE top ALTER v SET NOT NULL", "23502"),
+        (ATTACH, "ALTER TABLE top ALTER v TYPE text; SELECT pg_typeof(v) FROM two", "text"),
+        (ATTACH, "TRUNCATE top; SELECT count(*) FROM two", "0"),
+        ("DETACH PARTITION one", "TRUNCATE top; SELECT count(*) FROM one", "1"),
+    ] {
+        server.psql(
+            "CREATE TABLE top (k int, v int) PARTITION BY LIST (k);
+             CREATE TABLE middle PARTITION OF top FOR VALUES IN (1, 2) PARTITION BY LIST (k);
+             CREATE TABLE one PARTITION OF middle FOR VALUES IN (1); INSERT INTO one VALUES (1, 1);
+             CREATE TABLE two (LIKE top); INSERT INTO two VALUES (2, NULL)",
+        );
+        assert_eq!(ask(admin, &format!("BEGIN; ALTER TABLE middle {change}")), "");
+        begin(waiting, command);
+        wait_until("it waits", || server.psql(WAITERS) == "1");
+        ask(admin, "COMMIT");
+        assert_eq!(gist(&waiting.until_ready()), expect, "{command}");
+        server.psql("DROP TABLE one, two, top");
+    }
+}

@@ -31,13 +31,29 @@ pub(super) fn tree_locked_in(
     if only {
         return Ok(vec![(table, 0)]);
     }
+    let tree = lock_descendants(tx, table, mode)?;
     let scope = StatementScope::current(tx)?;
-    let tree = scope.catalog().tree_of(table)?;
     for (oid, _) in &tree[1..] {
-        tx.lock_relation(&scope, *oid, mode)?;
         check_not_in_use(tx, &*scope.relation(*oid)?, "ALTER TABLE")?;
     }
     Ok(tree)
+}
+
+/// Locks all that inherit from a locked table, and returns its tree as it is then: while a lock is waited for, tables
+/// may be attached or detached further down.
+pub(super) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
+    let mut locked = Vec::new();
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let tree = scope.catalog().tree_of(table)?;
+        if tree == locked {
+            return Ok(tree);
+        }
+        for (oid, _) in &tree[1..] {
+            tx.lock_relation(&scope, *oid, mode)?;
+        }
+        locked = tree;
+    }
 }
 
 /// The tables that inherit directly from one, locked.

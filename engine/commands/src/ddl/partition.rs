@@ -169,9 +169,8 @@ pub(super) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> P
 pub(super) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf: bool) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     // Who has put rows there that belong elsewhere from now on is waited for, and who is about to waits.
-    for (oid, _) in scope.catalog().tree_of(default.oid)? {
-        tx.lock_relation(&scope, oid, LockMode::AccessExclusive)?;
-    }
+    tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
+    super::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
     drop(scope);
     refuse_foreign_rows(tx, default, |leaf| {
         let name = if names_leaf { leaf } else { &default.name };

@@ -6,7 +6,7 @@
 
 use super::alter_table::current;
 use super::foreign_key::check_references;
-use super::inheritance::children_locked_in;
+use super::inheritance::{children_locked_in, lock_descendants};
 use super::referenced_partition::{drop_part, inherit_references, refer_to_partitions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
@@ -70,9 +70,7 @@ fn inherit_foreign_key(
     tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
     if scope.relation(key.confrelid)?.kind == 'p' {
-        for (part, _) in scope.catalog().tree_of(key.confrelid)? {
-            tx.lock_relation(&scope, part, LockMode::ShareRowExclusive)?;
-        }
+        lock_descendants(tx, key.confrelid, LockMode::ShareRowExclusive)?;
     }
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);

@@ -133,6 +133,9 @@ fn add_inheriting(
     if only || !table.class.relhassubclass {
         return Ok(());
     }
+    if table.kind == 'p' {
+        super::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
+    }
     let scope = StatementScope::current(tx)?;
     for (oid, _) in scope.catalog().tree_of(table.oid)? {
         if tables.iter().any(|known| known.oid == oid) {
