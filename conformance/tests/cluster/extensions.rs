@@ -30,13 +30,14 @@ fn a_run_takes_effect_once_though_its_writer_dies() {
     let cluster = Cluster::start(1, &[CRON]);
     let mut gate = cluster.writer().after("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
     gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
-    // The schedule is half a year away, and its last time is made to look missed.
+    // The schedule is half a year away, and its last time is made to look cut off.
     gate.run(
         "SELECT cron.schedule('0 0 1 ' || extract(month FROM now() + '6 months') || ' *', command) FROM unnest(ARRAY[
             'INSERT INTO t VALUES (1); SELECT pg_advisory_lock_shared(1)',
             'INSERT INTO t VALUES (2); SELECT pg_advisory_lock_shared(2)',
             'BEGIN; INSERT INTO t VALUES (3); COMMIT; SELECT pg_advisory_lock_shared(1)']) command;
-         INSERT INTO cron.job_progress SELECT jobid, schedule, now() - interval '3 years' FROM cron.job",
+         INSERT INTO cron.job_progress (jobid, schedule, done_until, attempts)
+            SELECT jobid, schedule, now() - interval '3 years', 1 FROM cron.job",
     );
     wait_for(&cluster, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted", "3");
     gate.run("BEGIN; LOCK cron.job_progress IN SHARE MODE; SELECT pg_advisory_unlock(2)");

@@ -183,3 +183,19 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
     wait_for(&server, "SELECT min(return_message) FROM cron.job_run_details WHERE jobid = 4", "1 row");
     assert!(dump(&server).contains("1\t1 second\tVACUUM t\tlocalhost"));
 }
+
+/// The tables are as a restore of an old moment leaves them.
+#[test]
+fn a_new_writer_skips_times_that_are_long_past() {
+    let server = start("cron-past", &[]);
+    server.psql(
+        "CREATE EXTENSION pg_cron;
+         INSERT INTO cron.job (schedule, command)
+            VALUES ('0 0 1 ' || extract(month FROM now() + '6 months') || ' *', 'SELECT'), ('1 second', 'SELECT');
+         INSERT INTO cron.job_progress SELECT jobid, schedule, now() - interval '3 years' / jobid ^ 2 FROM cron.job",
+    );
+    let settings = ["-cshared_preload_libraries=pg_cron", "-ccron.max_running_jobs=1"];
+    let server = Server::start_with(&server.kill(), unused_port(), &settings);
+    wait_for(&server, "SELECT max(jobid) FROM cron.job_run_details", "2");
+    assert_eq!(server.psql("SELECT min(jobid) FROM cron.job_run_details"), "2");
+}

@@ -39,6 +39,8 @@ struct State {
     next_us: Option<i64>,
     not_before_us: i64,
     is_reading: bool,
+    /// Whether this writer has read the tables before.
+    has_read: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
     changers: BTreeSet<Xid>,
     /// Jobs, with the process ids of their sessions.
@@ -118,10 +120,15 @@ impl Instance {
     fn launch_due_jobs(self: &Arc<Self>, running: &BTreeMap<i64, Option<i32>>) -> PgResult<Option<i64>> {
         let settings = self.settings();
         let launches = settings.bool(Parameter::CronLaunchActiveJobs);
+        let has_read = self.cron.state.lock().has_read;
         let jobs = tables::transaction(self, |tx| {
             tables::settle_lost_runs(tx, |job| running.contains_key(&job))?;
+            if !has_read {
+                tables::skip_old_times(tx)?;
+            }
             tables::jobs(tx, launches)
         })?;
+        self.cron.state.lock().has_read = true;
         let jobs = jobs.unwrap_or_default();
         for pid in
             running.iter().filter(|(id, _)| jobs.iter().all(|job| job.id != **id)).filter_map(|(_, pid)| *pid)

@@ -112,6 +112,14 @@ pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
     query(tx, READ, &[])?.iter().map(job).collect()
 }
 
+/// A new writer makes up only for a failover or a wake-up. After a restore or a backtrack, older times look missed
+/// too, and their jobs may be just what was to be undone. A run that was cut off stays due.
+pub(super) fn skip_old_times(tx: Transaction<'_>) -> PgResult<()> {
+    const SKIP: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
+        WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
+    query(tx, SKIP, &[]).map(drop)
+}
+
 /// Claims the time at which a job is due, unless that is done or the job is gone. Returns the run's number.
 pub(super) fn begin_run(
     tx: Transaction<'_>,
