@@ -346,6 +346,8 @@ fn every_form_of_a_rule_is_obeyed() {
         host samerole all all trust
         host replication physical all trust
         hostgssenc all gss all trust
+        host all nobody ::1 255.255.255.255 reject
+        host all nobody 127.0.0.1 ffff:ffff:ffff:: reject
         local all all peer map=anybody"#;
     for (name, text) in [
         ("pg_hba.conf", rules),

@@ -26,8 +26,9 @@ impl AddressMatch {
         if let Some((address, bits)) = word.split_once('/') {
             let address = address.parse().map_err(|_| format!("invalid IP address \"{address}\""))?;
             let mask = match (address, bits.parse::<u32>()) {
-                (IpAddr::V4(_), Ok(bits @ ..=32)) => (!u32::MAX.unbounded_shr(bits)).to_be_bytes().into(),
-                (IpAddr::V6(_), Ok(bits @ ..=128)) => (!u128::MAX.unbounded_shr(bits)).to_be_bytes().into(),
+                (IpAddr::V4(_), Ok(bits @ ..=32)) | (IpAddr::V6(_), Ok(bits @ ..=128)) => {
+                    prefix_mask(address, bits)
+                }
                 _ => return Err(format!("invalid CIDR mask in address \"{word}\"")),
             };
             return Ok(Self::Network { address, mask });
@@ -40,9 +41,12 @@ impl AddressMatch {
             (_, Ok(address)) => {
                 let mask = next_word()?;
                 let mask: IpAddr = mask.parse().map_err(|_| format!("invalid IP mask \"{mask}\""))?;
-                if mask.is_ipv4() != address.is_ipv4() {
-                    return Err("IP address and mask do not match".into());
-                }
+                // PostgreSQL refuses a mask of the other family. Earlier releases took it for its prefix length.
+                let mask = match (address, mask) {
+                    (IpAddr::V6(_), IpAddr::V4(mask)) => prefix_mask(address, mask.to_bits().leading_ones()),
+                    (IpAddr::V4(_), IpAddr::V6(mask)) => prefix_mask(address, mask.to_bits().leading_ones()),
+                    _ => mask,
+                };
                 Self::Network { address, mask }
             }
         })
@@ -82,6 +86,13 @@ impl AddressMatch {
                 })
             }
         })
+    }
+}
+
+fn prefix_mask(address: IpAddr, bits: u32) -> IpAddr {
+    match address {
+        IpAddr::V4(_) => (!u32::MAX.unbounded_shr(bits)).to_be_bytes().into(),
+        IpAddr::V6(_) => (!u128::MAX.unbounded_shr(bits)).to_be_bytes().into(),
     }
 }
 
