@@ -209,6 +209,7 @@ pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: 
         if table.triggers.iter().any(|other| *other.tgname == *new_name) {
             return Err(duplicate(new_name, table));
         }
+        let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         ddl.change_trigger(trigger.oid, |row| row.tgname = new_name.into())
     };
@@ -225,8 +226,6 @@ pub(crate) fn enable_triggers(
     only: bool,
 ) -> PgResult<()> {
     let letter = state.letter();
-    let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
     let mut found = false;
     for trigger in &table.triggers {
         let wanted = match target {
@@ -242,8 +241,11 @@ pub(crate) fn enable_triggers(
             let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
-        let enable =
-            |_: &Relation, trigger: &PgTrigger| ddl.change_trigger(trigger.oid, |row| row.tgenabled = letter);
+        let enable = |_: &Relation, trigger: &PgTrigger| {
+            // Its partition may have been attached while a lock was waited for.
+            let scope = StatementScope::current(tx)?;
+            Ddl::new(scope.store(), &scope.path).change_trigger(trigger.oid, |row| row.tgenabled = letter)
+        };
         enable(table, trigger)?;
         if !only {
             each_counterpart(tx, table.oid, trigger.oid, &enable)?;
