@@ -51,7 +51,9 @@ impl<S: Storage> Shard<S> {
     }
 
     fn is_room_coming(&self) -> bool {
-        self.reclaim.is_coalescing.get() && !self.is_store_full.get() || self.has_surplus_log()
+        // Coalescing ends with a note in the log, which may need a chunk.
+        let can_finish = !self.is_store_full.get() && self.log.free_chunks() > 0;
+        self.reclaim.is_coalescing.get() && can_finish || self.has_surplus_log()
     }
 
     fn tell_writers(&self, request: RequestId) {
