@@ -337,6 +337,7 @@ fn what_cannot_be_imported_is_listed_and_an_import_can_be_given_up() {
     servers.fails(&["--abort"], &["another source"]);
     servers.source = source;
     servers.succeeds(&["--abort"], &[]);
+    old.run("DROP TABLE redoubt_import_notes.n; DROP SCHEMA redoubt_import_notes");
     old.check(LEFT_ON_SOURCE, "");
     new.check("SELECT count(*), to_regnamespace('redoubt_import') FROM pg_subscription", "0|");
     std::mem::swap(&mut servers.source, &mut servers.target);
