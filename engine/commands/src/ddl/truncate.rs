@@ -133,9 +133,7 @@ fn add_inheriting(
     if only || !table.class.relhassubclass {
         return Ok(());
     }
-    if table.kind == 'p' {
-        super::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
-    }
+    super::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
     let scope = StatementScope::current(tx)?;
     for (oid, _) in scope.catalog().tree_of(table.oid)? {
         if tables.iter().any(|known| known.oid == oid) {
@@ -146,8 +144,6 @@ fn add_inheriting(
         if child.persistence == 't' && scope.own_temporary_schema() != Some(child.namespace) {
             continue;
         }
-        tx.lock_relation(&scope, oid, LockMode::AccessExclusive)?;
-        let child = StatementScope::current(tx)?.relation(oid)?;
         if child.kind == 'f' {
             check_truncatable(tx, &child)?;
         }
