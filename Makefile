@@ -12,7 +12,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments docs package test-install test-console advisories
+.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -32,6 +32,7 @@ help:
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless or storage measures that feature)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
+	@echo "make groups         a volume of 13,000 small protection groups grows, commits, fails over and repairs a node  (GROUPS=)"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
 	@echo "make faults         thirty minutes of accidents under load on one machine, thirty of pairs on three; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
@@ -61,7 +62,7 @@ try:
 	@PORT=$(PORT) tools/try $(FILE)
 
 campaigns:
-	$(MAKE) --keep-going --jobs=1 conformance differential durability sqlsmith fuzz sim soak faults failover moments MINUTES=$(MINUTES)
+	$(MAKE) --keep-going --jobs=1 conformance differential durability sqlsmith fuzz sim groups soak faults failover moments MINUTES=$(MINUTES)
 
 docs: $(if $(REDOUBT_BIN),,build)
 	$(or $(REDOUBT_BIN),$(BIN)) generate docs docs
@@ -168,6 +169,9 @@ moments: build
 opening: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) REDOUBT_OPENING_MIB=2048 cargo test --quiet --release --package redoubt-conformance --test server opening:: -- --nocapture
+
+groups:
+	REDOUBT_GROUPS=$(or $(GROUPS),13000) cargo test --release --package redoubt-quic --test cluster many_groups -- --nocapture
 
 # Without a seed: a range that takes a minute or two.
 SEEDS ?= 0..200

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 mod cgroup;
 pub(crate) mod config;
 pub(crate) mod control;
+pub(crate) mod copies;
 pub(crate) mod credentials;
 pub(crate) mod directory;
 pub(crate) mod encryption;

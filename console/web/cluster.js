@@ -15,9 +15,10 @@ const isUp = (status, segment) => segment.ready && !status.nodes.some(node => no
 function storageTile(status) {
   if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer does not answer');
   const spare = status.writer.tolerates.writes;
+  const { copies, copies_missing: missing } = status.writer;
   const note = spare < 0 ? 'Writes wait for nodes' : `Writes survive ${counted(spare, 'more failure')}`;
-  return tile('#cluster', 'Storage', toneOf(spare), spare >= 2 ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
-    status.mode === 'embedded' ? 'Embedded: six copies on one disk' : note);
+  return tile('#cluster', 'Storage', missing ? toneOf(spare) : 'good', !missing ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
+    status.mode === 'embedded' ? `Embedded: ${{ 1: 'one copy', 3: 'three copies', 6: 'six copies' }[copies]} on one disk` : note);
 }
 
 function archiveTile(about, archiver) {

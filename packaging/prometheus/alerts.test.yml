@@ -37,7 +37,7 @@ tests:
               summary: Commits wait for storage nodes. See redoubt ctl status.
   - interval: 1m
     input_series:
-      - { series: 'redoubt_write_failures_tolerated{job="redoubt"}', values: 2+0x20 1+0x20 }
+      - { series: 'redoubt_copies_missing{job="redoubt"}', values: 0+0x20 1+0x20 }
     alert_rule_test:
       - { alertname: RedoubtCopiesMissing, eval_time: 20m }
       - alertname: RedoubtCopiesMissing
@@ -45,7 +45,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: redoubt, severity: warning }
             exp_annotations:
-              summary: A protection group has fewer than six copies. See redoubt ctl status.
+              summary: A protection group lacks a copy. See redoubt ctl status.
   - interval: 1m
     input_series:
       - { series: 'redoubt_data_failures_tolerated{job="redoubt"}', values: 1+0x20 0+0x20 }

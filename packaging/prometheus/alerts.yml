@@ -21,11 +21,11 @@ groups:
         annotations:
           summary: Commits wait for storage nodes. See redoubt ctl status.
       - alert: RedoubtCopiesMissing
-        expr: redoubt_write_failures_tolerated < 2
+        expr: redoubt_copies_missing > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: A protection group has fewer than six copies. See redoubt ctl status.
+          summary: A protection group lacks a copy. See redoubt ctl status.
       - alert: RedoubtDataAtRisk
         expr: redoubt_data_failures_tolerated < 1
         for: 1m

@@ -66,6 +66,7 @@ fn carry_out(place: &str, request: Request) -> Result<Value> {
                 &directory,
                 Mode::Embedded,
                 None,
+                None,
                 false,
             )?;
             json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })

@@ -7,6 +7,7 @@ use crate::backup::offline::{self, NewVolume};
 use crate::backup::reservation::Reservation;
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
 use crate::datadir::config;
+use crate::datadir::copies;
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::{Joining, Machine};
 use crate::error::{Error, Result};
@@ -15,6 +16,7 @@ use redoubt_archive::{Archive, Origin, Plan};
 use redoubt_buffer::{BufferPool, pages_in_use};
 use redoubt_client::{Inherited, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::Copies;
 use redoubt_session::SystemChange;
 use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
@@ -84,10 +86,12 @@ pub(crate) fn run(
     target: &RecoveryTarget,
     directory: &Path,
     mode: Mode,
+    copies: Option<Copies>,
     joining: Option<&Joining>,
     is_on_demand: bool,
 ) -> Result<AsOf> {
     restore::make_directory(from, target, directory, mode, joining, |archive, plan, dir, mode| {
+        copies::choose(dir, copies)?;
         let origin = begin(archive, &plan.clone().on_demand(is_on_demand), dir)?;
         // Its first base backup would take the space that it has saved.
         config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;

@@ -3,7 +3,7 @@
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
-use crate::datadir::{encryption, settings};
+use crate::datadir::{copies, encryption, settings};
 use crate::error::Result;
 use crate::instance::node;
 use crate::instance::storage::Nodes;
@@ -34,7 +34,12 @@ pub(crate) fn with_volume<T>(
         (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
     if mode == Mode::Embedded {
         let options = settings::embedded_options(segment_pages, settings, &settings::device(settings)?)?;
-        let mut options = EmbeddedOptions { base_lsn, on_failure: OnFailure::FailVolume, ..options };
+        let mut options = EmbeddedOptions {
+            base_lsn,
+            copies: copies::chosen(dir)?,
+            on_failure: OnFailure::FailVolume,
+            ..options
+        };
         options.shard.cipher = encryption::cipher_of(dir)?;
         let open = if new.is_some() { EmbeddedCluster::create } else { EmbeddedCluster::open };
         let (volume, cluster) = open(&directory::volume_dir(dir), options)?;

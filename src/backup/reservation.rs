@@ -115,10 +115,10 @@ pub(crate) fn fill_cluster(
 ) -> Result<()> {
     let (cluster, source) = (Cluster::read(dir)?, (archive.to_owned(), new.base_lsn.get()));
     let metadata = cluster.metadata()?;
-    if !Registry::read(&*metadata)?.has_all_zones() {
-        tracing::info!("waiting for two storage nodes in each of the zones a, b and c");
+    if let Some(nodes) = Registry::read(&*metadata)?.awaited_nodes() {
+        tracing::info!("waiting for {nodes}");
     }
-    while !Registry::read(&*metadata)?.has_all_zones() {
+    while Registry::read(&*metadata)?.awaited_nodes().is_some() {
         std::thread::park_timeout(POLL);
     }
     let reservation = update_json(&*metadata, KEY, |found: &mut Reservation| {

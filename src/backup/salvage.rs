@@ -6,6 +6,7 @@ use crate::backup::archiving::{ENGINE_EPOCH, FILES};
 use crate::backup::cloning::ORIGIN;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, AsOf};
+use crate::datadir::copies;
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::encryption;
 use crate::error::{Context, Error, Result};
@@ -16,6 +17,7 @@ use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{DirectoryLock, Within, block_on};
 use redoubt_node::{Remains, Salvage, ShardError};
 use redoubt_page::{Page, PageId, PgId};
+use redoubt_protocol::Copies;
 use redoubt_session::settings::Settings;
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
@@ -49,7 +51,12 @@ pub(crate) struct GroupReport {
 }
 
 /// Makes `directory` from the nodes in the `sources`, none of which may run.
-pub(crate) fn run(sources: &[PathBuf], directory: &Path, mode: Mode) -> Result<Report> {
+pub(crate) fn run(
+    sources: &[PathBuf],
+    directory: &Path,
+    mode: Mode,
+    copies: Option<Copies>,
+) -> Result<Report> {
     restore::check_empty(directory)?;
     let (mut locks, mut shards) = (Vec::new(), Vec::new());
     for source in sources {
@@ -62,6 +69,7 @@ pub(crate) fn run(sources: &[PathBuf], directory: &Path, mode: Mode) -> Result<R
     let segment_pages = salvage.geometry.segment_pages();
     restore::check(&Manifest { format_version: directory::FORMAT_VERSION, segment_pages }, &control)?;
     restore::make_whole(directory, mode, None, |dir| {
+        copies::choose(dir, copies)?;
         let read =
             |name: &str| Some((name.to_owned(), fs::read_to_string(sources.first()?.join(name)).ok()?));
         restore::write_files(dir, &FILES.into_iter().filter_map(read).collect())?;

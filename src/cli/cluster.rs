@@ -1,11 +1,13 @@
 //! `redoubt cluster`, and the options with which a member joins.
 
 use crate::cli::{Place, output};
+use crate::datadir::copies;
 use crate::datadir::joining::{self, Joining, Machine};
 use crate::datadir::registry::Registry;
 use crate::datadir::topology::Topology;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
+use redoubt_protocol::Copies;
 use std::net::IpAddr;
 
 const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
@@ -22,6 +24,9 @@ pub(crate) enum Arguments {
         /// Pages of 8 KiB in a segment of the volume. 1310720 (10 GiB) by default.
         #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
         segment_pages: Option<u64>,
+        /// Copies of the volume: 1 (in zone a), 3 (one in each zone) or 6 (two in each). Six by default.
+        #[arg(long, value_name = "N", value_parser = copies::parse)]
+        copies: Option<Copies>,
         #[command(flatten)]
         token: Lifetime,
     },
@@ -82,8 +87,8 @@ impl From<JoinArguments> for Joining {
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
-        Arguments::Init { metadata, segment_pages, token } => {
-            output::line(joining::init(&metadata, segment_pages, token.lifetime_s)?)
+        Arguments::Init { metadata, segment_pages, copies, token } => {
+            output::line(joining::init(&metadata, segment_pages, copies, token.lifetime_s)?)
         }
         Arguments::Token { revoke_all: true, place, .. } => {
             join_token::revoke_all(&member(&place)?)?;

@@ -5,10 +5,12 @@ use crate::backup::cloning;
 use crate::backup::restore::{self, RecoveryTarget};
 use crate::cli::output;
 use crate::cluster::standby;
+use crate::datadir::copies;
 use crate::datadir::joining::Joining;
 use crate::error::Result;
 use clap::Args;
 use redoubt_archive::{Position, Target, Time};
+use redoubt_protocol::Copies;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -26,6 +28,9 @@ pub(crate) struct Arguments {
     /// Makes a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
+    /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
+    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    copies: Option<Copies>,
     /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
     standby: bool,
@@ -84,6 +89,9 @@ pub(crate) struct CloneArguments {
     /// Makes the first instance of the new cluster on several machines that has this token. REDOUBT_JOIN is not read.
     #[arg(long, value_name = "TOKEN", conflicts_with = "processes")]
     join: Option<String>,
+    /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
+    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    copies: Option<Copies>,
     /// With --join: the address at which other machines reach this one.
     #[arg(long, value_name = "ADDR", requires = "join")]
     advertise: Option<std::net::IpAddr>,
@@ -114,7 +122,7 @@ impl From<TargetArguments> for RecoveryTarget {
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
-    let Arguments { from, directory, target, processes, standby, joining } = arguments;
+    let Arguments { from, directory, target, processes, copies, standby, joining } = arguments;
     let joining = Some(Joining::from(joining)).filter(|joining| joining.join.is_some());
     // A cluster's token may still be in the environment of someone who wants a local copy of that cluster.
     let is_left_over = |joining: &Joining| {
@@ -142,7 +150,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         &directory,
         super::mode(processes),
         joining.as_ref(),
-        make,
+        |archive, plan, dir, mode| copies::choose(dir, copies).and_then(|()| make(archive, plan, dir, mode)),
     )?;
     let done = if standby { "the standby begins at" } else { "restored to" };
     output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))
@@ -157,11 +165,19 @@ pub(super) fn backtrack(
 }
 
 pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
-    let CloneArguments { directory, from, target, processes, on_demand, join, advertise, json } = arguments;
+    let CloneArguments { directory, from, target, processes, on_demand, join, copies, advertise, json } =
+        arguments;
     let joining = join.is_some().then_some(Joining { join, advertise });
     backups::flush(&from);
-    let at =
-        cloning::run(&from, &target.into(), &directory, super::mode(processes), joining.as_ref(), on_demand)?;
+    let at = cloning::run(
+        &from,
+        &target.into(),
+        &directory,
+        super::mode(processes),
+        copies,
+        joining.as_ref(),
+        on_demand,
+    )?;
     let document =
         json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory.display().to_string() });
     output::either(json, &document, &format!("cloned at {at}\n{}", how_to_start(&directory, processes)))

@@ -2,7 +2,9 @@
 
 use crate::backup::salvage::{self, GroupReport, Report};
 use crate::cli::{output, restore};
+use crate::datadir::copies;
 use crate::error::Result;
+use redoubt_protocol::Copies;
 use std::path::PathBuf;
 
 /// Arguments of `redoubt salvage`.
@@ -17,13 +19,16 @@ pub(crate) struct Arguments {
     /// Makes a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
+    /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
+    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    copies: Option<Copies>,
     /// One JSON document instead of text.
     #[arg(long)]
     json: bool,
 }
 
-pub(super) fn run(Arguments { from, directory, processes, json }: Arguments) -> Result<()> {
-    let report = salvage::run(&from, &directory, super::mode(processes))?;
+pub(super) fn run(Arguments { from, directory, processes, copies, json }: Arguments) -> Result<()> {
+    let report = salvage::run(&from, &directory, super::mode(processes), copies)?;
     output::either(json, &report, &(describe(&report) + &restore::how_to_start(&directory, processes)))
 }
 

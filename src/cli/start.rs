@@ -3,11 +3,11 @@
 use super::cluster::JoinArguments;
 use crate::cli::output;
 use crate::datadir::options::{CustomEndpoint, Start, parse_instance};
-use crate::datadir::settings;
+use crate::datadir::{copies, settings};
 use crate::error::Result;
 use crate::{cluster, launch};
 use clap::Args;
-use redoubt_protocol::NodeId;
+use redoubt_protocol::{Copies, NodeId};
 use redoubt_quic::MemberName;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -30,10 +30,13 @@ pub(crate) struct StartArguments {
     /// Prints the value that a setting would have, as PostgreSQL's -C does, and starts nothing.
     #[arg(short = 'C', value_name = "NAME")]
     print: Option<String>,
-    /// Pages of 8 KiB in a segment of the volume, which grows by six segments, a protection group, at a time; only for
+    /// Pages of 8 KiB in a segment of the volume, which grows by a protection group at a time; only for
     /// a directory that is new. 1310720 (10 GiB) by default.
     #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
     segment_pages: Option<u64>,
+    /// Copies of a new volume, each on a storage node: 1, 3 or 6. Six by default.
+    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    copies: Option<Copies>,
     /// If the directory is new, writes `archive_mode = on` into its postgresql.conf. Not for a member that joins a cluster.
     #[arg(long)]
     init_archive: bool,
@@ -121,6 +124,7 @@ impl StartArguments {
             listen: self.listen.clone(),
             settings: self.settings.clone(),
             segment_pages: self.segment_pages,
+            copies: self.copies,
             mode: super::mode(self.processes),
             readers: self.readers,
             endpoint: self.endpoint.clone(),

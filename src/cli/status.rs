@@ -5,7 +5,7 @@ use crate::cli::output;
 use crate::cluster::standby::StandbyStatus;
 use crate::error::Result;
 use crate::instance::health::Tolerance;
-use crate::instance::reports::{GroupStatus, NodeStatus, SegmentStatus, WriterStatus};
+use crate::instance::reports::{GroupStatus, HeldSegment, NodeStatus, SegmentStatus, WriterStatus};
 use redoubt_session::cluster::Member;
 use std::path::Path;
 
@@ -28,16 +28,18 @@ fn table(status: &Status) -> String {
             .filter(|writer| writer.disk_full)
             .map(|_| "disk        full: writes fail until space is freed\n"),
     );
-    out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.tolerates?))));
+    out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.copies, writer.tolerates?))));
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
         out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";
         out.extend(instances.iter().map(instance_row));
     }
+    let held = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.segments);
+    let taking: Vec<_> = held.filter(|held| held.images.is_some()).collect();
     for group in writer.iter().flat_map(|writer| &writer.groups) {
         let GroupStatus { pg, pgcl, tail, membership_epoch, .. } = group;
         out += &format!("\ngroup {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n");
         out += "  node  zone  segment          SCL  state\n";
-        out.extend(group.segments.iter().map(|segment| segment_row(group, segment, &status.nodes)));
+        out.extend(group.segments.iter().map(|segment| segment_row(group, segment, &taking)));
     }
     if !status.nodes.is_empty() {
         out += "\nnode  zone      pid  listen                 from writer   from peers  log writes  chunks\n";
@@ -46,10 +48,11 @@ fn table(status: &Status) -> String {
     out
 }
 
-fn survival_row(mode: Kind, Tolerance { writes, data }: Tolerance) -> String {
+fn survival_row(mode: Kind, copies: Option<usize>, Tolerance { writes, data }: Tolerance) -> String {
     let text = match mode {
         _ if data < 0 => "nothing: too few nodes answer to vouch for the data".into(),
         _ if writes < 0 => "no further failure, and commits wait for nodes".into(),
+        _ if copies == Some(1) => "a crash, but no damage to its one copy".into(),
         Kind::Embedded => "damage to copies, but not the loss of their one disk".into(),
         _ => format!("further node failures: {writes} with commits going on, {data} without loss"),
     };
@@ -59,6 +62,7 @@ fn survival_row(mode: Kind, Tolerance { writes, data }: Tolerance) -> String {
 fn writer_table(writer: &WriterStatus) -> String {
     let lines = [
         ("port", writer.port.into()),
+        ("copies", writer.copies.unwrap_or_default() as u64),
         ("epoch", writer.volume_epoch),
         ("VDL", writer.vdl),
         ("VCL", writer.vcl),
@@ -74,7 +78,7 @@ fn instance_row(Member { id, role, pid, port, lsn, lag_us, connections, .. }: &M
 }
 
 /// With the segment's part in a change of its group's membership, and how far it is with the images that a peer gives it.
-fn segment_row(group: &GroupStatus, status: &SegmentStatus, nodes: &[NodeStatus]) -> String {
+fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&HeldSegment]) -> String {
     let SegmentStatus { node, zone, segment, scl, .. } = *status;
     let state = if status.ready { "ready" } else { status.failed.as_deref().unwrap_or("not connected") };
     let mut out = format!("  {node:>4}  {:>4}  {segment:>7}  {scl:>11}  {state}", zone.unwrap_or('-'));
@@ -86,8 +90,7 @@ fn segment_row(group: &GroupStatus, status: &SegmentStatus, nodes: &[NodeStatus]
         Some(change) if change.leaving == segment => out += ", leaving",
         _ => {}
     }
-    let held = nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.segments);
-    for images in held.filter(|held| held.segment == segment).flat_map(|held| &held.images) {
+    for images in taking.iter().filter(|held| held.segment == segment).flat_map(|held| &held.images) {
         let page = images.next_page.map_or("the last".into(), |page| page.to_string());
         out += &format!(", images from segment {} up to page {page}", images.source);
     }

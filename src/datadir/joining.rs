@@ -14,6 +14,7 @@ use crate::datadir::shared_config;
 use crate::error::{Context, Error, Result};
 use redoubt_client::{MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_etcd::{Access, Etcd};
+use redoubt_protocol::Copies;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{Identity, MemberName, tls};
 use serde::{Deserialize, Serialize};
@@ -122,9 +123,20 @@ impl Machine {
 }
 
 /// Makes a cluster in etcd. Returns its first join token.
-pub(crate) fn init(metadata: &str, segment_pages: Option<u64>, lifetime_s: u64) -> Result<String> {
+pub(crate) fn init(
+    metadata: &str,
+    segment_pages: Option<u64>,
+    copies: Option<Copies>,
+    lifetime_s: u64,
+) -> Result<String> {
     let (etcd, cluster) = (Etcd::new(metadata, &Access::default().with_environment())?, getrandom::u64()?);
-    let mut registry = Registry { cluster, segment_pages, refuses_key_tokens: true, ..Registry::default() };
+    let mut registry = Registry {
+        cluster,
+        segment_pages,
+        copies: copies.map(Copies::count),
+        refuses_key_tokens: true,
+        ..Registry::default()
+    };
     let token = Token::grant(&mut registry, metadata, &tls::new_authority_key()?, lifetime_s)?;
     let (stored, taken) = (etcd.read(REGISTRY_KEY)?, format!("{metadata} holds a cluster already"));
     if stored
@@ -189,7 +201,11 @@ impl Joining {
             }
         };
         let etcd = token.connect()?;
-        token.authority_key(&Registry::read(&etcd)?)?;
+        let registry = Registry::read(&etcd)?;
+        token.authority_key(&registry)?;
+        if zone.is_some_and(|zone| !ZONES[..registry.copies().zones()].contains(&zone)) {
+            return Err("a cluster with one copy has only zone a".into());
+        }
         let mut machine = Machine {
             directory: dir.into(),
             metadata: token.metadata.clone(),

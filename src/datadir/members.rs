@@ -13,6 +13,7 @@
 //! ```
 
 use crate::datadir::admission;
+use crate::datadir::copies;
 use crate::datadir::directory;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata::{self, COPY_FOLDER, STORE_FOLDER};
@@ -20,7 +21,7 @@ use crate::datadir::registry::Registry;
 use crate::error::{Context, Error, Result};
 use redoubt_client::MetadataStore;
 use redoubt_io::{DirectoryLock, LockError};
-use redoubt_protocol::{NodeId, Zone};
+use redoubt_protocol::{Copies, NodeId, Zone};
 use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, tls};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -54,9 +55,11 @@ impl NodeEntry {
     }
 }
 
-/// Six nodes, two in each of three zones.
-pub fn default_nodes() -> Vec<NodeEntry> {
-    (1..=6).map(|id| NodeEntry { id, zone: char::from(b'a' + ((id - 1) / 2) as u8) }).collect()
+/// A node for each copy.
+fn nodes_for(copies: Copies) -> Vec<NodeEntry> {
+    (0..copies.count())
+        .map(|at| NodeEntry { id: at as u16 + 1, zone: char::from(b'a' + (at / copies.per_zone()) as u8) })
+        .collect()
 }
 
 /// A cluster of processes.
@@ -73,9 +76,15 @@ impl Cluster {
     /// Makes the description, the certificates and the metadata store in a directory that is being initialised.
     /// What an earlier attempt left is removed.
     pub fn make(directory: &Path) -> Result<Self> {
-        let cluster = Self { directory: directory.to_path_buf(), nodes: default_nodes(), machine: None };
+        let cluster = Self {
+            directory: directory.to_path_buf(),
+            nodes: nodes_for(copies::chosen(directory)?),
+            machine: None,
+        };
         let left = ["tls".into(), STORE_FOLDER.into(), COPY_FOLDER.into(), "writer".into()];
-        for name in left.into_iter().chain(cluster.nodes.iter().map(|node| format!("node-{}", node.id))) {
+        for name in
+            left.into_iter().chain(nodes_for(Copies::Six).iter().map(|node| format!("node-{}", node.id)))
+        {
             let path = directory.join(name);
             if path.exists() {
                 fs::remove_dir_all(&path).context(format!("\"{}\"", path.display()))?;

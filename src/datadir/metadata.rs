@@ -124,6 +124,11 @@ impl MetadataStore for ClusterEtcd {
         self.check(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
     }
 
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+        let found = self.etcd.read_range(keys)?;
+        self.check(found.contains(&None)).map(|()| found)
+    }
+
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         self.check(expected.is_none())?;
         self.etcd.compare_and_set(key, expected, value)

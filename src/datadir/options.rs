@@ -2,6 +2,7 @@
 
 use crate::datadir::directory::Mode;
 use crate::error::{Error, Result};
+use redoubt_protocol::Copies;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -16,6 +17,8 @@ pub(crate) struct Start {
     pub(crate) settings: Vec<String>,
     /// Only for a volume that is still to be made.
     pub(crate) segment_pages: Option<u64>,
+    /// Of a new volume. Any other must have as many.
+    pub(crate) copies: Option<Copies>,
     /// The mode that was asked for.
     pub(crate) mode: Mode,
     pub(crate) readers: u16,

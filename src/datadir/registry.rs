@@ -3,7 +3,8 @@
 use crate::datadir::join_token::{Grant, SealedKey};
 use crate::datadir::members::NodeEntry;
 use crate::error::Result;
-use redoubt_client::{MetadataError, MetadataStore, SEGMENTS_PER_ZONE, without_version};
+use redoubt_client::{MetadataError, MetadataStore, without_version};
+use redoubt_protocol::Copies;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -17,6 +18,8 @@ pub(crate) struct Registry {
     /// Random: tells this cluster from an earlier one of the same name.
     pub(super) cluster: u64,
     pub(crate) segment_pages: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) copies: Option<usize>,
     pub(crate) nodes: Vec<NodeEntry>,
     pub(super) last_node: u16,
     pub(super) last_instance: u16,
@@ -80,11 +83,20 @@ impl Registry {
         self.certificates.into_iter().map(|listed| listed.fingerprint).collect()
     }
 
-    /// Whether there are enough nodes for a volume.
-    pub(crate) fn has_all_zones(&self) -> bool {
-        ZONES
-            .iter()
-            .all(|zone| self.nodes.iter().filter(|node| node.zone == *zone).count() >= SEGMENTS_PER_ZONE)
+    pub(crate) fn copies(&self) -> Copies {
+        self.copies.and_then(Copies::new).unwrap_or_default()
+    }
+
+    /// The nodes that a new volume needs, unless they have joined.
+    pub(crate) fn awaited_nodes(&self) -> Option<&'static str> {
+        let copies = self.copies();
+        let is_short =
+            |zone: &char| self.nodes.iter().filter(|node| node.zone == *zone).count() < copies.per_zone();
+        ZONES[..copies.zones()].iter().any(is_short).then_some(match copies {
+            Copies::One => "a storage node in zone a",
+            Copies::Three => "a storage node in each of the zones a, b and c",
+            Copies::Six => "two storage nodes in each of the zones a, b and c",
+        })
     }
 
     pub(crate) fn remove_instance(&mut self, id: u16) -> Result<()> {

@@ -7,7 +7,7 @@ use crate::datadir::topology::Topology;
 use crate::datadir::{cgroup, credentials, encryption, permissions, shared_config};
 use crate::error::{Context, Result};
 use redoubt_archive::Location;
-use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
+use redoubt_embedded::EmbeddedOptions;
 use redoubt_io::{Choice, IoMethod};
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
@@ -32,6 +32,7 @@ pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
         .into());
     }
     if *found == Found::Cluster {
+        super::copies::check(&start.directory, start.copies)?;
         encryption::cipher_of(&start.directory)?;
         permissions::protect(&start.directory);
     }
@@ -282,7 +283,7 @@ pub(crate) fn embedded_options(
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard: shard_options(settings)?,
-        shards: shards(settings, EmbeddedCluster::nodes().count()),
+        shards: shards(settings, redoubt_protocol::Copies::Six.count()),
         device: device.device,
         ..EmbeddedOptions::default()
     })

@@ -2,12 +2,10 @@
 
 use crate::instance::reports::{GroupStatus, SegmentStatus, WriterStatus};
 use redoubt_client::{ReadOnlyVolume, Volume};
+use redoubt_protocol::Copies;
 use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
 use serde::{Deserialize, Serialize};
-
-const WRITE_QUORUM: i32 = 4;
-const READ_QUORUM: i32 = 3;
 
 /// How many more storage nodes may fail, whichever they are. Negative when too many have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +18,7 @@ pub(crate) struct Tolerance {
 
 impl Tolerance {
     /// During a replacement both memberships need their quorum, so its two segments count as one at best.
-    fn of(group: &GroupStatus) -> Self {
+    fn of(group: &GroupStatus, copies: i32) -> Self {
         let ready = group.segments.iter().filter(|segment| segment.ready);
         let (changing, mut counted): (Vec<&SegmentStatus>, Vec<_>) = ready.partition(|segment| {
             group
@@ -33,23 +31,25 @@ impl Tolerance {
         }
         let (all, full) =
             (counted.len() as i32, counted.iter().filter(|segment| segment.full).count() as i32);
-        Self { writes: all - WRITE_QUORUM, data: (all - READ_QUORUM).min(full - 1) }
+        Self { writes: all - (copies / 2 + 1), data: (all - (copies - copies / 2)).min(full - 1) }
     }
 }
 
 impl WriterStatus {
     /// Works the tolerances out. The writer takes seconds to miss a node, so the caller may know of some that are `down`.
     pub(crate) fn assessed(mut self, down: &[u16]) -> Self {
+        let copies = *self.copies.get_or_insert(Copies::Six.count()) as i32;
         for group in &mut self.groups {
             let mut known = group.clone();
             known.segments.retain(|segment| !down.contains(&segment.node));
-            group.tolerates = Some(Tolerance::of(&known));
+            group.tolerates = Some(Tolerance::of(&known, copies));
         }
         let least = |a: Tolerance, b: Tolerance| Tolerance {
             writes: a.writes.min(b.writes),
             data: a.data.min(b.data),
         };
         self.tolerates = self.groups.iter().filter_map(|group| group.tolerates).reduce(least);
+        self.copies_missing = self.tolerates.map_or(0, |left| ((copies - 1) / 2 - left.writes).max(0));
         self
     }
 }

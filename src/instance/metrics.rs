@@ -192,6 +192,7 @@ fn describe() {
     describe_counter!("redoubt_damage_found_total", "Damaged copies found (nodes in this process).");
     describe_counter!("redoubt_damage_repaired_total", "Damaged copies replaced (nodes in this process).");
     describe_counter!("redoubt_damaged_reads_total", "Page reads that met a damaged copy.");
+    describe_gauge!("redoubt_copies_missing", "The most segments that a protection group lacks.");
     describe_gauge!("redoubt_write_failures_tolerated", "Further nodes that may fail while commits go on.");
     describe_gauge!("redoubt_data_failures_tolerated", "Further nodes that may be lost without losing data.");
     describe_gauge!("redoubt_configuration_differences", "Differences from the cluster at the last reload.");
@@ -240,7 +241,14 @@ impl Sources {
             gauge!("redoubt_is_writer").set(1);
         }
         let writer = self.volume.get().map(|volume| WriterStatus::of(volume, &[], 0, None));
-        if let Some(WriterStatus { tolerates: Some(Tolerance { writes, data }), disk_full, .. }) = writer {
+        if let Some(WriterStatus {
+            tolerates: Some(Tolerance { writes, data }),
+            disk_full,
+            copies_missing,
+            ..
+        }) = writer
+        {
+            gauge!("redoubt_copies_missing").set(copies_missing);
             gauge!("redoubt_disk_full").set(u8::from(disk_full));
             gauge!("redoubt_write_failures_tolerated").set(writes);
             gauge!("redoubt_data_failures_tolerated").set(data);

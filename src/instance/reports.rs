@@ -27,6 +27,10 @@ pub(crate) struct WriterStatus {
     pub(crate) damaged_reads: u64,
     pub(crate) origin_lsn: Option<u64>,
     pub(crate) archiver: Option<ArchiverStatus>,
+    /// The segments that each group should have. Earlier releases do not say, and have six.
+    pub(crate) copies: Option<usize>,
+    /// The most that any group lacks of them.
+    pub(crate) copies_missing: i32,
     /// The least among the groups.
     pub(crate) tolerates: Option<Tolerance>,
     pub(crate) groups: Vec<GroupStatus>,
@@ -193,6 +197,8 @@ impl WriterStatus {
             damaged_reads: status.damaged_reads,
             origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
             archiver,
+            copies: Some(status.copies.count()),
+            copies_missing: 0,
             tolerates: None,
             groups: groups.collect(),
         }

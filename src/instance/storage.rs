@@ -4,7 +4,7 @@ use crate::datadir::directory::{self, Found};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::registry::Registry;
-use crate::datadir::{encryption, settings};
+use crate::datadir::{copies, encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
     MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
@@ -40,6 +40,8 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
     let volume = directory::volume_dir(dir);
     if *found != Found::Cluster {
         directory::begin_for(start).context(format!("could not make directory \"{}\"", dir.display()))?;
+        copies::choose(dir, start.copies)?;
+        options.copies = copies::chosen(dir)?;
     }
     options.shard.cipher = encryption::cipher_of(dir)?;
     let open = if *found == Found::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
@@ -48,7 +50,9 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
         other => other.context(format!("directory \"{}\"", dir.display()))?,
     };
     tracing::info!(shards = options.shards, %device, "storage nodes are open");
-    let zones = EmbeddedCluster::nodes().map(|(node, zone)| (node, char::from(b'a' + zone.get()))).collect();
+    let zones = EmbeddedCluster::nodes(volume.status().copies)
+        .map(|(node, zone)| (node, char::from(b'a' + zone.get())))
+        .collect();
     let nodes = Some(cluster.shards());
     let stop = Box::new(|| cluster.shutdown().context("storage nodes"));
     Ok(Storage { volume, zones, nodes, stop })
@@ -137,6 +141,7 @@ impl Nodes {
                     segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                     allocation_limit: LSN_ALLOCATION_LIMIT,
                     base_lsn,
+                    copies: copies::chosen(&cluster.directory)?,
                     has_tails: settings.bool(Parameter::TailSegments),
                     nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
                 };

@@ -1,4 +1,4 @@
-//! `redoubt start` as a supervisor. With `--processes` it owns six storage nodes and a writer or several instances; on one
+//! `redoubt start` as a supervisor. With `--processes` it owns the storage nodes and a writer or several instances; on one
 //! machine among several, that machine's instance.
 //!
 //! It stays in the foreground, and stops everybody when it is told to stop. A member that crashes is started again, unless
@@ -15,7 +15,7 @@ use crate::cluster::{BoundRouter, RouterHandle};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::Start;
-use crate::datadir::{control, settings};
+use crate::datadir::{control, copies, settings};
 use crate::error::{Context, Error, Result};
 use crate::instance::server;
 use crate::launch::owner::Owner;
@@ -40,8 +40,6 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 const RESTART_AFTER: Duration = Duration::from_millis(300);
 /// up to this. A member that has run for so long, or was killed from outside, begins anew.
 const MAX_RESTART_AFTER: Duration = Duration::from_secs(5);
-/// A volume serves reads without so many of its nodes.
-const DISPENSABLE_NODES: usize = 3;
 /// How often it is looked whether the writer is ready, or somebody has ended.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -108,7 +106,9 @@ fn prepare(start: &Start, found: &Found) -> Result<(Cluster, DirectoryLock)> {
     })?;
     let cluster = match found {
         Found::Cluster => Cluster::read(directory)?,
-        Found::Empty | Found::Unfinished => Cluster::make(directory)?,
+        Found::Empty | Found::Unfinished => {
+            copies::choose(directory, start.copies).and_then(|()| Cluster::make(directory))?
+        }
     };
     Ok((cluster, lock))
 }
@@ -215,8 +215,8 @@ impl Members<'_> {
     fn on_ended(&mut self, member: Owned, status: ExitStatus) -> Result<()> {
         let is_node = |member: Owned| matches!(member, Owned::Node(_));
         let nodes = self.running.iter().filter(|(member, _)| is_node(*member)).count();
-        let may_open =
-            is_node(member) && !self.is_new && nodes + DISPENSABLE_NODES >= self.cluster.nodes.len();
+        // Half of the nodes are a read quorum.
+        let may_open = is_node(member) && !self.is_new && 2 * nodes >= self.cluster.nodes.len();
         let is_fatal = !status.success() && !self.was_ready && !may_open;
         // Read now, so that it follows the configuration.
         let is_restarted = || {

@@ -210,7 +210,8 @@ fn acknowledged_rows_survive() {
         let (name, accident) = ACCIDENTS[if round < kinds { round } else { cluster.below(kinds) } as usize];
         let first = cluster.below(6);
         let nodes = match [first + 1, (first + 1 + cluster.below(5)) % 6 + 1] {
-            // That would leave one full segment, on the node whose bytes are flipped.
+            // Groups are full on the odd nodes or on the even ones. That would leave some one full segment, on
+            // the node whose bytes are flipped.
             [3, 5] | [5, 3] => [first + 1, 1],
             nodes => nodes,
         };

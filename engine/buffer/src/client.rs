@@ -71,7 +71,7 @@ pub fn report(error: VolumeError) -> PgError {
         VolumeError::Corrupt { .. } => (Severity::Error, code::DATA_CORRUPTED),
         VolumeError::ReadPointTooOld { .. } => (Severity::Error, code::SNAPSHOT_TOO_OLD),
         VolumeError::DiskFullInDoubt => (Severity::Fatal, code::DISK_FULL),
-        VolumeError::DiskFull | VolumeError::OutOfSpace | VolumeError::ZoneTooSmall => {
+        VolumeError::DiskFull | VolumeError::OutOfSpace | VolumeError::ZoneTooSmall(_) => {
             (Severity::Error, code::DISK_FULL)
         }
         VolumeError::Metadata(_) => (Severity::Error, code::IO_ERROR),

@@ -69,10 +69,10 @@ pub(super) fn spawn(
 impl Store {
     fn ask(&mut self, request: ElectionRequest) -> Result<Option<(u64, ElectionRecord)>> {
         if let Some(machine) = &self.awaits_nodes
-            && !machine.registry(&*self.metadata)?.has_all_zones()
+            && let Some(nodes) = machine.registry(&*self.metadata)?.awaited_nodes()
             && !Placement::exists(&*self.metadata)?
         {
-            return Err("the volume needs two storage nodes in each of the zones a, b and c".into());
+            return Err(format!("the volume needs {nodes}").into());
         }
         self.awaits_nodes = None;
         match request {

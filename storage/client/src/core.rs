@@ -1,6 +1,6 @@
 //! What all clones of a volume share: the writer's machine under one short lock, and what hangs on it.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -98,10 +98,8 @@ pub(crate) struct Writing {
     gathered_bytes: u64,
     /// The highest position that nodes wanted to hear of and were told.
     announced: u64,
-    /// VDL and read floor at the last tick that announced them.
-    ticked: (Lsn, Lsn),
     /// Segments that cannot serve, and why.
-    pub(crate) failed: Vec<(Address, Refusal)>,
+    pub(crate) failed: BTreeMap<Address, Refusal>,
     /// The group whose segments the last tick asked whether they are there.
     probed: u32,
     /// Nodes to which there is no connection.
@@ -136,9 +134,12 @@ impl Writing {
         self.gathered_bytes > 0
     }
 
-    fn mark_all(&mut self) {
-        for pg in 0..self.writer.group_count() {
-            self.mark(PgId::new(pg as u32), false);
+    fn mark_awake(&mut self) {
+        for at in 0..self.writer.awake_groups().len() {
+            let pg = self.writer.awake_groups()[at];
+            if self.has_pending(pg) {
+                self.mark(pg, false);
+            }
         }
     }
 
@@ -184,7 +185,9 @@ impl Writing {
         let Some(membership) = self.writer.membership(pg).cloned() else { return };
         for member in membership.members() {
             self.nodes.insert(member.segment, member.node);
-            self.writer.on_connected(Address { pg, segment: member.segment });
+            if !self.unreachable.contains(&member.node) {
+                self.writer.on_connected(Address { pg, segment: member.segment });
+            }
         }
         self.mark(pg, true);
     }
@@ -210,8 +213,7 @@ impl Core {
             redo_bytes: 0,
             gathered_bytes: 0,
             announced: 0,
-            ticked: (vdl, floor),
-            failed: Vec::new(),
+            failed: BTreeMap::new(),
             probed: 0,
             unreachable: Unreachable::new(),
             tail: Tail::default(),
@@ -347,19 +349,16 @@ impl Core {
         let mut writing = self.writing.lock();
         if resend {
             writing.writer.on_tick();
-            writing.mark_all();
         }
-        let positions = (writing.writer.vdl(), self.read_floor().min(writing.writer.vdl()));
-        if writing.ticked != positions {
-            writing.ticked = positions;
-            writing.announce = true;
-        }
+        writing.announce = true;
         // A newer writer has sealed a read quorum of every group, and a write quorum of the first.
         let mut questions = writing.status_questions(PgId::new(0), self.confirmation.request());
         // The others take turns: a node that stays connected may lose a segment that nobody writes to.
         writing.probed = (writing.probed + 1) % writing.writer.group_count().max(1) as u32;
+        let probed = PgId::new(writing.probed);
+        writing.writer.refresh_positions(probed);
         if writing.probed > 0 {
-            questions.extend(writing.status_questions(PgId::new(writing.probed), RequestId::new(0)));
+            questions.extend(writing.status_questions(probed, RequestId::new(0)));
         }
         drop(writing);
         questions.into_iter().for_each(|(node, question)| self.transport.send(node, question));
@@ -379,7 +378,7 @@ impl Core {
         }
         if std::mem::take(&mut writing.announce) {
             writing.writer.announce_positions();
-            writing.mark_all();
+            writing.mark_awake();
         }
         let (mut loaded_bytes, mut is_left) = (0, false);
         for _ in 0..writing.dirty.len() {
@@ -421,6 +420,8 @@ impl Core {
             writing.note_sound(&message);
             if let Message::Status(status) = &message {
                 self.confirmation.note(status, &writing.writer);
+                // The segment may not have been ready to be told, or may turn out not to know.
+                writing.announced = 0;
             }
             match writing.writer.on_message(&message) {
                 WriterEvent::Nothing | WriterEvent::VdlAdvanced => {}
@@ -514,8 +515,7 @@ impl Writing {
     /// Whoever answers as a segment does is there, whatever was said before.
     fn note_sound(&mut self, message: &Message) {
         if !self.failed.is_empty() && !matches!(message, Message::Refused(_)) {
-            let from = message.address();
-            self.failed.retain(|(known, _)| *known != from);
+            self.failed.remove(&message.address());
         }
     }
 
@@ -526,7 +526,6 @@ impl Writing {
     }
 
     fn note_failed(&mut self, address: Address, reason: Refusal) {
-        self.failed.retain(|(known, _)| *known != address);
-        self.failed.push((address, reason));
+        self.failed.insert(address, reason);
     }
 }

@@ -44,8 +44,8 @@ pub enum VolumeError {
     #[error("a commit is not durable yet and its outcome is unknown: No space left on device")]
     DiskFullInDoubt,
     /// A change of the nodes would leave a zone without room for its segments.
-    #[error("every zone needs two active nodes; add another first")]
-    ZoneTooSmall,
+    #[error("every zone needs {}; add another first", if *.0 == 1 { "an active node" } else { "two active nodes" })]
+    ZoneTooSmall(usize),
     /// The metadata store failed.
     #[error(transparent)]
     Metadata(#[from] MetadataError),

@@ -6,16 +6,19 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, GrowthCore, GrowthError, GrowthStep, History, Membership, Message, PROTOCOL_VERSION, RequestId,
-    SharedBytes, VolumeCounters, VolumeLayout, WriteMembership,
+    Address, Copies, GrowthCore, GrowthError, GrowthStep, History, Membership, Message, PROTOCOL_VERSION,
+    RequestId, SharedBytes, VolumeCounters, VolumeLayout, WriteMembership,
 };
 
 use crate::core::{CREATE_REQUEST, Core};
 use crate::error::{MetadataError, VolumeError};
 use crate::layout::restore_if_behind;
-use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord, group_key};
+use crate::metadata::{MetadataStore, Revised, VOLUME_KEY, VolumeRecord, group_key};
 use crate::placement::Placement;
 use crate::transport::Transport;
+
+/// Memberships that are read in one request, and groups that are added on one look at the writer's layout.
+const GROUPS_TOGETHER: usize = 512;
 
 /// Numbers the requests to make segments.
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
@@ -35,14 +38,17 @@ impl Growth {
         metadata: &dyn MetadataStore,
         layout: &VolumeLayout,
         history: Arc<History>,
+        placement: &mut Placement,
+        copies: Copies,
         has_tails: bool,
     ) -> Result<Self, VolumeError> {
         restore_if_behind(metadata, layout)?;
+        placement.nodes = read_volume(metadata)?.0.nodes;
         let machine = GrowthCore::new(
             layout,
             history,
             next_create_request(),
-            Placement::read(metadata)?.for_new_group(),
+            placement.for_new_group(layout.counters.groups, copies, has_tails),
             has_tails,
         );
         Ok(Self { machine, begun: Instant::now() })
@@ -169,7 +175,26 @@ pub(crate) fn read_groups(
     metadata: &dyn MetadataStore,
     groups: u32,
 ) -> Result<Vec<Arc<Membership>>, MetadataError> {
-    (0..groups).map(|pg| read_group(metadata, pg).map(|stored| stored.membership)).collect()
+    (0..).zip(find_groups(metadata, groups)?).map(|(pg, found)| found.ok_or_else(|| missing(pg))).collect()
+}
+
+/// The same, with nothing for a key that is missing.
+pub(crate) fn find_groups(
+    metadata: &dyn MetadataStore,
+    groups: u32,
+) -> Result<Vec<Option<Arc<Membership>>>, MetadataError> {
+    let mut found = Vec::new();
+    for first in (0..groups).step_by(GROUPS_TOGETHER) {
+        let keys = Vec::from_iter((first..groups).take(GROUPS_TOGETHER).map(group_key));
+        for (pg, stored) in (first..).zip(metadata.read_range(&keys)?) {
+            found.push(decode_group(pg, stored)?.map(|stored| stored.membership));
+        }
+    }
+    Ok(found)
+}
+
+fn missing(pg: u32) -> MetadataError {
+    MetadataError::Damaged(format!("{} is missing", group_key(pg)))
 }
 
 /// A membership as it is stored.
@@ -180,15 +205,18 @@ pub(crate) struct StoredGroup {
 
 /// The membership of one group.
 pub(crate) fn read_group(metadata: &dyn MetadataStore, pg: u32) -> Result<StoredGroup, MetadataError> {
-    find_group(metadata, pg)?.ok_or_else(|| MetadataError::Damaged(format!("{} is missing", group_key(pg))))
+    find_group(metadata, pg)?.ok_or_else(|| missing(pg))
 }
 
 pub(crate) fn find_group(
     metadata: &dyn MetadataStore,
     pg: u32,
 ) -> Result<Option<StoredGroup>, MetadataError> {
-    let key = group_key(pg);
-    let Some(mut stored) = metadata.read(&key)? else { return Ok(None) };
+    decode_group(pg, metadata.read(&group_key(pg))?)
+}
+
+fn decode_group(pg: u32, stored: Option<Revised>) -> Result<Option<StoredGroup>, MetadataError> {
+    let Some(mut stored) = stored else { return Ok(None) };
     // This message has been the same since version 2.
     if let Some(version @ 2) = stored.value.first_mut() {
         *version = PROTOCOL_VERSION;
@@ -197,7 +225,7 @@ pub(crate) fn find_group(
         Message::WriteMembership(message) if message.to.pg == PgId::new(pg) => {
             Ok(Some(StoredGroup { membership: message.membership, revision: stored.revision }))
         }
-        _ => Err(MetadataError::Damaged(format!("{key} is no membership"))),
+        _ => Err(MetadataError::Damaged(format!("{} is no membership", group_key(pg)))),
     }
 }
 
@@ -224,23 +252,36 @@ impl Core {
     /// Makes groups until there is one for this page.
     pub(crate) fn grow(&self, up_to: PageId) -> Result<(), VolumeError> {
         let mut unfinished = self.growing.lock();
-        while self.page_count.load(Ordering::Acquire) <= up_to.get() {
-            if let Some(error) = self.waiters.ended() {
-                return Err(error);
+        let is_short = || self.page_count.load(Ordering::Acquire) <= up_to.get();
+        while is_short() {
+            let mut layout = self.layout();
+            let mut placement = Placement::of(&layout.groups);
+            for _ in (0..GROUPS_TOGETHER).take_while(|_| is_short()) {
+                self.waiters.ended().map_or(Ok(()), Err)?;
+                let group = self.add_group(&mut unfinished, &layout, &mut placement)?;
+                placement.count(&group);
+                layout.counters.groups += 1;
+                layout.counters.next_segment =
+                    layout.counters.next_segment.max(group.last_segment().saturating_add(1));
+                layout.groups.push(group);
             }
-            self.add_group(&mut unfinished)?;
         }
         Ok(())
     }
 
-    fn add_group(&self, unfinished: &mut Option<Growth>) -> Result<(), VolumeError> {
-        let (metadata, layout) = (&*self.metadata, self.layout());
+    fn add_group(
+        &self,
+        unfinished: &mut Option<Growth>,
+        layout: &VolumeLayout,
+        placement: &mut Placement,
+    ) -> Result<Arc<Membership>, VolumeError> {
+        let metadata = &*self.metadata;
         let growth = match unfinished {
             Some(growth) => growth,
             None => {
                 let history = Arc::clone(self.writing.lock().writer.history());
-                let has_tails = layout.groups.iter().any(|group| group.has_tails());
-                unfinished.insert(Growth::begin(metadata, &layout, history, has_tails)?)
+                let (copies, has_tails) = (layout.groups[0].copies(), layout.groups[0].has_tails());
+                unfinished.insert(Growth::begin(metadata, layout, history, placement, copies, has_tails)?)
             }
         };
         let keep_up = |growth: &mut GrowthCore| {
@@ -248,19 +289,19 @@ impl Core {
             growth.keep_up(&self.writing.lock().writer, &mut members);
         };
         let outcome = growth
-            .run(metadata, &*self.transport, &layout, keep_up, |deadline| self.wait_for_answers(deadline))?;
+            .run(metadata, &*self.transport, layout, keep_up, |deadline| self.wait_for_answers(deadline))?;
         *unfinished = None;
         if outcome == Err(GrowthError::Overtaken) {
             // Only an opening can take that group in.
             self.end(GrowthError::Overtaken.into());
         }
-        let mut writing = self.writing.lock();
-        let pg = writing.writer.add_group(outcome?);
+        let (group, mut writing) = (outcome?, self.writing.lock());
+        let pg = writing.writer.add_group(Arc::clone(&group));
         writing.connect_group(pg);
         drop(writing);
         self.page_count.fetch_add(self.segment_pages, Ordering::AcqRel);
         self.ring();
-        Ok(())
+        Ok(group)
     }
 
     fn wait_for_answers(&self, deadline: Instant) -> Result<Vec<Message>, VolumeError> {

@@ -12,19 +12,22 @@ use redoubt_protocol::{
 
 use crate::core::Core;
 use crate::error::{MetadataError, OpenError, VolumeError};
-use crate::growth::{find_group, find_volume, next_create_request, put_group};
+use crate::growth::{find_group, find_groups, find_volume, next_create_request, put_group};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::opening::Receiver;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
-/// Unanswered questions are repeated at this interval.
-const TICK: Duration = Duration::from_millis(250);
 /// How long a tentative result waits for the remaining nodes.
 const STRAGGLERS: Duration = Duration::from_secs(1);
 /// A survey that took longer is repeated: the store may have changed and been restored meanwhile.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+
+/// When questions to every group of a volume are asked again.
+pub(crate) fn resend_after(groups: u32) -> Duration {
+    Duration::from_millis(250) + groups * Duration::from_micros(100)
+}
 
 impl Volume {
     /// Asks the cluster's `nodes` what they hold, and corrects a store that is stale or empty. To be called before
@@ -43,7 +46,7 @@ impl Volume {
             let (begun, found) = (Instant::now(), find_volume(metadata)?);
             let stored = stored_layout(metadata, found.as_ref())?;
             let survey = SurveyCore::new(next_create_request(), nodes, stored.clone());
-            let layout = run_survey(survey, transport, receiver)?;
+            let layout = run_survey(survey, resend_after(stored.counters.groups), transport, receiver)?;
             let has_changed = find_volume(metadata)? != found;
             let is_confirmed = previous.replace(layout.clone()).as_ref() == Some(&layout);
             if has_changed || begun.elapsed() > CONFIRM_AFTER && !is_confirmed {
@@ -61,12 +64,14 @@ impl Volume {
 impl Core {
     /// The layout that is in force.
     pub(crate) fn layout(&self) -> VolumeLayout {
-        let writer = &self.writing.lock().writer;
+        let writing = self.writing.lock();
+        let (writer, volume_epoch) = (&writing.writer, writing.writer.volume_epoch());
         let count = writer.group_count() as u32;
         let groups: Vec<_> = (0..count).filter_map(|pg| writer.membership(PgId::new(pg)).cloned()).collect();
+        drop(writing);
         let next_segment =
             groups.iter().map(|group| group.last_segment()).max().unwrap_or(0).saturating_add(1);
-        let counters = VolumeCounters { volume_epoch: writer.volume_epoch(), next_segment, groups: count };
+        let counters = VolumeCounters { volume_epoch, next_segment, groups: count };
         VolumeLayout { volume: self.volume, segment_pages: self.segment_pages, counters, groups }
     }
 
@@ -102,19 +107,21 @@ fn stored_layout(
     found: Option<&(VolumeRecord, u64)>,
 ) -> Result<StoredLayout, MetadataError> {
     let counters = found.map_or(VolumeCounters::NONE, |(record, _)| record.counters());
-    let groups = (0..counters.groups).map(|pg| Ok(find_group(metadata, pg)?.map(|stored| stored.membership)));
+    let groups = find_groups(metadata, counters.groups)?;
     let active = found.map(|(record, _)| record.nodes.clone()).unwrap_or_default();
-    Ok(StoredLayout { counters, active, groups: groups.collect::<Result<_, MetadataError>>()? })
+    Ok(StoredLayout { counters, active, groups })
 }
 
 fn run_survey(
     mut survey: SurveyCore,
+    tick: Duration,
     transport: &dyn Transport,
     receiver: &Receiver,
 ) -> Result<Option<VolumeLayout>, OpenError> {
-    let (mut heard_at, mut tick_at) = (Instant::now(), Instant::now() + TICK);
+    let (mut heard_at, mut tick_at) = (Instant::now(), Instant::now() + tick);
     loop {
-        survey.questions().into_iter().for_each(|ask| transport.send(ask.node, Message::AskHeld(ask)));
+        transport
+            .send_all(survey.questions().into_iter().map(|ask| (ask.node, Message::AskHeld(ask))).collect());
         let mut deadline = tick_at;
         while let Some(message) = receiver.next(deadline) {
             deadline = Instant::now();
@@ -141,7 +148,7 @@ fn run_survey(
         }
         if Instant::now() >= tick_at {
             survey.on_tick();
-            tick_at = Instant::now() + TICK;
+            tick_at = Instant::now() + tick;
         }
     }
 }

@@ -37,6 +37,6 @@ pub use opening::{OpenOptions, Receiver, VolumeShape, WriterOptions};
 pub use placement::Placement;
 pub use ranges::Filtering;
 pub use read_only::ReadOnlyVolume;
-pub use redoubt_protocol::{ChangeStatus, ChangeStep, ReaderCore, SEGMENTS_PER_ZONE, StreamError};
+pub use redoubt_protocol::{ChangeStatus, ChangeStep, ReaderCore, StreamError};
 pub use transport::{Load, Transport};
 pub use volume::{AppendedMtr, GroupStatus, PendingRecord, Reservation, SegmentStatus, Volume, VolumeStatus};

@@ -217,8 +217,8 @@ impl Core {
                 writing.mark(*pg, true);
             }
             if let MembershipOutput::Done(pg, membership) = output {
-                let stays = |of: &Address| of.pg != *pg || membership.member(of.segment).is_some();
-                writing.failed.retain(|(address, _)| stays(address));
+                let has_left = |of: &Address| membership.member(of.segment).is_none();
+                writing.failed.extract_if(Address::all_of(*pg), |of, _| has_left(of)).for_each(drop);
             }
         }
         drop((writing, machine));
@@ -247,8 +247,11 @@ impl Core {
 
     /// By the memberships that are in force.
     fn nodes_in_quorums(&self) -> BTreeSet<NodeId> {
-        let writer = &self.writing.lock().writer;
-        let groups = (0_u32..).map(PgId::new).map_while(|pg| writer.membership(pg));
-        groups.flat_map(|membership| membership.members()).map(|member| member.node).collect()
+        self.layout()
+            .groups
+            .iter()
+            .flat_map(|membership| membership.members())
+            .map(|member| member.node)
+            .collect()
     }
 }

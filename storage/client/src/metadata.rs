@@ -26,6 +26,14 @@ pub trait MetadataStore: Send + Sync {
     /// When the store cannot be reached or the value is damaged, which is not the same as absent.
     fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError>;
 
+    /// The values of neighbouring keys, which are given in rising order. A store behind a network reads them as one range.
+    ///
+    /// # Errors
+    /// As `read`.
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+        keys.iter().map(|key| self.read(key)).collect()
+    }
+
     /// Sets a key that is still as it was: absent, or at this revision. Durable when it returns. Gives the
     /// new revision.
     ///

@@ -103,6 +103,13 @@ impl MetadataStore for MirroredMetadata {
         Ok(self.newest(key)?.map(|found| Revised { value: without_version(&found.value).to_vec(), ..found }))
     }
 
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+        match keys.iter().any(|key| MIRRORED_KEYS.contains(&key.as_str())) {
+            true => keys.iter().map(|key| self.read(key)).collect(),
+            false => self.store.read_range(keys),
+        }
+    }
+
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         if !MIRRORED_KEYS.contains(&key) {
             return self.store.compare_and_set(key, expected, value);

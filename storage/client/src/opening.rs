@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    History, Message, NodeId, VoidedRange, VolumeCounters, VolumeGeometry, VolumeId, VolumeLayout,
+    Copies, History, Message, NodeId, VoidedRange, VolumeCounters, VolumeGeometry, VolumeId, VolumeLayout,
     WriterCore, Zone,
 };
 
@@ -20,6 +20,7 @@ use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{Growth, read_volume};
 use crate::membership::{self, Changes};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
+use crate::placement::Placement;
 use crate::read_only::ReadOnlyVolume;
 use crate::transport::{Load, Transport};
 use crate::volume::Volume;
@@ -43,6 +44,8 @@ pub struct VolumeShape {
     pub nodes: Vec<(NodeId, Zone)>,
     /// Whether only one segment in each zone keeps page images. It needs nodes with shards of their own.
     pub has_tails: bool,
+    /// Segments in each group. `nodes` must be in as many zones as that takes, and no others.
+    pub copies: Copies,
 }
 
 /// How a volume is written.
@@ -308,7 +311,7 @@ impl Volume {
 
 /// Makes the segments of group 0 and names it.
 fn create_first_group(
-    &VolumeShape { base_lsn, has_tails, .. }: &VolumeShape,
+    &VolumeShape { base_lsn, has_tails, copies, .. }: &VolumeShape,
     metadata: &dyn MetadataStore,
     transport: &dyn Transport,
     receiver: &Receiver,
@@ -333,15 +336,11 @@ fn create_first_group(
         (_, Some(reason)) => Err(VolumeError::Unavailable(reason)),
         (message, None) => Ok(Vec::from_iter(message)),
     };
-    let grow = || {
-        Ok(Growth::begin(metadata, &layout, history, has_tails)?.run(
-            metadata,
-            transport,
-            &layout,
-            |_| (),
-            wait,
-        )??)
-    };
+    let grow =
+        || {
+            Ok(Growth::begin(metadata, &layout, history, &mut Placement::default(), copies, has_tails)?
+                .run(metadata, transport, &layout, |_| (), wait)??)
+        };
     grow().map(drop).map_err(into_open_error)
 }
 

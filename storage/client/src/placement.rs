@@ -1,11 +1,12 @@
 //! Which nodes are to hold segments. The volume's record lists them; the writer moves segments off all others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use redoubt_protocol::{NodeId, SEGMENTS_PER_ZONE, Zone};
+use redoubt_protocol::{Copies, Membership, NodeId, Zone};
 
 use crate::error::{MetadataError, VolumeError};
-use crate::growth::{change_volume, read_groups};
+use crate::growth::{change_volume, find_group, read_groups};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 
 /// The drained nodes that the writer still counts in a quorum, two bytes each. A membership is named in the metadata store
@@ -40,20 +41,28 @@ impl Placement {
     /// When the metadata store fails.
     pub fn read(metadata: &dyn MetadataStore) -> Result<Self, MetadataError> {
         let Some(stored) = metadata.read(VOLUME_KEY)? else { return Ok(Self::default()) };
-        let (record, mut segments) = (VolumeRecord::decode(&stored.value)?, BTreeMap::new());
-        let mut full_segments = BTreeMap::new();
-        for group in read_groups(metadata, record.groups)? {
-            for member in group.members() {
-                *segments.entry(member.node).or_default() += 1;
-                *full_segments.entry(member.node).or_default() += usize::from(group.is_full(member.segment));
-            }
-        }
+        let record = VolumeRecord::decode(&stored.value)?;
+        let Self { mut segments, full_segments, .. } = Self::of(&read_groups(metadata, record.groups)?);
         // After the groups: a node is entered there before its first segment moves.
         let leaving = metadata.read(LEAVING_KEY)?.map(|stored| stored.value).unwrap_or_default();
         for node in leaving.as_chunks().0 {
             segments.entry(NodeId::new(u16::from_le_bytes(*node))).or_default();
         }
         Ok(Self { nodes: record.nodes, segments, full_segments })
+    }
+
+    /// Without its nodes.
+    pub(crate) fn of(groups: &[Arc<Membership>]) -> Self {
+        let mut placement = Self::default();
+        groups.iter().for_each(|group| placement.count(group));
+        placement
+    }
+
+    pub(crate) fn count(&mut self, group: &Membership) {
+        for member in group.members() {
+            *self.segments.entry(member.node).or_default() += 1;
+            *self.full_segments.entry(member.node).or_default() += usize::from(group.is_full(member.segment));
+        }
     }
 
     /// The writer says which drained nodes it still needs.
@@ -76,7 +85,7 @@ impl Placement {
     pub fn add(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
         let add = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             if nodes.iter().all(|(_, other)| *other != zone) {
-                return Err(VolumeError::ZoneTooSmall);
+                return Err(VolumeError::ZoneTooSmall(Self::per_zone(metadata)?));
             }
             nodes.retain(|(known, _)| *known != node);
             nodes.push((node, zone));
@@ -90,13 +99,18 @@ impl Placement {
     /// # Errors
     /// When too few would be left there, or the metadata store fails.
     pub fn drain(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
+        let needed = Self::per_zone(metadata)?;
         let drain = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             let Some(at) = nodes.iter().position(|(known, _)| *known == node) else { return Ok(()) };
             let (_, zone) = nodes.remove(at);
             let left = nodes.iter().filter(|(_, other)| *other == zone).count();
-            if left >= SEGMENTS_PER_ZONE { Ok(()) } else { Err(VolumeError::ZoneTooSmall) }
+            if left >= needed { Ok(()) } else { Err(VolumeError::ZoneTooSmall(needed)) }
         };
         change_volume(metadata, drain).map(drop)
+    }
+
+    fn per_zone(metadata: &dyn MetadataStore) -> Result<usize, MetadataError> {
+        Ok(find_group(metadata, 0)?.map(|first| first.membership.copies()).unwrap_or_default().per_zone())
     }
 
     /// The nodes of a zone, the emptiest first.
@@ -107,16 +121,18 @@ impl Placement {
         nodes
     }
 
-    /// Where a new group goes. The first node of each zone gets the full segment: in a zone of two always the same, in a
-    /// larger one the node that has fewer.
-    pub(crate) fn for_new_group(&self) -> Vec<(NodeId, Zone)> {
+    /// Where a new group goes. The first node of each zone gets the full segment: the one that has fewer.
+    pub(crate) fn for_new_group(&self, pg: u32, copies: Copies, has_tails: bool) -> Vec<(NodeId, Zone)> {
         let is_chosen = |(node, zone): &(NodeId, Zone)| {
-            self.emptiest(*zone).iter().take(SEGMENTS_PER_ZONE).any(|n| n == node)
+            self.emptiest(*zone).iter().take(copies.per_zone()).any(|n| n == node)
         };
         let mut chosen: Vec<_> = self.nodes.iter().copied().filter(is_chosen).collect();
-        chosen.sort_by_key(|(node, zone)| {
-            self.full_segments.get(node).filter(|_| self.emptiest(*zone).len() > SEGMENTS_PER_ZONE)
-        });
+        // Ties go by a hash. Groups go round a node's shards, so strict turns would leave half of those only tails.
+        let mixed = pg.wrapping_mul(0x9e37_79b9);
+        if has_tails && (mixed ^ mixed >> 15).wrapping_mul(0x85eb_ca6b) >> 31 == 1 {
+            chosen.reverse();
+        }
+        chosen.sort_by_key(|(node, _)| self.full_segments.get(node).copied().unwrap_or(0));
         chosen
     }
 }
@@ -127,13 +143,15 @@ mod tests {
 
     #[test]
     fn new_groups_go_to_the_emptiest_of_each_zone() {
-        let check = |held: &[(u16, usize)], expect: [u16; 4]| {
-            let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
-                .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
-            let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
-            let chosen = Placement { nodes: nodes.into(), segments, ..Placement::default() }.for_new_group();
-            assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
-        };
+        let check =
+            |held: &[(u16, usize)], expect: [u16; 4]| {
+                let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
+                    .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
+                let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
+                let chosen = Placement { nodes: nodes.into(), segments, ..Placement::default() }
+                    .for_new_group(0, Copies::Six, true);
+                assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
+            };
         check(&[], [1, 2, 3, 4]);
         check(&[(1, 2), (2, 1), (3, 9)], [2, 3, 4, 5]);
     }

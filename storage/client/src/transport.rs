@@ -9,6 +9,11 @@ pub trait Transport: Send + Sync {
     /// Sends a message to a node. It may be lost; it may not be changed.
     fn send(&self, node: NodeId, message: Message);
 
+    /// As `send` for each. A network puts those for one shard together.
+    fn send_all(&self, messages: Vec<(NodeId, Message)>) {
+        messages.into_iter().for_each(|(node, message)| self.send(node, message));
+    }
+
     /// Sends several page reads, those for one node together.
     fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
         messages.into_iter().for_each(|(node, message)| self.send(node, message));

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, ChangeStatus, NewRecord, NodeId, SegmentView};
+use redoubt_protocol::{Address, ChangeStatus, Copies, NewRecord, NodeId, SegmentView};
 
 use crate::core::Core;
 use crate::error::VolumeError;
@@ -352,10 +352,9 @@ impl Volume {
                 node: writing.nodes.get(&view.segment).copied().unwrap_or_default(),
                 failed: writing
                     .failed
-                    .iter()
-                    .find(|(address, _)| *address == Address { pg, segment: view.segment })
+                    .get(&Address { pg, segment: view.segment })
                     .filter(|_| !view.ready)
-                    .map(|(_, reason)| reason.to_string()),
+                    .map(ToString::to_string),
                 is_full: writer.membership(pg).is_some_and(|members| members.is_full(view.segment)),
                 view,
             });
@@ -369,6 +368,8 @@ impl Volume {
             }
         });
         VolumeStatus {
+            copies: writer.membership(PgId::new(0)).map(|first| first.copies()).unwrap_or_default(),
+            awake_groups: writer.awake_groups().len(),
             volume_epoch: writer.volume_epoch(),
             vdl: writer.vdl(),
             vcl: writer.vcl(),
@@ -386,6 +387,10 @@ impl Volume {
 /// Where a volume stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeStatus {
+    /// The segments that each group should have.
+    pub copies: Copies,
+    /// Groups that are not quiescent.
+    pub awake_groups: usize,
     /// The writer's incarnation.
     pub volume_epoch: VolumeEpoch,
     /// The durable end of the log.

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
@@ -21,6 +21,8 @@ use crate::error::VolumeError;
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     vdl: AtomicU64,
+    /// Why nothing becomes durable any more. Set before the queue is emptied.
+    ended: OnceLock<VolumeError>,
     queue: Mutex<Queue>,
 }
 
@@ -29,8 +31,6 @@ struct Queue {
     /// By record, then by order of arrival.
     waiting: BTreeMap<(Lsn, u64), Waker>,
     arrivals: u64,
-    /// Why nothing becomes durable any more.
-    ended: Option<VolumeError>,
     /// Full disks have kept the end from moving for too long.
     is_stalled: bool,
 }
@@ -49,7 +49,7 @@ impl Due {
 
 impl Waiters {
     pub(crate) fn new(vdl: Lsn) -> Self {
-        Self { vdl: AtomicU64::new(vdl.get()), queue: Mutex::default() }
+        Self { vdl: AtomicU64::new(vdl.get()), ..Self::default() }
     }
 
     /// The durable end of the log.
@@ -75,8 +75,8 @@ impl Waiters {
 
     /// Nothing becomes durable any more: everyone is told why.
     pub(crate) fn end(&self, error: VolumeError) {
+        self.ended.get_or_init(|| error);
         let mut queue = self.queue.lock();
-        queue.ended.get_or_insert(error);
         let all = std::mem::take(&mut queue.waiting);
         drop(queue);
         all.into_values().for_each(Waker::wake);
@@ -84,7 +84,7 @@ impl Waiters {
 
     /// Why nothing becomes durable any more, if that is so.
     pub(crate) fn ended(&self) -> Option<VolumeError> {
-        self.queue.lock().ended.clone()
+        self.ended.get().cloned()
     }
 
     /// Waits until the durable end has reached `lsn`.
@@ -143,7 +143,7 @@ impl Future for DurableWait<'_> {
         if self.waiters.vdl() >= self.lsn {
             return Poll::Ready(Ok(()));
         }
-        if let Some(error) = &queue.ended {
+        if let Some(error) = self.waiters.ended.get() {
             return Poll::Ready(Err(error.clone()));
         }
         if self.gives_up && queue.is_stalled {

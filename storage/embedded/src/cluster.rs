@@ -8,16 +8,12 @@ use redoubt_client::{MetadataStore, MirroredMetadata, OpenError, Receiver, Volum
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DirectoryLock, DiskStorage, LockError, Storage, Within, block_on};
 use redoubt_node::{Counters, Outbound, ShardError, ShardHandle, ShardIdentity};
-use redoubt_protocol::{NodeId, VolumeId, Zone};
+use redoubt_protocol::{Copies, NodeId, VolumeId, Zone};
 
 use crate::metadata::ControlFileMetadata;
 use crate::options::{EmbeddedOptions, OnFailure};
 use crate::shards::{ShardPlan, Shards, random};
 use crate::wiring::{VolumeOutbound, connect};
-
-/// Six copies of everything, two in each of three zones.
-const NODES: u16 = 6;
-const ZONES: u16 = 3;
 
 /// Why a cluster could not be made or opened.
 #[derive(Debug, thiserror::Error)]
@@ -51,8 +47,9 @@ pub struct ClusterHandle {
 
 impl EmbeddedCluster {
     /// The nodes of an embedded cluster, and their zones.
-    pub fn nodes() -> impl Iterator<Item = (NodeId, Zone)> {
-        (0..NODES).map(|node| (NodeId::new(node), Zone::new((node % ZONES) as u8)))
+    pub fn nodes(copies: Copies) -> impl Iterator<Item = (NodeId, Zone)> {
+        (0..copies.count())
+            .map(move |node| (NodeId::new(node as u16), Zone::new((node % copies.zones()) as u8)))
     }
 
     /// Makes a cluster with an empty volume in a directory, which is created when it is missing.
@@ -99,7 +96,8 @@ impl EmbeddedCluster {
             segment_pages: options.segment_pages,
             allocation_limit: options.allocation_limit,
             base_lsn: options.base_lsn,
-            nodes: Self::nodes().collect(),
+            nodes: Self::nodes(options.copies).collect(),
+            copies: options.copies,
         };
         let receiver = Receiver::new();
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
@@ -118,23 +116,26 @@ impl EmbeddedCluster {
         S: Storage + Clone + Send + 'static,
     {
         let receiver = Receiver::new();
-        block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::Absent)?;
+        let identity = block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::Absent)?;
+        let copies = Copies::new(identity.nodes.len())
+            .ok_or(ClusterError::Options("the number of nodes is not 1, 3 or 6"))?;
+        let options = EmbeddedOptions { copies, ..options };
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata = metadata_on(storage);
         let transport = connect(&handle.shards, &receiver);
-        Volume::verify_layout(&Vec::from_iter(Self::nodes()), &*metadata, &*transport, &receiver)?;
+        Volume::verify_layout(&Vec::from_iter(Self::nodes(copies)), &*metadata, &*transport, &receiver)?;
         let volume = Volume::open(options.writer, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
 }
 
 impl ClusterHandle {
-    /// Starts the six nodes on threads of their own.
+    /// Starts the nodes on threads of their own.
     fn start<S>(storage: &S, options: EmbeddedOptions, receiver: &Receiver) -> Result<Self, ClusterError>
     where
         S: Storage + Clone + Send + 'static,
     {
-        let nodes = (0..NODES).map(NodeId::new).collect();
+        let nodes = EmbeddedCluster::nodes(options.copies).map(|(node, _)| node).collect();
         let plan = ShardPlan { nodes, executors: options.shards, is_pinned: false, options: options.shard };
         let outbound = |_| {
             let receiver = receiver.clone();

@@ -5,7 +5,7 @@ use redoubt_io::{Device, IO_ALIGNMENT};
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_page::Lsn;
-use redoubt_protocol::{LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, VolumeGeometry};
+use redoubt_protocol::{Copies, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, VolumeGeometry};
 
 use crate::cluster::ClusterError;
 
@@ -23,11 +23,13 @@ pub enum OnFailure {
 pub struct EmbeddedOptions {
     /// Pages in each segment; fixed when the cluster is made.
     pub segment_pages: u64,
+    /// How many nodes there are; fixed when the cluster is made.
+    pub copies: Copies,
     /// How many LSNs may be above the allocation base; fixed when the cluster is made.
     pub allocation_limit: u64,
     /// A new volume's records are numbered above this.
     pub base_lsn: Lsn,
-    /// The log and the caches of the six nodes.
+    /// The log and the caches of the nodes.
     pub shard: ShardOptions,
     /// How many threads the nodes have, each with a shard of its own.
     pub shards: usize,
@@ -73,6 +75,7 @@ impl Default for EmbeddedOptions {
         Self {
             segment_pages: VolumeGeometry::DEFAULT_SEGMENT_PAGES,
             allocation_limit: LSN_ALLOCATION_LIMIT,
+            copies: Copies::Six,
             base_lsn: Lsn::ZERO,
             shard: ShardOptions::default(),
             shards: 1,

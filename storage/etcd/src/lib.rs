@@ -10,6 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore, Revised};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -61,6 +62,10 @@ fn bytes(value: &Value) -> Result<Vec<u8>, MetadataError> {
     BASE64_STANDARD
         .decode(value.as_str().unwrap_or_default())
         .map_err(|error| MetadataError::Damaged(error.to_string()))
+}
+
+fn revised(entry: &Value) -> Result<Revised, MetadataError> {
+    Ok(Revised { revision: number(&entry["mod_revision"]), value: bytes(&entry["value"])? })
 }
 
 impl Etcd {
@@ -174,8 +179,7 @@ impl Etcd {
     fn read_at(&self, key: &str, revision: u64) -> Result<Option<Revised>, MetadataError> {
         let answer =
             self.call("kv/range", &json!({ "key": self.key(key), "revision": revision.to_string() }))?;
-        let Some(entry) = answer["kvs"].get(0) else { return Ok(None) };
-        Ok(Some(Revised { revision: number(&entry["mod_revision"]), value: bytes(&entry["value"])? }))
+        answer["kvs"].get(0).map(revised).transpose()
     }
 
     /// After a repeated write has met a conflict: whether the version that followed `expected` was its own first attempt.
@@ -203,6 +207,18 @@ impl Etcd {
 impl MetadataStore for Etcd {
     fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
         self.read_at(key, 0)
+    }
+
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+        let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(Vec::new()) };
+        let answer = self.call(
+            "kv/range",
+            &json!({ "key": self.key(first), "range_end": self.key(&format!("{last}\0")) }),
+        )?;
+        let entries = answer["kvs"].as_array().into_iter().flatten();
+        let found: HashMap<&str, &Value> =
+            entries.filter_map(|entry| Some((entry["key"].as_str()?, entry))).collect();
+        keys.iter().map(|key| found.get(self.key(key).as_str()).copied().map(revised).transpose()).collect()
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {

@@ -29,6 +29,9 @@ fn check_store(store: &dyn MetadataStore) {
         }
     });
     assert_eq!((read().value, store.read("ab")), (vec![40], Ok(None)));
+    store.compare_and_set("ac", None, b"last").expect("set");
+    let keys = ["a", "ab", "ac"].map(String::from);
+    assert_eq!(store.read_range(&keys), keys.iter().map(|key| store.read(key)).collect());
 }
 
 #[test]

@@ -11,13 +11,13 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId, apply, decode_record_prefix, describe, describe_page};
 use redoubt_protocol::NodeId;
 
+use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
 use crate::log::block::{BlockKind, SECTOR_BYTES, block_bytes};
+use crate::log::boxcar::parts;
 use crate::log::error::LogError;
 use crate::log::open::Scanned;
-use crate::log::positions::decode_positions;
 use crate::log::ring::{Chunk, Log};
-use crate::log::scan::FoundBlock;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::shard::{Remembered, ShardIdentity, ShardOptions, remember};
 use crate::state::SegmentState;
@@ -29,6 +29,7 @@ pub struct Inspector<S: Storage> {
     cipher: Option<Cipher>,
     log: Log<S>,
     scanned: Vec<Scanned>,
+    checkpoint: Checkpoint,
 }
 
 /// The pages of an unencrypted page file, each with the offset of its image: which pages a bad sector has hit.
@@ -55,7 +56,8 @@ impl<S: Storage> Inspector<S> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
         let shape = identity.shape(&ShardOptions { cipher, ..ShardOptions::default() });
         let (log, scanned) = Log::open(Rc::clone(&storage), shape).await?;
-        Ok(Self { storage, identity, cipher, log, scanned })
+        let checkpoint = Checkpoint::read(&*storage, identity.log_id, cipher).await?;
+        Ok(Self { storage, identity, cipher, log, scanned, checkpoint })
     }
 
     /// The nodes whose files these are.
@@ -69,7 +71,8 @@ impl<S: Storage> Inspector<S> {
     /// When there is no such node, or the storage fails.
     pub async fn holds(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
         let slot = self.slot(node)?;
-        Ok(segment_of(&remember(&self.log, &mut self.scanned, node, slot).await?, page).is_ok())
+        Ok(segment_of(&remember(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?, page)
+            .is_ok())
     }
 
     /// A page as this node has it: its durable image, every record above that up to `upto`, and what comes of them.
@@ -85,7 +88,7 @@ impl<S: Storage> Inspector<S> {
         upto: Option<Lsn>,
     ) -> Result<String, ShardError> {
         let slot = self.slot(node)?;
-        let memory = remember(&self.log, &mut self.scanned, node, slot).await?;
+        let memory = remember(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?;
         let (pg, segment) = segment_of(&memory, page)?;
         let mut text = describe_segment(node, segment);
         let (name, store_id) = self.identity.store_of(slot);
@@ -116,7 +119,7 @@ impl<S: Storage> Inspector<S> {
             text.push_str("there is no image of this page yet\n");
             Page::absent(page)
         });
-        let upto = upto.unwrap_or_else(|| self.known_durable(node, &memory, segment));
+        let upto = upto.unwrap_or_else(|| self.known_durable(node, slot, &memory, segment));
         self.bring_on(&mut text, slot, pg, segment, image, upto).await?;
         Ok(text)
     }
@@ -166,16 +169,15 @@ impl<S: Storage> Inspector<S> {
     }
 
     /// The highest VDL that the node has persisted: with its promises, or with records since.
-    fn known_durable(&self, node: NodeId, memory: &Remembered, segment: &SegmentState) -> Lsn {
+    fn known_durable(&self, node: NodeId, slot: usize, memory: &Remembered, segment: &SegmentState) -> Lsn {
         let mut vdl = segment.point.persisted_vdl;
         let recent = self.scanned.iter().filter(|chunk| memory.since.is_none_or(|since| chunk.lap >= since));
         for chunk in recent {
-            let own = chunk.scan.blocks_of(node).filter(|block| is_records_of(block, segment));
-            for block in own {
-                // Positions are never packed.
-                let positions = decode_positions(&chunk.bytes[block.payload.clone()]);
-                vdl = positions.map_or(vdl, |(positions, _)| vdl.max(positions.vdl));
-            }
+            let blocks = chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records);
+            let all =
+                blocks.filter_map(|block| parts(&block.header, &block.contents(&chunk.bytes)?)).flatten();
+            let own = all.filter(|part| part.segments[slot] == segment.control.address.segment);
+            vdl = own.map(|part| part.positions.vdl).fold(vdl, Lsn::max);
         }
         vdl
     }
@@ -186,13 +188,13 @@ impl<S: Storage> Inspector<S> {
     /// # Errors
     /// When the storage fails.
     pub async fn log(&self, node: NodeId, from: Lsn, upto: Lsn) -> Result<String, ShardError> {
-        self.slot(node)?;
+        let slot = self.slot(node)?;
         let mut text = String::new();
         for chunk in self.log.chunks() {
             let overlaps = chunk.ranges().iter().any(|(_, low, high)| *low <= upto && *high >= from);
             if overlaps {
                 let scanned = self.log.rescan(&chunk).await?;
-                describe_chunk(&mut text, &chunk, &scanned, node, from, upto);
+                describe_chunk(&mut text, &chunk, &scanned, node, slot, from, upto);
             }
         }
         if text.is_empty() {
@@ -205,10 +207,6 @@ impl<S: Storage> Inspector<S> {
         let slot = self.identity.nodes.iter().position(|(other, _)| *other == node);
         slot.ok_or_else(|| ShardError::Unusable(format!("there is no node {node} here")))
     }
-}
-
-fn is_records_of(block: &FoundBlock, segment: &SegmentState) -> bool {
-    block.header.kind == BlockKind::Records && block.header.segment == segment.control.address.segment
 }
 
 /// The group of a page, and the node's segment of it.
@@ -242,40 +240,50 @@ fn describe_segment(node: NodeId, segment: &SegmentState) -> String {
 }
 
 /// The blocks of one node in a chunk, as far as they hold records of the stretch.
-fn describe_chunk(text: &mut String, chunk: &Chunk, scanned: &Scanned, node: NodeId, from: Lsn, upto: Lsn) {
+fn describe_chunk(
+    text: &mut String,
+    chunk: &Chunk,
+    scanned: &Scanned,
+    node: NodeId,
+    slot: usize,
+    from: Lsn,
+    upto: Lsn,
+) {
     let _ = writeln!(text, "chunk file {} in lap {}", chunk.place, chunk.lap.get());
     for range in &scanned.scan.unreadable {
         let (first, sectors) = (range.start / SECTOR_BYTES, range.len() / SECTOR_BYTES);
         let _ = writeln!(text, "  sectors {first} and on, {sectors} in all: no readable block");
     }
     for block in scanned.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
-        let contents = block.contents(&scanned.bytes);
-        let Some((positions, body)) = contents.as_deref().and_then(decode_positions) else { continue };
-        let wanted: Vec<String> = redoubt_page::records(body)
-            .map_while(Result::ok)
-            .filter(|record| (from..=upto).contains(&record.lsn()))
-            .map(|record| describe(&record))
-            .collect();
-        if wanted.is_empty() {
-            continue;
-        }
-        let header = &block.header;
-        let _ = writeln!(
-            text,
-            "  block {} of node {node} at sector {}, {} sectors, segment {}, flushed up to {}: epoch {}, VDL {}, tail {}, read floor {}",
-            header.sequence,
-            block.at / SECTOR_BYTES,
-            block_bytes(block.header.length as usize) / SECTOR_BYTES,
-            header.segment,
-            header.flushed.get(),
-            positions.volume_epoch,
-            positions.vdl,
-            positions.pg_tail,
-            positions.read_floor,
-        );
-        for record in wanted {
-            for line in record.lines() {
-                let _ = writeln!(text, "    {line}");
+        let Some(contents) = block.contents(&scanned.bytes) else { continue };
+        for part in parts(&block.header, &contents).unwrap_or_default() {
+            let (positions, body) = (part.positions, &contents[part.records]);
+            let wanted: Vec<String> = redoubt_page::records(body)
+                .map_while(Result::ok)
+                .filter(|record| (from..=upto).contains(&record.lsn()))
+                .map(|record| describe(&record))
+                .collect();
+            if wanted.is_empty() {
+                continue;
+            }
+            let header = &block.header;
+            let _ = writeln!(
+                text,
+                "  block {} of node {node} at sector {}, {} sectors, segment {}, flushed up to {}: epoch {}, VDL {}, tail {}, read floor {}",
+                header.sequence,
+                block.at / SECTOR_BYTES,
+                block_bytes(block.header.length as usize) / SECTOR_BYTES,
+                part.segments[slot],
+                header.flushed.get(),
+                positions.volume_epoch,
+                positions.vdl,
+                positions.pg_tail,
+                positions.read_floor,
+            );
+            for record in wanted {
+                for line in record.lines() {
+                    let _ = writeln!(text, "    {line}");
+                }
             }
         }
     }

@@ -4,6 +4,7 @@
 //! The machines of `redoubt-protocol` decide; this crate stores. Several nodes may share one log and one
 //! thread: a shard. What is on disk, and the rules for changing it, are in this crate's README.
 
+mod checkpoint;
 mod error;
 mod inbox;
 mod inspect;

@@ -2,16 +2,17 @@
 
 pub mod active;
 pub mod block;
+pub mod boxcar;
 pub mod bytes;
 pub mod entry;
 pub mod error;
 mod fresh;
+mod layout;
 pub mod lookup;
 pub mod open;
 pub mod packing;
 pub mod page_hash;
 pub mod position;
-pub mod positions;
 pub mod recent;
 pub mod ring;
 pub mod scan;

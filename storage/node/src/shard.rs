@@ -26,6 +26,7 @@ mod salvage;
 mod scrub;
 mod shedding;
 mod starting_over;
+mod states;
 mod taking;
 mod write_loop;
 
@@ -33,12 +34,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{NodeId, Origin, SegmentCore, SegmentId};
+use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
+use redoubt_protocol::{History, NodeId, Origin, SegmentCore, SegmentId};
 
 use crate::error::ShardError;
 use crate::inbox::{Counters, Outbound, ShardHandle};
@@ -119,7 +121,7 @@ struct Node<S: Storage> {
     /// The segment that holds each group here.
     by_group: RefCell<BTreeMap<PgId, SegmentId>>,
     /// Histories that are stored in the current lap.
-    known_histories: RefCell<BTreeSet<redoubt_page::VolumeEpoch>>,
+    known_histories: RefCell<BTreeMap<VolumeEpoch, Arc<History>>>,
     /// Whether the page store was lost and everything must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
     /// Whether the page store knows which of its space is free, and so can be changed.
@@ -140,6 +142,7 @@ pub struct Shard<S: Storage> {
     nodes: Vec<Node<S>>,
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
+    checkpoint: RefCell<crate::checkpoint::Checkpoint>,
     is_running: Cell<bool>,
     /// The indexes of the page stores have been walked, and those found lost dealt with.
     are_stores_settled: Cell<bool>,
@@ -189,6 +192,16 @@ pub struct Shard<S: Storage> {
     was_filled: Cell<bool>,
     /// Looks at peers so far: they take turns.
     gossip_round: Cell<u64>,
+    /// The groups that gossip looks at, each up to which look.
+    awake: RefCell<BTreeMap<PgId, u64>>,
+    /// The group from which on the idle ones have their next turn.
+    swept_to: Cell<PgId>,
+    /// Groups in which the nodes of this shard may hold different records.
+    uneven: RefCell<BTreeSet<PgId>>,
+    /// A tail may have become worth shedding since all were last looked at.
+    is_shed_due: Cell<bool>,
+    /// No segment waits to count again after damage.
+    is_all_trusted: Cell<bool>,
     /// Where each segment stood when it last had the turn to ask a peer on a guess.
     guessed_at: RefCell<BTreeMap<SegmentId, Lsn>>,
     /// Questions to peers that no records have answered yet.
@@ -261,26 +274,12 @@ impl<S: Storage> Shard<S> {
         self.nodes.iter().position(|node| node.segments.borrow().contains_key(&segment))
     }
 
-    /// The parts of every node's memory, as of now.
-    fn states(&self) -> Vec<Vec<Vec<u8>>> {
-        let state = |node: &Node<S>| {
-            let store = node.store.borrow();
-            let segments = node.segments.borrow();
-            let items = segments.values().map(|core| (core.control(), core.restore_point()));
-            crate::state::encode_state((store.store_id(), store.sequence()), items)
-        };
-        self.nodes.iter().map(state).collect()
-    }
-
     /// Begins a new lap of the log, in which every node's memory comes first.
     async fn begin_lap(&self) -> Result<(), ShardError> {
-        let states = self.states();
+        let mut states = self.states().await?;
+        self.carry_histories(&mut states);
         self.log.begin_lap(&states).await?;
-        for node in &self.nodes {
-            let segments = node.segments.borrow();
-            *node.known_histories.borrow_mut() =
-                segments.values().map(|core| core.control().history.epoch()).collect();
-        }
+        self.is_shed_due.set(true);
         let in_use = self.log.chunks().len() as u64;
         self.count(|counters| counters.chunks_in_use = in_use);
         self.background_wanted.set();

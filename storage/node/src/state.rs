@@ -1,7 +1,7 @@
 //! What a node remembers besides records: the promises and positions of its segments, as items in the blocks
 //! of the log.
 //!
-//! Every lap begins with all of it, so that opening need not look behind the newest lap; what changes
+//! Every lap begins with all that is not in the checkpoint, so that opening need not look behind the newest lap; what changes
 //! later in the lap is written whole as it changes. A history is one value per volume epoch, so it is
 //! stored once per node and lap, and segments name it by its epoch.
 
@@ -16,6 +16,7 @@ use crate::log::bytes::{u32_at, u64_at};
 const HISTORY: u8 = 1;
 const SEGMENT: u8 = 2;
 const STORE: u8 = 3;
+const CHECKPOINT: u8 = 4;
 /// Bytes of an item before its contents: what it is, and how long.
 const ITEM_HEADER_BYTES: usize = 5;
 /// Bytes of a segment's item before its control state.
@@ -40,13 +41,18 @@ pub struct NodeState {
     /// The identity of its page store, and the last switch that is known to have become durable. A store that
     /// stands at an older one is a lost one.
     pub store: (u64, u64),
-    histories: BTreeMap<VolumeEpoch, Arc<History>>,
+    /// The checkpoint that has the other segments, or zero.
+    pub checkpoint: u64,
+    pub(crate) histories: BTreeMap<VolumeEpoch, Arc<History>>,
 }
 
 /// Why items could not be read although their block is undamaged: they were written by another version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state of a node cannot be read: {0}")]
 pub struct StateError(&'static str);
+
+/// The one error that a lost or torn block can cause.
+pub const MISSING_HISTORY: StateError = StateError("a segment's history is missing");
 
 /// Appends the item of a history.
 pub fn put_history(out: &mut Vec<u8>, history: &History) {
@@ -92,14 +98,16 @@ fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-/// A node's whole memory, in parts of moderate size.
+/// A node's memory, in parts of moderate size. A segment without a point is in the checkpoint, and gives only its history.
 pub fn encode_state<'a>(
     store: (u64, u64),
-    segments: impl Iterator<Item = (&'a ControlState, RestorePoint)>,
+    checkpoint: u64,
+    segments: impl Iterator<Item = (&'a ControlState, Option<RestorePoint>)>,
 ) -> Vec<Vec<u8>> {
     let mut parts = vec![Vec::new()];
     let mut histories = BTreeMap::new();
     put_store(&mut parts[0], store);
+    put_item(&mut parts[0], CHECKPOINT, &checkpoint.to_le_bytes());
     for (control, point) in segments {
         if parts.last().is_some_and(|part| part.len() >= PART_BYTES) {
             parts.push(Vec::new());
@@ -108,7 +116,7 @@ pub fn encode_state<'a>(
         if histories.insert(control.history.epoch(), ()).is_none() {
             put_history(part, &control.history);
         }
-        put_segment(part, control, &point);
+        point.inspect(|point| put_segment(part, control, point));
     }
     parts
 }
@@ -128,6 +136,7 @@ impl NodeState {
                 HISTORY => self.take_history(item)?,
                 SEGMENT => self.take_segment(item)?,
                 STORE if item.len() == 16 => self.store = (u64_at(item, 0), u64_at(item, 8)),
+                CHECKPOINT if item.len() == 8 => self.checkpoint = u64_at(item, 0),
                 _ => return Err(StateError("an unknown item")),
             }
             items = rest;
@@ -165,7 +174,7 @@ impl NodeState {
         };
         let bare = ControlState::decode(control).map_err(|_| StateError("a segment's promises"))?;
         let history = self.histories.get(&VolumeEpoch::new(u64_at(head, 0)));
-        let history = Arc::clone(history.ok_or(StateError("a segment's history is missing"))?);
+        let history = Arc::clone(history.ok_or(MISSING_HISTORY)?);
         let control = ControlState { history, ..bare };
         // A later block in the lap has the newer promises, and the lap's beginning the newer positions.
         let point = self.segments.get(&control.address.segment).map_or(point, |known| known.point);

@@ -43,6 +43,40 @@ impl VolumeGeometry {
     }
 }
 
+/// How many segments each protection group of a volume has; fixed when the volume is created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Copies {
+    /// In one zone.
+    One = 1,
+    /// One in each of three zones.
+    Three = 3,
+    /// Two in each of three zones.
+    #[default]
+    Six = 6,
+}
+
+impl Copies {
+    /// Nothing unless it is 1, 3 or 6.
+    pub fn new(count: usize) -> Option<Self> {
+        [Self::One, Self::Three, Self::Six].into_iter().find(|copies| copies.count() == count)
+    }
+
+    /// In all.
+    pub fn count(self) -> usize {
+        self as usize
+    }
+
+    /// The zones that they are in.
+    pub fn zones(self) -> usize {
+        self.count().min(3)
+    }
+
+    /// In each of those.
+    pub fn per_zone(self) -> usize {
+        self.count() / self.zones()
+    }
+}
+
 /// A segment of a protection group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -153,6 +187,11 @@ impl Membership {
             QuorumSet::And(terms) => terms.last().is_some_and(|full| full.names(segment)),
             _ => true,
         })
+    }
+
+    /// How many segments the group has when no change is under way.
+    pub fn copies(&self) -> Copies {
+        Copies::new(self.alternatives[0].write.segments().len()).unwrap_or_default()
     }
 
     /// Whether some members keep only records.

@@ -143,17 +143,14 @@ impl GrowthCore {
         nodes: Vec<(NodeId, Zone)>,
         has_tails: bool,
     ) -> Self {
+        let is_holder =
+            |node: &NodeId| layout.groups.iter().flat_map(|group| group.members()).any(|m| m.node == *node);
         Self {
             known: layout.counters,
             new: NewSegment { volume: layout.volume, segment_pages: layout.segment_pages, request },
             history,
+            holders: nodes.iter().map(|(node, _)| *node).filter(is_holder).collect(),
             nodes,
-            holders: layout
-                .groups
-                .iter()
-                .flat_map(|group| group.members())
-                .map(|member| member.node)
-                .collect(),
             first_group: layout.groups.first().cloned(),
             has_tails,
             step: GrowthStep::ReadVolume,

@@ -48,7 +48,7 @@ pub use control::ControlState;
 pub use election::{
     Announcement, Appointment, Candidate, Election, ElectionRecord, ElectionRequest, RoleChange,
 };
-pub use geometry::{Member, Membership, QuorumPair, VolumeGeometry};
+pub use geometry::{Copies, Member, Membership, QuorumPair, VolumeGeometry};
 pub use growth::{GrowthCore, GrowthError, GrowthStep, VolumeCounters};
 pub use held::{AskHeld, Held, HeldSegment};
 pub use history::{History, HistoryError, MAX_VOIDED_RANGES, VoidedRange};
@@ -56,7 +56,7 @@ pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, 
 pub use lease::{ReadLease, Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 pub use membership::{
     ChangeReason, ChangeStatus, ChangeStep, LayoutAnswer, LayoutRequest, MembershipCore, MembershipOutput,
-    NodePool, SEGMENTS_PER_ZONE,
+    NodePool,
 };
 pub use message::*;
 pub use opening::{OpeningCore, OpeningState};

@@ -27,13 +27,19 @@ use crate::writer::WriterCore;
 use naming::Job;
 pub use naming::{LayoutAnswer, LayoutRequest};
 use placing::Loads;
-pub use placing::{NodePool, SEGMENTS_PER_ZONE};
+pub use placing::NodePool;
 use repair::Repair;
 
 /// Segments that are moved at a time although they serve.
 const MOVES: usize = 4;
+/// After a tick that found nothing to do, one is left out for each so many groups, unless there is news;
+const GROUPS_PER_REST: usize = 64;
+/// or for each so many, while a node's time runs.
+const GROUPS_PER_SHORT_REST: usize = 1024;
 /// No segment of an absent node is replaced while so many changes are under way. The node may return before their turn.
 const REBUILDS: usize = 16;
+/// Nor is a lost one while so many are. The store names one membership at a time, and the others' patience would run out.
+const REFILLS: usize = 256;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,6 +143,8 @@ pub struct MembershipCore {
     is_deposed: bool,
     /// The group that was last compared with the store, and when.
     audited: (u32, u64),
+    /// Ticks that need not look at the groups.
+    rest_ticks: usize,
     outputs: VecDeque<MembershipOutput>,
     bugs: Bugs,
 }
@@ -165,6 +173,7 @@ impl MembershipCore {
             is_asking: false,
             is_deposed: false,
             audited: (0, 0),
+            rest_ticks: 0,
             outputs: VecDeque::new(),
             bugs: Bugs::default(),
         }
@@ -183,7 +192,9 @@ impl MembershipCore {
             self.away_since_ms
                 .retain(|node, _| before.active.contains_key(node) || !now.active.contains_key(node));
         }
-        self.pool = pool;
+        if self.pool != pool {
+            (self.pool, self.rest_ticks) = (pool, 0);
+        }
     }
 
     /// Notes that the segment numbers below this one are taken. Returns the lowest that is not known to be.
@@ -195,7 +206,11 @@ impl MembershipCore {
     /// Tells the time, and to which nodes there is no connection. To be called before each tick.
     pub fn observe(&mut self, now_ms: u64, unreachable: impl Iterator<Item = NodeId>) {
         let since = |node| (node, self.away_since_ms.get(&node).copied().unwrap_or(now_ms));
-        (self.away_since_ms, self.now_ms) = (unreachable.map(since).collect(), now_ms);
+        let away: BTreeMap<_, _> = unreachable.map(since).collect();
+        if away != self.away_since_ms {
+            self.rest_ticks = 0;
+        }
+        (self.away_since_ms, self.now_ms) = (away, now_ms);
     }
 
     /// Whether `on_message` has a use for a message. Acknowledgements and pages need not be passed on.
@@ -209,11 +224,15 @@ impl MembershipCore {
         match message {
             Message::Refused(refused) if refused.reason == Refusal::UnknownSegment => {
                 self.lost.insert(from);
+                self.rest_ticks = 0;
             }
             Message::SealReport(_) => _ = self.lost.remove(&from),
             Message::Status(status) => {
                 self.found.extend(self.lost.take(&from));
-                self.reported.insert(from, status.membership_epoch);
+                let before = self.reported.insert(from, status.membership_epoch);
+                if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
+                    self.rest_ticks = 0;
+                }
                 match self.changes.get_mut(&from.pg).map(|change| &mut change.kind) {
                     Some(Kind::Replacement(core)) => core.on_created(status),
                     Some(Kind::Repair(repair)) => repair.uncreated.retain(|new| new.segment != from.segment),
@@ -245,6 +264,10 @@ impl MembershipCore {
             writer.on_connected(address);
             self.wake(writer, address.pg);
         }
+        if self.rest_ticks > 0 {
+            self.rest_ticks -= 1;
+            return self.audit(writer);
+        }
         let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
         let groups: Vec<Arc<Membership>> = groups().collect();
         if !groups.iter().any(|group| self.reaches_read_quorum(group)) {
@@ -256,9 +279,13 @@ impl MembershipCore {
             self.begin_for_writer(writer, pg, membership, &mut loads);
         }
         self.rebalance(writer, &groups, &mut loads);
-        self.release_absent_nodes(&loads);
+        self.release_absent_nodes(&loads, groups.first().map_or(0, |first| first.copies().per_zone()));
+        if self.changes.is_empty() && self.identities_wanted == 0 && self.jobs.is_empty() {
+            self.rest_ticks = groups.len()
+                / if self.away_since_ms.is_empty() { GROUPS_PER_REST } else { GROUPS_PER_SHORT_REST };
+        }
         self.order_identities(&groups);
-        self.audit(&groups);
+        self.audit(writer);
         let mut changes = core::mem::take(&mut self.changes);
         changes.retain(|pg, change| self.take_step(writer, *pg, change));
         self.changes = changes;
@@ -292,12 +319,10 @@ impl MembershipCore {
             return self.add_change(pg, Kind::Replacement(core), swaps, ChangeStep::Settling);
         }
         let movable = newest.members().iter().filter_map(|member| {
-            let reason = self.reason_to_leave(pg, member)?;
+            let reason = self.reason_to_leave(pg, member).filter(|reason| self.may_begin(*reason))?;
             Some((reason, *member, self.destination(pg, newest, member, &[], loads)?))
         });
-        if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason)
-            && self.may_begin(reason)
-        {
+        if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason) {
             loads.shift(leaving.node, node, newest.is_full(leaving.segment));
             self.begin_replacement(writer, pg, leaving, node, reason);
         }
@@ -306,7 +331,7 @@ impl MembershipCore {
     fn may_begin(&self, reason: ChangeReason) -> bool {
         let under_way = self.changes.len() + self.identities_wanted as usize;
         match reason {
-            ChangeReason::Lost => true,
+            ChangeReason::Lost => under_way < REFILLS,
             ChangeReason::Away => under_way < REBUILDS,
             ChangeReason::Drained | ChangeReason::Rebalanced => under_way < MOVES,
         }
@@ -393,9 +418,9 @@ impl MembershipCore {
     }
 
     fn finish(&mut self, pg: PgId, membership: Arc<Membership>) {
-        let stays = |address: &Address| address.pg != pg || membership.member(address.segment).is_some();
-        self.lost.retain(stays);
-        self.reported.retain(|address, _| stays(address));
+        let has_left = |address: &Address| membership.member(address.segment).is_none();
+        self.lost.extract_if(Address::all_of(pg), has_left).for_each(drop);
+        self.reported.extract_if(Address::all_of(pg), |address, _| has_left(address)).for_each(drop);
         self.outputs.push_back(MembershipOutput::Done(pg, membership));
     }
 

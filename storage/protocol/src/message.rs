@@ -24,6 +24,13 @@ pub struct Address {
     pub segment: SegmentId,
 }
 
+impl Address {
+    /// Every address in a group.
+    pub fn all_of(pg: PgId) -> core::ops::RangeInclusive<Self> {
+        Self { pg, segment: SegmentId::new(0) }..=Self { pg, segment: SegmentId::new(u64::MAX) }
+    }
+}
+
 /// The fencing numbers that every request carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Epochs {

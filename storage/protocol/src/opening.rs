@@ -6,6 +6,7 @@
 
 mod checking;
 mod early_reads;
+mod progress;
 mod sealing;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -62,6 +63,8 @@ struct Candidate {
     busy: bool,
     /// For how many ticks it is left alone, because it is being given images.
     patience: u32,
+    /// The tick at which it was last sent a seal.
+    sealed_at: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -80,6 +83,7 @@ pub struct OpeningCore {
     decision: Option<Decision>,
     is_sealed: bool,
     is_held: bool,
+    has_news: bool,
     check: Option<checking::Check>,
     wants_early_reads: bool,
     /// The decision is final, sealed or not.
@@ -123,6 +127,7 @@ impl OpeningCore {
             decision: None,
             is_sealed: false,
             is_held: false,
+            has_news: false,
             check: None,
             wants_early_reads: false,
             reads_early: false,
@@ -181,8 +186,7 @@ impl OpeningCore {
         self.send_missing();
     }
 
-    /// Handles a message from a segment.
-    pub fn on_message(&mut self, message: &Message) {
+    fn take_message(&mut self, message: &Message) {
         match message {
             Message::SealReport(report) => self.on_report(report),
             Message::HistoryWritten(written) => self.on_history_written(written),
@@ -265,12 +269,7 @@ impl OpeningCore {
         if report.from.pg == PgId::new(0) {
             self.check_groups();
         }
-        match self.state {
-            OpeningState::Sealing if self.everyone_reported() => self.try_decide(),
-            // Too late to be heard, but another place to copy to.
-            OpeningState::Copying => self.go_on_copying(),
-            _ => {}
-        }
+        self.has_news = true;
     }
 
     fn everyone_reported(&self) -> bool {
@@ -340,7 +339,10 @@ impl OpeningCore {
 
     fn send_seals(&mut self) {
         let volume_epoch = self.epoch;
-        for to in self.addresses(|g, c| !g.has_reported(c.segment)) {
+        for to in self.addresses(|g, c| !g.has_reported(c.segment) && c.sealed_at != Some(self.ticks)) {
+            if let Some(candidate) = self.groups[to.pg.get() as usize].candidate(to.segment) {
+                candidate.sealed_at = Some(self.ticks);
+            }
             let request = self.check.as_ref().map(|check| check.claim).unwrap_or_else(|| self.take_request());
             self.outputs.push_back((to, Message::Seal(Seal { to, request, volume_epoch })));
         }
@@ -456,7 +458,7 @@ impl OpeningCore {
             candidate.scl = Some(ack.scl);
             candidate.busy = false;
             candidate.patience = 0;
-            self.go_on_copying();
+            self.has_news = true;
         }
     }
 
@@ -476,11 +478,7 @@ impl OpeningCore {
             candidate.scl = Some(written.scl);
             candidate.busy = false;
         }
-        match self.state {
-            OpeningState::Copying => self.go_on_copying(),
-            OpeningState::Voiding => self.open_if_voided(),
-            _ => {}
-        }
+        self.has_news = true;
     }
 
     fn open_if_voided(&mut self) {
@@ -538,6 +536,7 @@ impl Candidate {
             serves_reads: false,
             busy: false,
             patience: 0,
+            sealed_at: None,
         }
     }
 }

@@ -82,6 +82,10 @@ pub enum Planted {
     VdlIgnoresCpl,
     /// A writer that paces sends nothing to the trailing segments while the leading ones are connected.
     TrailersLeftOut,
+    /// Groups without changes are told every new position.
+    IdleGroupsTold,
+    /// A group falls quiescent once its positions were sent, whether they arrived or not.
+    QuiescentUnconfirmed,
     /// A tail sheds what one full segment holds.
     ShedForOne,
     /// A node stores a discard while the page may still be read as it was, or the record be voided.

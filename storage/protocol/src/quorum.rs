@@ -202,6 +202,9 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     if named.len() > MAX_QUORUM_SEGMENTS {
         return Err(QuorumError::TooLarge);
     }
+    if uncounted.is_empty() && overlap_by_counts(first, second) {
+        return Ok(true);
+    }
     let place = |s: SegmentId| named.binary_search(&s).expect("both expressions' segments were collected");
     for subset in 0_u32..1 << named.len() {
         let in_subset = |s: SegmentId| subset & 1 << place(s) != 0;
@@ -212,4 +215,17 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
         }
     }
     Ok(true)
+}
+
+/// Settles the usual memberships without a search: an opening decodes one for every segment.
+fn overlap_by_counts(first: &QuorumSet, second: &QuorumSet) -> bool {
+    match (first, second) {
+        (QuorumSet::AtLeast { k, of }, QuorumSet::AtLeast { k: other_k, of: other }) => {
+            of == other && usize::from(*k) + usize::from(*other_k) > of.len()
+        }
+        (QuorumSet::Or(terms), _) => terms.iter().all(|term| overlap_by_counts(term, second)),
+        (QuorumSet::And(terms), _) => terms.iter().any(|term| overlap_by_counts(term, second)),
+        (_, QuorumSet::And(terms)) => terms.iter().any(|term| overlap_by_counts(first, term)),
+        (_, QuorumSet::Or(_)) => false,
+    }
 }

@@ -12,8 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{PgId, VolumeEpoch};
 
-use crate::SEGMENTS_PER_ZONE;
-use crate::geometry::{Member, Membership};
+use crate::geometry::{Copies, Member, Membership};
 use crate::growth::VolumeCounters;
 use crate::held::{AskHeld, Held, HeldSegment};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
@@ -325,12 +324,21 @@ impl SurveyCore {
     /// Whether a group that a writer uses could be on silent nodes only. It began with a write quorum on nodes that held other
     /// groups, or with all its segments (rule 26).
     fn silent_could_hold(&self, pg: usize, has_changed: bool) -> bool {
+        let could_hold = |copies: Copies| self.silent_could_hold_with(pg, has_changed, copies.per_zone());
+        match self.stored_group(0).or_else(|| self.held(0).next().map(|held| &held.membership)) {
+            _ if self.is_complete(pg) => false,
+            Some(first) => could_hold(first.copies()),
+            None => could_hold(Copies::Six) || could_hold(Copies::Three),
+        }
+    }
+
+    fn silent_could_hold_with(&self, pg: usize, has_changed: bool, per_zone: usize) -> bool {
         let places = |counts: &dyn Fn(&NodeId) -> bool| {
             let mut zones = BTreeMap::<Zone, usize>::new();
             for (_, zone) in self.nodes.iter().filter(|(node, _)| counts(node)) {
                 *zones.entry(*zone).or_default() += 1;
             }
-            zones.values().map(|count| SEGMENTS_PER_ZONE.min(*count)).sum::<usize>()
+            zones.values().map(|count| per_zone.min(*count)).sum::<usize>()
         };
         let is_silent = |node: &NodeId| !self.answers[pg].contains_key(node);
         // Groups that the store does not count have holders too.

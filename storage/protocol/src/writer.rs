@@ -18,6 +18,7 @@ use crate::refusal::Refusal;
 
 mod group;
 mod link;
+mod quiescence;
 
 use group::Group;
 pub use positions::SegmentView;
@@ -156,6 +157,7 @@ pub struct WriterCore {
     vdl: Lsn,
     read_floor: Lsn,
     groups: Vec<Group>,
+    awake: Vec<PgId>,
     /// Records above VDL.
     runs: VecDeque<Run>,
     /// How many runs at the front lie at or below VCL,
@@ -195,6 +197,7 @@ impl WriterCore {
             vdl: start.vdl,
             read_floor: start.read_floor,
             groups: groups.collect(),
+            awake: Vec::new(),
             history: start.history,
             runs: VecDeque::new(),
             complete_runs: 0,
@@ -279,6 +282,7 @@ impl WriterCore {
 
     fn append_record(&mut self, record: &NewRecord<'_>, is_last: bool) -> u64 {
         let pg = self.geometry.pg_of(record.page);
+        self.wake(pg);
         let group = self.groups.get_mut(pg.get() as usize);
         let group = group.expect("a page is appended to only after its protection group was added");
         let header = RecordHeader {
@@ -290,6 +294,7 @@ impl WriterCore {
             prev_volume_lsn: self.last,
             flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
         };
+        group.note_idle_stretch(self.read_floor, self.history.end(), self.next);
         group.push(&header, record.ops);
         self.last = self.next;
         self.next = self.next.next();
@@ -376,7 +381,7 @@ impl WriterCore {
 
     /// A connection to a segment stands. It is asked for its positions first, then brought up to date.
     pub fn on_connected(&mut self, to: Address) {
-        if let Some(group) = self.groups.get_mut(to.pg.get() as usize) {
+        if let Some(group) = self.wake(to.pg) {
             group.on_connected(to.segment);
         }
     }
@@ -389,19 +394,9 @@ impl WriterCore {
         }
     }
 
-    /// To be called at an interval of the driver's choice (some round trips): whatever was sent to a segment
-    /// that made no progress since the last call is sent again, so that no lost message stays lost.
-    pub fn on_tick(&mut self) {
-        self.groups.iter_mut().for_each(Group::on_tick);
-    }
-
-    /// Sends the current VDL, tails and floor to every segment even if no record follows.
-    pub fn announce_positions(&mut self) {
-        self.groups.iter_mut().for_each(Group::announce_positions);
-    }
-
     /// Handles a message from a segment. Messages that only writers send are ignored.
     pub fn on_message(&mut self, message: &Message) -> WriterEvent {
+        self.wake(message.address().pg);
         match message {
             Message::AppendAck(m) => self.on_ack(m),
             Message::Refused(m) => self.on_refused(m),
@@ -469,6 +464,7 @@ impl WriterCore {
             // Its SCL may count voided records and says nothing yet (rule 12).
             return group.needs_history(status.from);
         }
+        group.take_positions(status);
         let woken = group.is_up_to_date(status.from, status.membership_epoch);
         self.take_scl_of(status.from, status.scl, woken)
     }
@@ -533,13 +529,13 @@ impl WriterCore {
     /// # Panics
     /// When the group does not exist.
     pub fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.groups[pg.get() as usize].change_membership(membership);
+        self.wake(pg).expect("the group exists").change_membership(membership);
     }
 
     /// Begins a repair, which the metadata store already names. It takes over from a change under way, and is in force once a
     /// read quorum of the membership before holds it (rule 20).
     pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.groups[pg.get() as usize].repair_membership(membership);
+        self.wake(pg).expect("the group exists").repair_membership(membership);
     }
 
     /// Only before anything was sent. The segments have to be connected again.

@@ -65,6 +65,7 @@ fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::
     let transport = QuicTransport::start(&identity, &[NODE], listening, &receiver)?;
     let shape = VolumeShape {
         has_tails: false,
+        copies: redoubt_protocol::Copies::Six,
         volume: VolumeId::new([1; 16]),
         segment_pages: SEGMENT_PAGES,
         allocation_limit: LSN_ALLOCATION_LIMIT,

@@ -143,6 +143,10 @@ impl Transport for QuicTransport {
     }
 
     fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
+        self.send_all(messages);
+    }
+
+    fn send_all(&self, messages: Vec<(NodeId, Message)>) {
         self.shared.transmit(|connections| {
             messages.into_iter().for_each(|(node, message)| connections.queue(node, message))
         });

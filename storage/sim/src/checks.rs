@@ -106,7 +106,7 @@ impl World {
     }
 
     /// The last writer changes a page of every group.
-    fn append_last(&mut self) {
+    pub(crate) fn append_last(&mut self) {
         let at = self.computes.len() - 1;
         for pg in 0..u64::from(self.shape.groups) {
             let pages = [PageId::new(pg * self.shape.segment_pages)];
@@ -118,7 +118,7 @@ impl World {
     }
 
     /// The members whose disks were never damaged.
-    fn sound_members(&self) -> Vec<Address> {
+    pub(crate) fn sound_members(&self) -> Vec<Address> {
         let groups = (0_u32..).map(PgId::new).zip(&self.metadata.memberships);
         let all =
             groups.flat_map(|(pg, m)| m.members().iter().map(move |m| Address { pg, segment: m.segment }));

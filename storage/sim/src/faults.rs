@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use redoubt_protocol::Copies;
+
 use crate::rng::Rng;
 
 macro_rules! faults {
@@ -91,6 +93,8 @@ pub struct FaultPlan {
     pub has_spares: bool,
     /// Whether writers discard pages, and nodes are nudged to give space back.
     pub has_discards: bool,
+    /// Groups begin on the first so many nodes, and are rebalanced over the others of their zones.
+    pub copies: Copies,
 }
 
 /// The faults of seeds with small logs.
@@ -137,6 +141,7 @@ impl FaultPlan {
             has_tails: false,
             has_spares: false,
             has_discards: false,
+            copies: Copies::Six,
         }
     }
 
@@ -151,6 +156,7 @@ impl FaultPlan {
             has_tails: false,
             has_spares: false,
             has_discards: false,
+            copies: Copies::Six,
         }
     }
 

@@ -49,7 +49,8 @@ struct World {
     wrong: Wrong,
     is_traced: bool,
     wipes_disks: bool,
-    hides_on_spares: bool,
+    /// What happens at each tick before faults come by chance.
+    prelude: Option<fn(&mut World)>,
     /// Until then an opener is frozen, and writers hurry to grow behind its back.
     hurries_until: u64,
     /// Every segment that a writer has had in a membership.
@@ -101,7 +102,11 @@ impl World {
             wrong,
             hurries_until: 0,
             wipes_disks: seed.is_multiple_of(3),
-            hides_on_spares: seed % 8 == 1,
+            prelude: match seed % 16 {
+                1 | 9 => Some(Self::hide_on_spares),
+                2 => Some(Self::abandon_a_group),
+                _ => None,
+            },
             used_segments: BTreeSet::new(),
             is_traced: std::env::var_os("REDOUBT_TRACE").is_some(),
             store: SimulatedStore::new(seed, StoreFaults::UNRELIABLE),
@@ -159,7 +164,7 @@ impl World {
                 self.store.faults = StoreFaults::default();
                 self.processes.clear();
             } else if self.is_faulty() && !self.opened.is_empty() {
-                if self.hides_on_spares { self.hide_on_spares() } else { self.strike() }
+                self.prelude.unwrap_or(Self::strike)(self);
             }
             if self
                 .processes
@@ -237,7 +242,7 @@ impl World {
     /// Now and then a process stands still at a delicate step. It goes on with the store as it was at that step.
     fn perhaps_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<Value>)> {
         let longest = if self.rng.permille(300) { 12 } else { 150 };
-        (self.is_faulty() && !self.opened.is_empty() && self.rng.permille(permille))
+        (self.is_faulty() && !self.opened.is_empty() && self.prelude.is_none() && self.rng.permille(permille))
             .then(|| (self.now + self.rng.between(longest / 3, longest), self.store.backup()))
     }
 
@@ -255,7 +260,33 @@ impl World {
         } else if has_grown {
             self.store.restore(self.backups[1].clone());
             self.processes.clear();
-            self.hides_on_spares = false;
+            self.prelude = None;
+        }
+    }
+
+    /// Others so: a new group is activated on node 0 alone, and a survey puts it into the store. The store forgets that, a writer
+    /// makes the group anew without node 0 and commits to it, and the store remembers.
+    fn abandon_a_group(&mut self) {
+        let (pg, stage) = (PgId::new(1), self.backups.len());
+        let is_active = |held: &Segment| held.core.control().history.epoch() > VolumeEpoch::ZERO;
+        let (away, is_over) = match stage {
+            1 => (0..0, self.nodes[0].segments.get(&pg).is_some_and(is_active)),
+            2 => (3..6, self.counters().groups > 1),
+            _ => (0..1, self.acknowledged.values().any(|(_, to)| *to == pg)),
+        };
+        self.nodes[away].iter_mut().for_each(|node| node.down_until = self.now + 1);
+        let activates =
+            |message: &Message| matches!(message, Message::WriteHistory(write) if write.to.pg == pg);
+        for due in self.network.values_mut().filter(|_| stage == 1) {
+            due.retain(|(_, to, message)| *to == 0 || !activates(message));
+        }
+        if is_over {
+            self.backups.push(self.store.backup());
+            if stage > 1 {
+                self.store.restore(self.backups[stage - 1].clone());
+            }
+            self.processes.clear();
+            self.prelude = self.prelude.filter(|_| stage < 3);
         }
     }
 

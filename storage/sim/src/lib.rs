@@ -8,6 +8,7 @@ mod disk;
 mod faults;
 mod growth;
 mod host;
+mod idling;
 mod layout;
 mod leases;
 mod metadata_store;

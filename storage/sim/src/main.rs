@@ -8,8 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
 
-const USAGE: &str =
-    "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails] [--discards]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards]";
 
 enum Wanted {
     One(u64),
@@ -45,6 +44,10 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
             "--seeds" => {
                 let (first, end) = value.split_once("..").ok_or_else(|| format!("{value:?} is no range"))?;
                 wanted = Some(Wanted::Many(number(first)?..number(end)?));
+            }
+            "--copies" => {
+                options.copies =
+                    redoubt_protocol::Copies::new(number(&value)? as usize).ok_or("1, 3 or 6 copies")?;
             }
             "--without" => {
                 for word in value.split(',') {

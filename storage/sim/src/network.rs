@@ -32,6 +32,10 @@ pub struct Network {
     latency_us: u64,
     blocks: Vec<Block>,
     next_block: u64,
+    /// Positions without records do not arrive.
+    pub loses_notices: bool,
+    /// While it is there, gathers who sends anything but reads to which segment.
+    pub addressed: Option<Vec<(Party, redoubt_protocol::Address)>>,
     /// The newest message delivered, by direction.
     delivered: BTreeMap<(Party, Party), u64>,
 }
@@ -49,6 +53,8 @@ impl Network {
             latency_us,
             blocks: Vec::new(),
             next_block: 1,
+            loses_notices: false,
+            addressed: None,
             delivered: BTreeMap::new(),
         }
     }
@@ -73,7 +79,14 @@ impl Network {
     }
 
     /// Whether a message passes now.
-    pub fn passes(&self, from: Party, to: Party, message: &Message, coverage: &mut Coverage) -> bool {
+    pub fn passes(&mut self, from: Party, to: Party, message: &Message, coverage: &mut Coverage) -> bool {
+        if let Some(addressed) = self.addressed.as_mut().filter(|_| !matches!(message, Message::ReadPage(_)))
+        {
+            addressed.push((from, message.address()));
+        }
+        if self.loses_notices && matches!(message, Message::Append(append) if append.batch.is_none()) {
+            return false;
+        }
         let (pg, is_long) = (message.address().pg, is_long(message));
         let is_blocked = |b: &&Block| {
             let is_meant = b.pg.is_none_or(|only| only == pg) && (is_long || !b.is_for_long);

@@ -36,6 +36,10 @@ pub struct Options {
     pub script: Option<Script>,
     /// Whether three of the six segments are tails.
     pub has_tails: bool,
+    /// Whether groups fall idle at the end.
+    pub idles: bool,
+    /// Segments in each group. Scripts and tails need six.
+    pub copies: redoubt_protocol::Copies,
 }
 
 /// What came of a run.
@@ -90,6 +94,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
     }
     plan.has_discards = options.has_discards;
+    plan.copies = options.copies;
     let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);
     #[cfg(feature = "planted-bugs")]
     world.plant(options.wrong.planted);
@@ -102,6 +107,9 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
             None => world.run_until(FAULTS_US),
         }
         world.heal();
+        if options.idles {
+            world.check_idle_groups();
+        }
     }));
     let panic = LAST_PANIC.with(|last| last.borrow_mut().take());
     world.count_hosts();

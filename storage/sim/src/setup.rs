@@ -29,8 +29,13 @@ impl World {
                 join_point: Lsn::ZERO,
             });
             let make = if self.plan.has_tails { Membership::full_and_tail } else { Membership::uniform };
-            let membership = make(MembershipEpoch::new(1), members.collect());
-            let membership = Arc::new(membership.expect("six equal members"));
+            let mut members = Vec::from_iter(members.take(self.plan.copies.count()));
+            // The nodes of a zone take turns at the full segment. Scripts name the nodes that have it.
+            if self.plan.has_tails && !self.plan.is_scripted && pg.get() % 2 == 1 {
+                members.reverse();
+            }
+            let membership = make(MembershipEpoch::new(1), members);
+            let membership = Arc::new(membership.expect("equal members"));
             for member in membership.members() {
                 let create = CreateSegment {
                     to: Address { pg, segment: member.segment },

@@ -11,9 +11,6 @@ use crate::party::Party;
 use crate::rng::Rng;
 use crate::world::{Event, World, ZONES};
 
-/// Hosts with one node each whose disks may be hurt in one run: what a volume must survive, and go on after.
-const MOST_HURT: usize = 2;
-
 impl World {
     /// A fault of a kind, now; and the next of its kind, later.
     pub(crate) fn strike(&mut self, fault: Fault) {
@@ -163,6 +160,11 @@ impl World {
         self.places[host].host.storage.inject(name, fault);
     }
 
+    /// Hosts with one node each whose disks may be hurt in one run: what a volume must survive, and go on after.
+    fn most_hurt(&self) -> usize {
+        (self.plan.copies.count() - 1) / 2
+    }
+
     /// Hosts that have been hurt for good, or as good as.
     fn hurt(&self) -> usize {
         let is_hurt = |host: &usize| {
@@ -183,11 +185,11 @@ impl World {
     fn rot(&mut self, host: usize) {
         let is_alone = self.places[host].host.nodes.len() == 1;
         let is_new = !self.places[host].is_damaged;
-        if is_alone && is_new && (self.hurt() >= MOST_HURT || !self.is_whole(host)) {
+        if is_alone && is_new && (self.hurt() >= self.most_hurt() || !self.is_whole(host)) {
             return;
         }
         // Nodes that share a disk have copies side by side. Two places at most, so that four copies are whole.
-        if !is_alone && self.coverage.count("sector rotted") >= MOST_HURT as u64 {
+        if !is_alone && self.coverage.count("sector rotted") >= self.most_hurt() as u64 {
             return;
         }
         let files = self.places[host].host.disk().files();
@@ -249,7 +251,7 @@ impl World {
     pub(crate) fn wipe(&mut self, host: usize) {
         let place = &self.places[host];
         let may = place.host.nodes.len() == 1 && !place.is_damaged && self.is_whole(host);
-        if may && self.hurt() < MOST_HURT {
+        if may && self.hurt() < self.most_hurt() {
             self.lose_disk(host);
         }
     }

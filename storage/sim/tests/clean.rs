@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use redoubt_protocol::Copies;
 use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Script, Trace, run};
 
 #[test]
@@ -58,6 +59,16 @@ fn discards_lose_nothing_else() {
     }
     for event in ["disk full", "damage repaired", "log recycled", "flush failed"] {
         assert!(total.count(event) > 0, "{event}");
+    }
+}
+
+#[test]
+fn one_copy_and_three_lose_nothing() {
+    for copies in [Copies::One, Copies::Three] {
+        for seed in 0..20 {
+            let outcome = run(seed, &Options { copies, ..Options::default() }, Trace::Off);
+            assert_eq!(outcome.failure, None, "redoubt-sim --copies {} --seed {seed}", copies.count());
+        }
     }
 }
 

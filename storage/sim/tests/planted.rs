@@ -158,6 +158,18 @@ fn wrong_growth_and_surveys_are_caught() {
 }
 
 #[test]
+fn idle_groups_are_silent_and_wrong_ones_are_caught() {
+    let failure = |planted| {
+        let options =
+            Options { wrong: Wrong { planted, flush: FlushBug::None }, idles: true, ..Options::default() };
+        (0..10).find_map(|seed| run(seed, &options, Trace::Off).failure).unwrap_or_default()
+    };
+    assert_eq!(failure(Planted::None), "");
+    assert!(failure(Planted::IdleGroupsTold).contains("an idle segment is sent messages"));
+    assert!(failure(Planted::QuiescentUnconfirmed).contains("an idle segment cannot free its log"));
+}
+
+#[test]
 fn wrong_flushes_are_caught() {
     for flush in [FlushBug::NeverFlushed, FlushBug::ErrorSwallowed] {
         let wrong = Wrong { planted: Planted::None, flush };

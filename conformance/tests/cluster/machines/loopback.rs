@@ -19,6 +19,8 @@ pub struct Site {
     pub environment: BTreeMap<&'static str, String>,
     /// etcd then takes `ca.pem`, `etcd.pem` and `etcd.key` from `home`, and asks clients for certificates.
     pub has_tls: bool,
+    /// Those of the nodes, again and again.
+    pub zones: &'static str,
     running: BTreeMap<String, Child>,
     first_port: u16,
     _reserved: TcpListener,
@@ -29,7 +31,16 @@ impl Site {
     pub fn new() -> Self {
         let (_turn, (first_port, _reserved)) = (MACHINE.read().expect("no panic"), reserve_ports());
         let (environment, running) = Default::default();
-        Self { home: scratch_dir("site"), environment, has_tls: false, running, first_port, _reserved, _turn }
+        Self {
+            home: scratch_dir("site"),
+            environment,
+            has_tls: false,
+            zones: "aabbcc",
+            running,
+            first_port,
+            _reserved,
+            _turn,
+        }
     }
 
     /// With etcd running and the cluster made, but no member.
@@ -64,7 +75,7 @@ impl Site {
             let (id, url) = (name[1..].parse::<u16>().unwrap_or(0), self.etcd_url());
             let (program, words) = match &name[..1] {
                 "n" => {
-                    let zone = ["a", "b", "c"][usize::from(id - 1) / 2 % 3];
+                    let zone = self.zones.chars().cycle().nth(usize::from(id - 1)).expect("a zone");
                     (redoubt_binary(), format!("node -D {name} --zone {zone} -credoubt.shards=1"))
                 }
                 "i" => {

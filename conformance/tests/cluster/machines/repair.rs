@@ -182,29 +182,43 @@ fn reads_go_on_while_maintenance_waits_for_a_write_quorum() {
     }
 }
 
-#[test]
-fn two_nodes_or_one_are_salvaged() {
-    let site = Site::new();
+/// Leaves nodes 1 and 2, of which the first has missed the last commit.
+fn lose_two_zones(site: &Site, words: &[&str]) {
     let dir = site.home.join("data");
-    let server = Server::start_with(&dir, site.port(1), &PROCESSES);
+    let server = Server::start_with(&dir, site.port(1), words);
     server.psql(FILL);
-    wait_for_six_copies(&dir);
+    wait("six copies", || (1..=6).all(|node| members::is_complete(&members::status(&dir), node)));
     refused(site.run("salvage --from data -D new"), "stop the storage nodes first");
-    // The full segments on node 1 miss a commit that the tails on node 2 have.
     ["node-1", "node-4"].into_iter().for_each(|node| members::kill_9(&dir, node));
     server.psql("UPDATE t SET i = 0 WHERE i IN (1, 1500)");
     server.stop();
-    for (lost, new, expect) in [("{3,4,5,6}", "two", "1124249"), ("2", "one", FILLED)] {
-        site.shell(&format!("rm -r data/node-{lost}")).expect("removed");
-        let said = site.run(&format!("salvage --from data -D {new}")).expect("salvaged");
-        for words in ["the last transaction committed at", "missing", "the copy is consistent"] {
-            assert!(said.contains(words), "{said}");
-        }
-        let server = Server::start(&site.home.join(new));
-        server.psql("INSERT INTO t VALUES (0)");
-        assert_eq!(server.psql(SUM), expect);
-        server.stop();
+    site.shell("rm -r data/node-{3,4,5,6}").expect("removed");
+}
+
+fn check_salvaged(site: &Site, new: &str, expect: &str) {
+    let said = site.run(&format!("salvage --from data -D {new}")).expect("salvaged");
+    for words in ["the last transaction committed at", "missing", "the copy is consistent"] {
+        assert!(said.contains(words), "{said}");
     }
+    let server = Server::start(&site.home.join(new));
+    server.psql("INSERT INTO t VALUES (0)");
+    assert_eq!(server.psql(SUM), expect);
+    server.stop();
+}
+
+#[test]
+fn the_two_nodes_of_a_zone_are_salvaged() {
+    let site = Site::new();
+    lose_two_zones(&site, &PROCESSES);
+    check_salvaged(&site, "two", "1124249");
+}
+
+#[test]
+fn the_full_segment_of_a_single_group_is_salvaged() {
+    let site = Site::new();
+    lose_two_zones(&site, &PROCESSES[1..]);
+    site.shell("rm -r data/node-2").expect("removed");
+    check_salvaged(&site, "one", FILLED);
     refused(site.run("salvage --from data -D one"), "is not empty");
     refused(site.run("salvage --from data one -D new"), "different volumes");
     site.shell("rm -r data/node-1").expect("removed");

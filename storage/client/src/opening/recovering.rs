@@ -16,12 +16,11 @@ use super::{OpenOptions, Receiver};
 use crate::core::Core;
 use crate::error::{OpenError, VolumeError};
 use crate::growth::read_groups;
+use crate::layout::resend_after;
 use crate::membership::{self, Changes};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::transport::Transport;
 
-/// What is unanswered for this long is asked again.
-const TICK: Duration = Duration::from_millis(250);
 /// An opening that has taken so long lets reads begin.
 const READ_AFTER: Duration = Duration::from_secs(4);
 /// How long a volume is waited for that too few segments answer for.
@@ -36,6 +35,7 @@ pub(super) struct Recovery {
     receiver: Receiver,
     nodes: HashMap<SegmentId, NodeId>,
     headway: Headway,
+    tick: Duration,
     next_tick: Instant,
 }
 
@@ -64,7 +64,8 @@ impl Recovery {
             receiver,
             nodes,
             headway: Headway::new(now),
-            next_tick: now + TICK,
+            tick: resend_after(record.groups),
+            next_tick: now + resend_after(record.groups),
         })
     }
 
@@ -141,14 +142,13 @@ impl Recovery {
         tracing::info!("the volume has its write quorum");
     }
 
-    /// Sends what there is, and takes a tick or a message.
+    /// Sends what there is, and takes a tick or the messages that have come.
     fn step(&mut self, changes: &Changes) -> Result<(), OpenError> {
         let Self { opening, transport, receiver, .. } = self;
-        while let Some((to, message)) = opening.poll_output() {
-            if let Some(node) = self.nodes.get(&to.segment) {
-                transport.send(*node, message);
-            }
-        }
+        let outputs = std::iter::from_fn(|| opening.poll_output());
+        transport.send_all(
+            outputs.filter_map(|(to, message)| Some((*self.nodes.get(&to.segment)?, message))).collect(),
+        );
         opening.questions().into_iter().for_each(|ask| transport.send(ask.node, Message::AskHeld(ask)));
         match opening.state() {
             OpeningState::Fenced(by) => return Err(OpenError::Overtaken { by: *by }),
@@ -163,9 +163,13 @@ impl Recovery {
         }
         match receiver.next(self.next_tick) {
             Some(message) => {
-                self.headway.note(&message, Instant::now());
-                changes.on_message(&message);
-                opening.on_message(&message);
+                let messages =
+                    Vec::from_iter([message].into_iter().chain(receiver.shared.early.lock().drain(..)));
+                for message in &messages {
+                    self.headway.note(message, Instant::now());
+                    changes.on_message(message);
+                }
+                opening.on_messages(&messages);
             }
             None => {
                 opening.on_tick();
@@ -173,7 +177,7 @@ impl Recovery {
                 if changes.tick_opening(opening, &unreachable, &*self.metadata, &**transport) {
                     (self.nodes, self.headway.moved_at) = (nodes_of(opening), Instant::now());
                 }
-                self.next_tick = Instant::now() + TICK;
+                self.next_tick = Instant::now() + self.tick;
             }
         }
         Ok(())

@@ -1,8 +1,10 @@
 //! An embedded cluster from the outside: what the engine may rely on.
 
+mod bad_blocks;
 mod basics;
 mod failures;
 mod following;
+mod idle;
 mod images;
 mod inspecting;
 mod kills;

@@ -248,7 +248,8 @@ fn an_unreadable_last_write_is_no_torn_tail() {
     cluster.shutdown().expect("a clean end");
     let chunk = &files(&storage, "log/")[0];
     let end = storage.durable(chunk).expect("there").iter().rposition(|byte| *byte != 0).expect("written");
-    storage.spoil(chunk, end as u64);
+    // Both of its ends: either would serve for the other.
+    [end - 4096, end].into_iter().for_each(|at| storage.spoil(chunk, at as u64));
     let error = EmbeddedCluster::open_on(storage, small_options()).err().expect("a refusal").to_string();
     assert!(error.contains(&format!("{chunk} has a bad sector")), "{error}");
 }

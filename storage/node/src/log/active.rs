@@ -69,7 +69,13 @@ impl ActiveIndex {
 
     /// The entries by page and, within a page, by record number.
     pub fn sorted(&self) -> Vec<IndexEntry> {
-        let mut entries: Vec<IndexEntry> = self.entries.iter().map(|(entry, _)| *entry).collect();
+        self.sorted_in(&(0..u64::MAX))
+    }
+
+    /// Those of some pages.
+    pub fn sorted_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
+        let all = self.entries.iter().map(|(entry, _)| *entry);
+        let mut entries: Vec<IndexEntry> = all.filter(|entry| pages.contains(&entry.page.get())).collect();
         entries.sort_unstable_by_key(|entry| (entry.page, entry.lsn, entry.first_sector));
         entries
     }

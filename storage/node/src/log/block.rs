@@ -1,13 +1,14 @@
 //! One block of the log: the unit that is written, checked and read.
 //!
-//! A block starts on a sector boundary and belongs to one node and one segment. Everything needed to
+//! A block starts on a sector boundary and is one node's copy. Everything needed to
 //! decide whether it is what it claims to be is in its header, so that a scan trusts nothing else: not a
 //! directory, not the block before it. The byte diagram is in this crate's README.
 
 use redoubt_crypto::{Cipher, TRAILER_BYTES};
-use redoubt_protocol::{NodeId, SegmentId};
+use redoubt_protocol::NodeId;
 
 use super::bytes::{u16_at, u32_at, u64_at};
+use super::entry::CopySet;
 use super::position::{Lap, LogId, LogPosition};
 
 /// What a device is assumed to write whole or not at all, in bytes.
@@ -27,7 +28,7 @@ const CHECKED_FROM: usize = 8;
 pub enum BlockKind {
     /// A part of the node's state as it was when the lap began; its first blocks in every lap.
     State = 1,
-    /// Redo records of one segment, with the points that travelled with them.
+    /// Redo records, with the points that travelled with them.
     Records = 2,
     /// What changed of the node's state since the lap began: a segment's promises, say.
     Items = 3,
@@ -55,8 +56,11 @@ pub struct BlockHeader {
     pub offset: u64,
     /// Everything below this position was flushed when the block was made.
     pub flushed: LogPosition,
-    /// The segment the payload belongs to; zero for a node's own blocks.
-    pub segment: SegmentId,
+    /// The same in all copies: the first one's sector in the chunk, and above bit 32 the sectors from one to the next.
+    /// Without `holders`, the segment of the records.
+    pub origin: u64,
+    /// The nodes whose block this is. Empty in formats 2 and 3, where a copy serves only its own node.
+    pub holders: CopySet,
     /// The node that stores the block.
     pub node: NodeId,
     /// What the payload is.
@@ -105,6 +109,11 @@ pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
 }
 
 impl BlockHeader {
+    /// Where the first copy lies in its chunk, and the stride, in bytes.
+    pub(super) fn first_and_stride(&self) -> (usize, usize) {
+        (self.origin as u32 as usize * SECTOR_BYTES, (self.origin >> 32) as usize * SECTOR_BYTES)
+    }
+
     /// Writes header and payload, which is given in two parts, to `out`, which must be exactly as long as
     /// `block_bytes` says.
     pub fn encode(&self, payload: [&[u8]; 2], cipher: Option<&Cipher>, out: &mut [u8]) {
@@ -116,10 +125,10 @@ impl BlockHeader {
         out[16..24].copy_from_slice(&self.lap.get().to_le_bytes());
         out[24..32].copy_from_slice(&self.offset.to_le_bytes());
         out[32..40].copy_from_slice(&self.flushed.get().to_le_bytes());
-        out[40..48].copy_from_slice(&self.segment.get().to_le_bytes());
+        out[40..48].copy_from_slice(&self.origin.to_le_bytes());
         out[48..50].copy_from_slice(&self.node.get().to_le_bytes());
         out[50] = self.kind as u8;
-        out[51] = 0;
+        out[51] = self.holders.get();
         out[52..56].copy_from_slice(&self.length.to_le_bytes());
         out[56..60].copy_from_slice(&self.sequence.to_le_bytes());
         out[60..64].copy_from_slice(&self.plain_bytes.to_le_bytes());
@@ -164,7 +173,8 @@ impl BlockHeader {
             lap: Lap::new(u64_at(bytes, 16)),
             offset: u64_at(bytes, 24),
             flushed: LogPosition::new(u64_at(bytes, 32)),
-            segment: SegmentId::new(u64_at(bytes, 40)),
+            origin: u64_at(bytes, 40),
+            holders: CopySet::new(bytes[51]),
             node: NodeId::new(u16_at(bytes, 48)),
             kind,
             length,

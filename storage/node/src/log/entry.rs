@@ -64,7 +64,7 @@ pub struct IndexEntry {
     pub copies: CopySet,
     /// The sector, counted from the chunk's start, at which the first copy of the block begins.
     pub first_sector: u32,
-    /// Sectors from one copy to the next.
+    /// Sectors from one copy to the next. Zero if a scan missed some, and one serves all nodes.
     pub stride_sectors: u32,
     /// Bytes of the block's payload.
     pub payload_bytes: u32,

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::Ref;
+use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
@@ -11,6 +12,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
 use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
+use super::boxcar::{Part, parts, records_at};
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::packing::unpack;
@@ -29,7 +31,13 @@ pub struct Found {
 
 /// One verified copy of a block.
 #[derive(Debug)]
-pub enum BlockCopy {
+pub struct BlockCopy {
+    header: BlockHeader,
+    payload: Payload,
+}
+
+#[derive(Debug)]
+enum Payload {
     /// As it was read, with so many bytes of payload.
     Plain(IoBuf, usize),
     /// The payload alone, its records unpacked.
@@ -37,11 +45,16 @@ pub enum BlockCopy {
 }
 
 impl BlockCopy {
+    /// Its batches; none if it is malformed.
+    pub fn parts(&self) -> Vec<Part> {
+        parts(&self.header, self.payload()).unwrap_or_default()
+    }
+
     /// The block's payload.
     pub fn payload(&self) -> &[u8] {
-        match self {
-            Self::Plain(buffer, payload_bytes) => &buffer[HEADER_BYTES..HEADER_BYTES + payload_bytes],
-            Self::Unpacked(payload) => payload,
+        match &self.payload {
+            Payload::Plain(buffer, payload_bytes) => &buffer[HEADER_BYTES..HEADER_BYTES + payload_bytes],
+            Payload::Unpacked(payload) => payload,
         }
     }
 }
@@ -92,13 +105,26 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// As `find`.
     pub async fn entries(&self, chunk: &Rc<Chunk>) -> Result<Vec<IndexEntry>, LogError> {
+        self.entries_in(chunk, &(0..u64::MAX)).await
+    }
+
+    /// Those of some pages.
+    ///
+    /// # Errors
+    /// As `find`.
+    pub async fn entries_in(
+        &self,
+        chunk: &Rc<Chunk>,
+        pages: &Range<u64>,
+    ) -> Result<Vec<IndexEntry>, LogError> {
         let blocks = match &*chunk.index.borrow() {
-            ChunkIndex::Open(index) => return Ok(index.sorted()),
-            ChunkIndex::Sealed(index) => index.block_count(),
+            ChunkIndex::Open(index) => return Ok(index.sorted_in(pages)),
+            ChunkIndex::Sealed(index) => index.blocks_in(pages),
         };
         let mut entries = Vec::new();
-        for block in 0..blocks {
-            entries.extend_from_slice(&self.index_block(chunk, block).await?);
+        for block in blocks {
+            let all = self.index_block(chunk, block).await?;
+            entries.extend(all.iter().filter(|entry| pages.contains(&entry.page.get())));
         }
         Ok(entries)
     }
@@ -191,6 +217,7 @@ impl<S: Storage> Log<S> {
             lap: chunk.lap,
             offset: self.chunk_at(chunk.place) + entry.block_at(slot) as u64,
             node: self.shape.nodes[slot],
+            slot,
             payload_bytes: entry.payload_bytes as usize,
             cipher: self.shape.cipher,
         }
@@ -204,6 +231,7 @@ struct Written {
     lap: Lap,
     offset: u64,
     node: NodeId,
+    slot: usize,
     payload_bytes: usize,
     cipher: Option<Cipher>,
 }
@@ -217,16 +245,19 @@ impl Written {
         let is_it = header.log_id == self.log_id
             && header.lap == self.lap
             && header.offset == self.offset
-            && header.node == self.node
+            && (header.node == self.node || header.holders.contains(self.slot))
             && payload.len() == self.payload_bytes;
         if !is_it {
             return Err(LogError::Rot);
         }
         let payload_bytes = decrypt(self.cipher.as_ref(), &mut buffer).ok_or(LogError::Rot)?;
-        match unpack(&buffer[HEADER_BYTES..][..payload_bytes], header.plain_bytes).ok_or(LogError::Rot)? {
-            Cow::Owned(unpacked) => Ok(BlockCopy::Unpacked(unpacked)),
-            Cow::Borrowed(_) => Ok(BlockCopy::Plain(buffer, payload_bytes)),
-        }
+        let stored = &buffer[HEADER_BYTES..][..payload_bytes];
+        let payload =
+            match unpack(stored, records_at(&header, stored), header.plain_bytes).ok_or(LogError::Rot)? {
+                Cow::Owned(unpacked) => Payload::Unpacked(unpacked),
+                Cow::Borrowed(_) => Payload::Plain(buffer, payload_bytes),
+            };
+        Ok(BlockCopy { header, payload })
     }
 }
 

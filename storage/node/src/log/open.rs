@@ -10,11 +10,12 @@ use redoubt_protocol::NodeId;
 
 use super::active::ActiveIndex;
 use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, claimed_bytes};
-use super::entry::{CopySet, IndexEntry};
+use super::boxcar::records_at;
+use super::entry::CopySet;
 use super::error::LogError;
 use super::fresh::Fresh;
+use super::layout::Placed;
 use super::position::Lap;
-use super::positions::{POSITIONS_BYTES, decode_positions};
 use super::recent::Recent;
 use super::ring::{CHUNKS_AT_ONCE, Chunk, ChunkIndex, Cursor, Log, LogShape, Ring, chunk_name};
 use super::scan::{ChunkPlace, FoundBlock, Scan, scan};
@@ -23,6 +24,8 @@ use crate::unreadable::salvage;
 
 /// What is read of a chunk to see which lap it is in.
 const HEAD_BYTES: usize = 4096;
+/// The same in a shared log: two blocks of state, in case the write of the first was lost.
+const SHARED_HEAD_BYTES: usize = 40 << 10;
 /// Index blocks that are kept in memory for each block of records: a page that is looked up has one in most chunks.
 const INDEX_BLOCKS_FOR_EACH: usize = 4;
 /// What is read of one that seems never to have been begun.
@@ -112,6 +115,7 @@ impl<S: Storage> Log<S> {
             storage,
             ring: RefCell::new(ring),
             buffers: SpareBuffers::default(),
+            scratch: RefCell::default(),
             fresh: Fresh::new(shape.fresh_bytes).into(),
             recent_entries: Recent::new(shape.cached_blocks * INDEX_BLOCKS_FOR_EACH),
             recent_copies: Recent::new(shape.cached_blocks),
@@ -135,24 +139,29 @@ impl<S: Storage> Log<S> {
 
     /// The lap a chunk was last begun in, or nothing when it never was. Reads one block where that suffices.
     async fn lap_of(&self, place: u32) -> Result<Option<Lap>, LogError> {
-        let mut head = self.read(place, 0, HEAD_BYTES).await?.0;
+        let head_bytes = if self.shape.nodes.len() > 1 { SHARED_HEAD_BYTES } else { HEAD_BYTES };
+        let mut head = self.read(place, 0, head_bytes).await?.0;
         // A node with segments of many groups begins a lap with a longer block.
         if let Some(bytes) = claimed_bytes(&head)
-            && (HEAD_BYTES + 1..=self.shape.chunk_bytes).contains(&bytes)
+            && (head_bytes + 1..=self.shape.chunk_bytes).contains(&bytes)
         {
             head = self.read(place, 0, bytes).await?.0;
         }
         let chunk_at = self.chunk_at(place);
-        if let Ok((header, _)) = BlockHeader::decode(&head)
-            && header.log_id == self.shape.log_id
-            && header.offset == chunk_at
-        {
-            return Ok(Some(header.lap));
+        let lap_at = |bytes: &[u8], at: usize| {
+            let (header, _) = BlockHeader::decode(&bytes[at..]).ok()?;
+            (header.log_id == self.shape.log_id && header.offset == chunk_at + at as u64)
+                .then_some(header.lap)
+        };
+        let newest_in =
+            |bytes: &[u8]| (0..bytes.len()).step_by(SECTOR_BYTES).filter_map(|at| lap_at(bytes, at)).max();
+        if lap_at(&head, 0).is_some() {
+            return Ok(newest_in(&head));
         }
         // A chunk begins with one write that holds the memory of every node, and is used only when that is durable. Where
         // there is not a trace of it, there is nothing behind it either.
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
-        if is_blank(&head) && is_blank(&self.read(place, 0, FIRST_BYTES).await?.0) {
+        if is_blank(&head) && is_blank(&self.read(place, head_bytes, FIRST_BYTES - head_bytes).await?.0) {
             return Ok(None);
         }
         // The first block is damaged. Any other will do.
@@ -161,18 +170,7 @@ impl<S: Storage> Log<S> {
         if bad.starts_with(&[0, IO_ALIGNMENT]) {
             return Err(in_doubt(place));
         }
-        let mut newest = None;
-        let mut at = 0;
-        while at < bytes.len() {
-            if let Ok((header, _)) = BlockHeader::decode(&bytes[at..])
-                && header.log_id == self.shape.log_id
-                && header.offset == chunk_at + at as u64
-            {
-                newest = newest.max(Some(header.lap));
-            }
-            at += SECTOR_BYTES;
-        }
-        Ok(newest)
+        Ok(newest_in(&bytes))
     }
 
     /// What to keep in memory of a full chunk's index, or nothing when it has none or a damaged one.
@@ -214,13 +212,19 @@ impl<S: Storage> Log<S> {
         let last = scan.blocks.iter().rev().take_while(|block| block.header.flushed == scan.flushed).count();
         let before = scan.blocks.iter().rev().nth(last).map_or(0, |block| block.payload.end);
         let tail = before.next_multiple_of(IO_ALIGNMENT)..=scan.end.next_multiple_of(IO_ALIGNMENT);
-        if bad.iter().any(|at| tail.contains(at)) {
+        // A write of which nothing is left would have two bad blocks.
+        let is_covered = |at: &usize| {
+            self.has_lanes(&scan)
+                && !bad.iter().any(|other| other > at && *other <= tail.end() + IO_ALIGNMENT)
+        };
+        if bad.iter().any(|at| tail.contains(at) && !is_covered(at)) {
             return Err(in_doubt(place));
         }
         if !bad.is_empty() {
             tracing::warn!(file = chunk_name(place), blocks = bad.len(), "sectors are unreadable");
         }
         scan.decrypt(self.shape.cipher.as_ref(), &mut bytes);
+        scan.share_copies(&self.shape.nodes, 0);
         Ok((bytes, scan))
     }
 
@@ -241,12 +245,21 @@ impl<S: Storage> Log<S> {
         let (entries, end) = (self.entries(chunk).await?, chunk.data_end.get());
         let above = entries.iter().filter(|entry| entry.lsn > lsn);
         let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
-        let mut bytes =
-            self.device(chunk).read_at(from as u64, end - from).await.map_err(LogError::Unreadable)?;
+        let from = from - from % IO_ALIGNMENT;
+        let (mut bytes, bad) = self.read(chunk.place, from, end - from).await?;
         let file_offset = self.chunk_at(chunk.place) + from as u64;
         let mut scan = scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap: chunk.lap, file_offset });
         scan.decrypt(self.shape.cipher.as_ref(), &mut bytes);
+        if bad.len() > usize::from(self.has_lanes(&scan)) {
+            return Err(in_doubt(chunk.place));
+        }
+        scan.share_copies(&self.shape.nodes, from);
         Ok(Scanned { lap: chunk.lap, bytes, scan })
+    }
+
+    /// Whether the chunk was written so that it can lose any one device block.
+    fn has_lanes(&self, scan: &Scan) -> bool {
+        self.shape.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
     }
 
     fn scanned_chunk(&self, lap: Lap, place: u32, scan: &Scan, index: ChunkIndex) -> Chunk {
@@ -282,7 +295,7 @@ impl<S: Storage> Log<S> {
             if !copies.is_empty() {
                 index_block_copies(&mut index, bytes, first, copies, stride);
             }
-            rest = &rest[copies.len().max(1)..];
+            rest = &rest[copies.len().clamp(1, rest.len())..];
         }
         index
     }
@@ -290,6 +303,12 @@ impl<S: Storage> Log<S> {
     /// The nodes whose copies of the first block lie behind one another from there on, and their stride.
     fn copies_from(&self, bytes: &[u8], blocks: &[&FoundBlock]) -> (CopySet, usize) {
         let first = blocks[0];
+        if !first.header.holders.is_empty() {
+            return (
+                first.header.holders,
+                if first.lacks_copies { 0 } else { first.header.first_and_stride().1 },
+            );
+        }
         let mut copies = CopySet::default();
         let Some(slot) = self.slot_of(first.header.node) else { return (copies, 0) };
         copies.insert(slot);
@@ -334,22 +353,7 @@ fn index_block_copies(
     stride: usize,
 ) {
     let Some(contents) = block.contents(bytes) else { return };
-    let Some((_, body)) = decode_positions(&contents) else { return };
-    let mut rest = redoubt_page::records(body);
-    loop {
-        let record_at = body.len() - rest.rest().len() + POSITIONS_BYTES;
-        // The block's checksum matched, so this is what was written, and only whole records are.
-        let Some(Ok(record)) = rest.next() else { break };
-        let entry = IndexEntry {
-            page: record.page_id(),
-            lsn: record.lsn(),
-            copies,
-            first_sector: (block.at / SECTOR_BYTES) as u32,
-            stride_sectors: (stride / SECTOR_BYTES) as u32,
-            payload_bytes: block.header.length,
-            record_at: record_at as u32,
-        };
-        index.note_discard(&record);
-        index.add(record.header().pg, entry);
-    }
+    let (start, payload_bytes) = (records_at(&block.header, &contents), block.header.length as usize);
+    let placed = Placed { groups: &[], payload_bytes, at: block.at, stride, lanes: copies.len() };
+    placed.index(index, copies, contents.get(start..).unwrap_or_default(), start);
 }

@@ -10,7 +10,6 @@ use std::cell::RefCell;
 use redoubt_protocol::{MAX_BATCH_BYTES, RecordBatch, SharedBytes};
 use zstd::bulk::{Compressor, Decompressor};
 
-use super::positions::POSITIONS_BYTES;
 use super::ring::{BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
 /// Fewer bytes of records are stored as they are.
@@ -134,22 +133,28 @@ fn split(batch: &RecordBatch) -> Vec<(SharedBytes, u32)> {
 
 /// A block's payload with its records as they were before they were packed: `plain_bytes` of them, or zero if they are
 /// stored as they are. Nothing if they cannot be unpacked.
-pub fn unpack(payload: &[u8], plain_bytes: u32) -> Option<Cow<'_, [u8]>> {
+pub fn unpack(payload: &[u8], records_at: usize, plain_bytes: u32) -> Option<Cow<'_, [u8]>> {
     if plain_bytes == 0 {
         return Some(Cow::Borrowed(payload));
     }
     // No record is longer than a chunk; what claims to be is not allocated for.
     let plain_bytes = usize::try_from(plain_bytes).ok().filter(|bytes| *bytes <= MIN_CHUNK_BYTES)?;
-    let (positions, packed) = payload.split_at_checked(POSITIONS_BYTES)?;
-    let mut out = vec![0; POSITIONS_BYTES + plain_bytes];
-    out[..POSITIONS_BYTES].copy_from_slice(positions);
-    unpack_into(packed, &mut out[POSITIONS_BYTES..])?;
+    let (directory, packed) = payload.split_at_checked(records_at)?;
+    let mut out = vec![0; records_at + plain_bytes];
+    out[..records_at].copy_from_slice(directory);
+    unpack_into(packed, &mut out[records_at..])?;
     Some(Cow::Owned(out))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const POSITIONS_BYTES: usize = 32;
+
+    fn unpack(payload: &[u8], plain_bytes: u32) -> Option<Cow<'_, [u8]>> {
+        super::unpack(payload, POSITIONS_BYTES, plain_bytes)
+    }
 
     fn stored(positions: [u8; POSITIONS_BYTES], records: &[u8]) -> Vec<u8> {
         [&positions, records].concat()

@@ -9,20 +9,19 @@ use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::rc::Rc;
 
 use redoubt_crypto::Cipher;
-use redoubt_io::{IO_ALIGNMENT, IoBuf, LogDevice, SpareBuffers, Storage};
+use redoubt_io::{IoBuf, LogDevice, SpareBuffers, Storage};
 use redoubt_page::{PageId, PgId};
 use redoubt_protocol::{NodeId, Positions, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
-use super::block::{
-    BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES, block_bytes, trailer_bytes,
-};
+use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES, block_bytes};
+use super::boxcar::directory_bytes;
 use super::entry::{CopySet, IndexEntry};
 use super::error::LogError;
 use super::fresh::Fresh;
+use super::layout::lay_out;
 use super::lookup::BlockCopy;
 use super::position::{Lap, LogId, LogPosition};
-use super::positions::{POSITIONS_BYTES, encode_positions};
 use super::recent::Recent;
 use super::sealed::{Footer, SealedIndex, build, index_room};
 
@@ -59,7 +58,7 @@ pub struct LogShape {
     pub cipher: Option<Cipher>,
 }
 
-/// One payload and the nodes that store it, each in a block of its own.
+/// A batch of records, or a node's items, and the nodes that store it.
 #[derive(Clone, Debug)]
 pub struct Group {
     /// What the payload is.
@@ -70,34 +69,14 @@ pub struct Group {
     pub segments: [SegmentId; MAX_NODES],
     /// The protection group of the records; of no meaning for other kinds.
     pub pg: PgId,
-    /// The positions that travelled with records; they come first in the payload.
+    /// The positions that travelled with records.
     pub positions: Option<Positions>,
-    /// The rest of the payload.
+    /// The records or items.
     pub body: SharedBytes,
     /// The body as it is stored, if it is packed.
     pub packed: Option<SharedBytes>,
     /// How many records there are in the body.
     pub record_count: u32,
-}
-
-impl Group {
-    fn stored(&self) -> &SharedBytes {
-        self.packed.as_ref().unwrap_or(&self.body)
-    }
-
-    fn payload_bytes(&self, shape: &LogShape) -> usize {
-        self.stored().len()
-            + trailer_bytes(shape.cipher.as_ref())
-            + if self.positions.is_some() { POSITIONS_BYTES } else { 0 }
-    }
-
-    fn stride_bytes(&self, shape: &LogShape) -> usize {
-        block_bytes(self.payload_bytes(shape))
-    }
-
-    fn bytes(&self, shape: &LogShape) -> usize {
-        self.stride_bytes(shape) * self.copies.len()
-    }
 }
 
 /// One chunk of the ring.
@@ -159,6 +138,7 @@ pub struct Log<S: Storage> {
     pub(super) ring: RefCell<Ring<S::Log>>,
     /// What is written is laid out in these.
     pub(super) buffers: SpareBuffers,
+    pub(super) scratch: RefCell<Vec<u8>>,
     pub(super) fresh: RefCell<Fresh>,
     /// Entries of index blocks.
     pub(super) recent_entries: Recent<Vec<IndexEntry>>,
@@ -203,14 +183,21 @@ impl<S: Storage> Log<S> {
         let ChunkIndex::Open(index) = &mut *chunk.index.borrow_mut() else {
             panic!("the chunk being written has its index in memory");
         };
-        let mut at = at;
-        for group in &groups[..count] {
-            add_to_index(index, group, at, &self.shape);
-            if group.kind == BlockKind::Records {
-                self.fresh.borrow_mut().add(chunk.lap, (at / SECTOR_BYTES) as u32, &group.body);
+        lay_out(&self.shape, &groups[..count], at, |block| {
+            if block.groups[0].kind == BlockKind::Records {
+                let mut records_at = directory_bytes(block.groups);
+                for group in block.groups {
+                    block.index(index, group.copies, &group.body, records_at);
+                    self.fresh.borrow_mut().add(
+                        chunk.lap,
+                        block.first_sector(),
+                        records_at as u32,
+                        &group.body,
+                    );
+                    records_at += group.body.len();
+                }
             }
-            at += group.bytes(&self.shape);
-        }
+        });
         Ok(count)
     }
 
@@ -221,55 +208,48 @@ impl<S: Storage> Log<S> {
         }
         let chunk = ring.chunks.back().expect("a chunk is being written");
         let ChunkIndex::Open(index) = &*chunk.index.borrow() else { return 0 };
-        let (mut end, mut entries) = (ring.cursor.end, index.entry_count());
-        let mut pgs = index.group_count();
-        let fits = |group: &&Group| {
-            end += group.bytes(&self.shape);
-            entries += group.record_count as usize;
-            pgs += 1;
-            end.next_multiple_of(IO_ALIGNMENT) + index_room(entries, pgs) <= self.shape.chunk_bytes
+        let fit = |count: &usize| {
+            let records =
+                groups[..*count].iter().map(|group| group.record_count as usize).filter(|count| *count > 0);
+            let room = index_room(
+                index.entry_count() + records.clone().sum::<usize>(),
+                index.group_count() + records.count(),
+            );
+            lay_out(&self.shape, &groups[..*count], ring.cursor.end, |_| {}) + room <= self.shape.chunk_bytes
         };
-        groups.iter().take_while(fits).count()
+        if fit(&groups.len()) { groups.len() } else { Vec::from_iter(1..groups.len()).partition_point(fit) }
     }
 
     /// Lays the groups out behind the cursor, and moves it.
     fn encode(&self, ring: &mut Ring<S::Log>, groups: &[Group]) -> IoBuf {
         let chunk = ring.chunks.back().expect("a chunk is being written");
-        // What is written together ends on the boundary that direct I/O wants, so that no later write touches
-        // a device block that holds something durable.
-        let bytes: usize = groups.iter().map(|group| group.bytes(&self.shape)).sum();
-        let mut buffer = self.buffers.take(bytes.next_multiple_of(IO_ALIGNMENT));
-        buffer[bytes..].fill(0);
-        let chunk_at = self.chunk_at(chunk.place);
-        let (lap, flushed, flushed_blocks) = (chunk.lap, ring.cursor.flushed, ring.cursor.flushed_blocks);
-        let mut out_at = 0;
-        for group in groups {
-            let stride = group.stride_bytes(&self.shape);
-            for slot in group.copies.slots() {
+        let (chunk_at, lap, cursor) = (self.chunk_at(chunk.place), chunk.lap, &mut ring.cursor);
+        let (start, scratch) = (cursor.end, &mut *self.scratch.borrow_mut());
+        let mut buffer = self.buffers.take(lay_out(&self.shape, groups, start, |_| {}) - start);
+        buffer.fill(0);
+        lay_out(&self.shape, groups, start, |block| {
+            let (group, payload) = (&block.groups[0], block.payload(scratch));
+            for (lane, slot) in (0..block.lanes).zip(group.copies.slots().chain(group.copies.slots())) {
+                let at = block.at + lane * block.stride;
                 let header = BlockHeader {
                     log_id: self.shape.log_id,
                     lap,
-                    offset: chunk_at + (ring.cursor.end + out_at) as u64,
-                    flushed,
-                    segment: group.segments[slot],
+                    offset: chunk_at + at as u64,
+                    flushed: cursor.flushed,
+                    origin: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
+                    holders: group.copies,
                     node: self.shape.nodes[slot],
                     kind: group.kind,
-                    length: group.payload_bytes(&self.shape) as u32,
-                    sequence: ring.cursor.node_blocks[slot],
+                    length: block.payload_bytes as u32,
+                    sequence: cursor.node_blocks[slot],
                     plain_bytes: group.packed.as_ref().map_or(0, |_| group.body.len() as u32),
-                    flushed_blocks,
+                    flushed_blocks: cursor.flushed_blocks,
                 };
-                ring.cursor.node_blocks[slot] += 1;
-                let positions = group.positions.as_ref().map(encode_positions);
-                let head: &[u8] = positions.as_ref().map_or(&[], |positions| positions);
-                header.encode(
-                    [head, group.stored()],
-                    self.shape.cipher.as_ref(),
-                    &mut buffer[out_at..out_at + stride],
-                );
-                out_at += stride;
+                let out = &mut buffer[at - start..][..block_bytes(block.payload_bytes)];
+                header.encode(payload, self.shape.cipher.as_ref(), out);
             }
-        }
+            group.copies.slots().for_each(|slot| cursor.node_blocks[slot] += 1);
+        });
         ring.cursor.end += buffer.len();
         ring.cursor.usual_write_bytes = (ring.cursor.usual_write_bytes * 15 + buffer.len()) / 16;
         buffer
@@ -312,7 +292,7 @@ impl<S: Storage> Log<S> {
             let counts = if ring.writable { ring.cursor.node_blocks } else { self.last_counts(&ring) };
             state_groups(states, &counts)
         };
-        let bytes: usize = groups.iter().map(|group| group.bytes(&self.shape)).sum();
+        let bytes = lay_out(&self.shape, &groups, 0, |_| {});
         if bytes + index_room(0, 0) > self.shape.chunk_bytes / 2 {
             return Err(LogError::ChunkTooSmall(bytes));
         }
@@ -541,28 +521,4 @@ fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Ve
         }
     }
     groups
-}
-
-/// Adds a durable group's records to the index.
-fn add_to_index(index: &mut ActiveIndex, group: &Group, at: usize, shape: &LogShape) {
-    if group.kind != BlockKind::Records {
-        return;
-    }
-    let mut rest = redoubt_page::records(&group.body);
-    loop {
-        let record_at = group.body.len() - rest.rest().len() + POSITIONS_BYTES;
-        let Some(record) = rest.next() else { break };
-        let record = record.expect("records are decoded before they are appended");
-        let entry = IndexEntry {
-            page: record.page_id(),
-            lsn: record.lsn(),
-            copies: group.copies,
-            first_sector: (at / SECTOR_BYTES) as u32,
-            stride_sectors: (group.stride_bytes(shape) / SECTOR_BYTES) as u32,
-            payload_bytes: group.payload_bytes(shape) as u32,
-            record_at: record_at as u32,
-        };
-        index.add(group.pg, entry);
-        index.note_discard(&record);
-    }
 }

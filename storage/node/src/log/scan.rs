@@ -18,7 +18,9 @@ use redoubt_crypto::Cipher;
 use redoubt_protocol::NodeId;
 
 use super::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES, block_bytes, decrypt};
+use super::boxcar::records_at;
 use super::bytes::u32_at;
+use super::layout::lanes;
 use super::packing::unpack;
 use super::position::{Lap, LogId, LogPosition};
 use super::ring::STATE_HEADER_BYTES;
@@ -43,19 +45,22 @@ pub struct FoundBlock {
     pub payload: Range<usize>,
     /// Where the block begins in the scanned bytes.
     pub at: usize,
+    /// Some of its copies are torn or rotten.
+    pub lacks_copies: bool,
 }
 
 impl FoundBlock {
     /// The block's payload in the scanned bytes, its records unpacked. Nothing if they cannot be.
     pub fn contents<'a>(&self, bytes: &'a [u8]) -> Option<Cow<'a, [u8]>> {
-        unpack(&bytes[self.payload.clone()], self.header.plain_bytes)
+        let payload = &bytes[self.payload.clone()];
+        unpack(payload, records_at(&self.header, payload), self.header.plain_bytes)
     }
 }
 
 /// What one chunk's bytes were found to hold.
 #[derive(Clone, Debug, Default)]
 pub struct Scan {
-    /// The accepted blocks, in the order in which they lie.
+    /// The accepted blocks, in the order in which they were made.
     pub blocks: Vec<FoundBlock>,
     /// Where the last accepted block ends, in bytes from the chunk's start.
     pub end: usize,
@@ -76,7 +81,8 @@ pub fn scan(bytes: &[u8], place: ChunkPlace) -> Scan {
             at += SECTOR_BYTES;
             continue;
         };
-        if found.end < at {
+        // Lanes and writes are padded with zeroes.
+        if bytes[found.end..at].iter().any(|byte| *byte != 0) {
             found.unreadable.push(found.end..at);
         }
         found.flushed = found.flushed.max(header.flushed);
@@ -84,7 +90,12 @@ pub fn scan(bytes: &[u8], place: ChunkPlace) -> Scan {
             *most = (*most).max(count);
         }
         let payload_at = at + super::block::HEADER_BYTES;
-        found.blocks.push(FoundBlock { header, payload: payload_at..payload_at + payload_bytes, at });
+        found.blocks.push(FoundBlock {
+            header,
+            payload: payload_at..payload_at + payload_bytes,
+            at,
+            lacks_copies: false,
+        });
         at += block_bytes(payload_bytes);
         found.end = at;
     }
@@ -108,6 +119,29 @@ impl Scan {
             block.payload.end = block.payload.start + plain_bytes.unwrap_or(0);
             plain_bytes.is_some()
         });
+    }
+
+    /// Lets the first copy that was found of each block stand for every holder's. The scan began at `from` in its chunk.
+    pub(super) fn share_copies(&mut self, nodes: &[NodeId], from: usize) {
+        if self.blocks.iter().any(|block| block.header.holders.is_empty()) {
+            return;
+        }
+        let mut found = std::mem::take(&mut self.blocks);
+        found.sort_by_key(|block| block.header.first_and_stride());
+        for write in found.chunk_by(|a, b| a.header.flushed == b.header.flushed) {
+            // If a block is lost altogether, the write's last number is missing.
+            let mut sequences = write[0].header.flushed_blocks;
+            for copies in write.chunk_by(|a, b| a.header.origin == b.header.origin) {
+                let header = copies[0].header;
+                let lacks_copies = header.first_and_stride().0 >= from
+                    && copies.len() < lanes(header.kind, header.holders, nodes.len());
+                for slot in header.holders.slots().filter(|slot| *slot < nodes.len()) {
+                    let header = BlockHeader { node: nodes[slot], sequence: sequences[slot], ..header };
+                    self.blocks.push(FoundBlock { header, lacks_copies, ..copies[0].clone() });
+                    sequences[slot] = sequences[slot].saturating_add(1);
+                }
+            }
+        }
     }
 
     /// Whether a block of this node was flushed in this lap and cannot be read now.

@@ -165,9 +165,11 @@ impl SealedIndex {
         &self.ranges
     }
 
-    /// How many index blocks there are.
-    pub fn block_count(&self) -> usize {
-        self.fences.len()
+    /// The index blocks in which entries of these pages may be.
+    pub fn blocks_in(&self, pages: &std::ops::Range<u64>) -> std::ops::Range<usize> {
+        let below = |page: u64| self.fences.partition_point(|fence| fence.get() < page);
+        // A page may begin in the last block whose first page is lower.
+        below(pages.start).saturating_sub(1)..below(pages.end)
     }
 
     /// Where index block `block` begins, in bytes from the chunk's start.
@@ -181,10 +183,7 @@ impl SealedIndex {
         if places.into_iter().any(|place| self.filter[place / 64] & (1 << (place % 64)) == 0) {
             return 0..0;
         }
-        // The page may begin in the last block whose first page is lower.
-        let first = self.fences.partition_point(|fence| *fence < page).saturating_sub(1);
-        let end = self.fences.partition_point(|fence| *fence <= page);
-        first..end.max(first)
+        self.blocks_in(&(page.get()..page.get().saturating_add(1)))
     }
 
     fn encode_summary(&self, footer: &Footer) -> Vec<u8> {

@@ -246,11 +246,13 @@ impl<S: Storage> Shard<S> {
             return Ok(known);
         }
         let (pg, contained) = (offer.to.pg, self.contained(slot, offer.to.pg));
+        let range =
+            self.nodes[slot].segments.borrow().get(&offer.from).map_or(0..0, |core| core.control().pages());
         let mut pages = BTreeSet::new();
         for chunk in self.log.chunks_with(pg, contained, offer.at) {
-            for entry in self.log.entries(&chunk).await? {
+            for entry in self.log.entries_in(&chunk, &range).await? {
                 let is_above = entry.lsn > contained && entry.lsn <= offer.at;
-                if is_above && entry.copies.contains(slot) && self.holds_page(slot, offer.from, entry.page) {
+                if is_above && entry.copies.contains(slot) {
                     pages.insert(entry.page);
                 }
             }
@@ -260,11 +262,6 @@ impl<S: Storage> Shard<S> {
             giving.in_log = Some(Rc::clone(&pages));
         }
         Ok(pages)
-    }
-
-    fn holds_page(&self, slot: usize, segment: SegmentId, page: PageId) -> bool {
-        let segments = self.nodes[slot].segments.borrow();
-        segments.get(&segment).is_some_and(|core| core.control().pages().contains(&page.get()))
     }
 
     /// The lowest point as of which any node gives pages of a group: images stay at or below it.
@@ -280,10 +277,11 @@ impl<S: Storage> Shard<S> {
     pub(super) fn forget_givings(&self) {
         let (looks, is_starved) = (self.handle.looks(), self.starved.get());
         let mut giving = self.giving.borrow_mut();
-        if giving.is_empty() {
+        let before = giving.len();
+        giving.retain(|g| g.is_making || (!is_starved && looks <= g.asked_at + PATIENCE_LOOKS));
+        if giving.len() == before {
             return;
         }
-        giving.retain(|g| g.is_making || (!is_starved && looks <= g.asked_at + PATIENCE_LOOKS));
         for node in &self.nodes {
             for (segment, core) in node.segments.borrow_mut().iter_mut() {
                 if core.image_pin().is_some() && giving.iter().all(|g| g.segment != *segment) {

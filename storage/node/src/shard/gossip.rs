@@ -2,10 +2,10 @@
 //!
 //! A segment that knows that it lacks something asks at every look; one that does not know asks now and then,
 //! because whoever was away has not heard what it missed. Peers take turns, and an answer is followed by the
-//! next question at once.
+//! next question at once. Idle groups are left alone, but for a few at a time.
 
 use redoubt_io::Storage;
-use redoubt_page::Lsn;
+use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{Address, FillSource, Message, Origin, RequestId, SegmentCore};
 
 use super::{PEERS, Shard};
@@ -16,6 +16,12 @@ const LOOKS_PER_GUESS: u64 = 8;
 const LOOKS_PER_IMAGES: u64 = 10;
 /// The same question is repeated after one look, then after two, and so on up to this: its answer may be on its way.
 const MAX_LOOKS_PER_REPEAT: u64 = 5;
+/// For so many looks after its last change a group is not idle.
+const LOOKS_AWAKE: u64 = 3 * LOOKS_PER_GUESS;
+/// Idle groups that guess together.
+const SWEPT_GROUPS: usize = 16;
+/// Statuses are published a look less often for each so many groups.
+const PUBLISHED_GROUPS: u64 = 512;
 
 /// A segment's last question.
 #[derive(Default)]
@@ -53,12 +59,24 @@ impl<S: Storage> Shard<S> {
         let round = self.gossip_round.get();
         if !only_behind {
             self.gossip_round.set(round + 1);
-            self.publish_statuses();
+            if round.is_multiple_of(1 + self.nodes[0].by_group.borrow().len() as u64 / PUBLISHED_GROUPS) {
+                self.publish_statuses();
+            }
+            self.sweep(round);
             self.ask_for_pages(round);
             self.consider_starting_over();
         }
-        for node in &self.nodes {
-            for core in node.segments.borrow_mut().values_mut() {
+        for (pg, until) in self.awake.borrow_mut().iter_mut() {
+            for node in &self.nodes {
+                let (by_group, mut segments) = (node.by_group.borrow(), node.segments.borrow_mut());
+                let Some(core) = by_group.get(pg).and_then(|segment| segments.get_mut(segment)) else {
+                    continue;
+                };
+                if !core.is_retired()
+                    && (is_behind(core) || core.image_progress().is_some() || core.awaits_full_segments())
+                {
+                    *until = round + LOOKS_AWAKE;
+                }
                 self.ask_for_images(core, !only_behind && round.is_multiple_of(LOOKS_PER_IMAGES));
                 if !only_behind {
                     self.ask_full_segments(core);
@@ -76,6 +94,26 @@ impl<S: Storage> Shard<S> {
                 if let Some(question) = core.gap_question(peer).or_else(|| core.membership_question(peer)) {
                     self.outgoing.borrow_mut().push(to, Message::AskGaps(question));
                 }
+            }
+        }
+    }
+
+    /// Something has happened to a group's segment.
+    pub(super) fn wake(&self, pg: PgId) {
+        self.awake.borrow_mut().insert(pg, self.gossip_round.get() + LOOKS_AWAKE);
+        if self.nodes.len() > 1 {
+            self.uneven.borrow_mut().insert(pg);
+        }
+    }
+
+    /// Lets groups fall idle, and gives the next idle ones their turn: they may have missed what nobody tells them.
+    fn sweep(&self, round: u64) {
+        let (mut awake, groups) = (self.awake.borrow_mut(), self.nodes[0].by_group.borrow());
+        awake.retain(|_, until| *until >= round);
+        if round.is_multiple_of(LOOKS_PER_GUESS) {
+            for (pg, _) in groups.range(self.swept_to.get()..).chain(groups.iter()).take(SWEPT_GROUPS) {
+                awake.entry(*pg).or_insert(round);
+                self.swept_to.set(*pg);
             }
         }
     }

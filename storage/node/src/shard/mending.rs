@@ -39,7 +39,9 @@ impl<S: Storage> Shard<S> {
 
     /// Wants every page that has a record in a block.
     pub(super) async fn want_block_of_peers(&self, pg: PgId, block: &Found) -> Result<(), ShardError> {
+        let geometry = self.with_lone(pg, |core| core.control().geometry);
         for entry in self.log.entries(&block.chunk).await? {
+            let pg = geometry.map_or(pg, |geometry| geometry.pg_of(entry.page));
             if entry.first_sector == block.entry.first_sector && !self.is_voided(0, pg, entry.lsn) {
                 self.want_of_peers(pg, entry.page, entry.lsn);
             }

@@ -6,22 +6,23 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, ControlState, NodeId, RecordBatch, RestorePoint, SegmentCore, SegmentId, SharedBytes,
+    Address, ControlState, NodeId, RecordBatch, RequestId, RestorePoint, SegmentCore, SegmentId, SharedBytes,
 };
 
 use super::coalesce::Urge;
 use super::create::pages_name;
 use super::{Node, Shard, ShardIdentity, ShardOptions};
+use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
 use crate::inbox::{Outbound, ShardHandle};
 use crate::log::block::BlockKind;
+use crate::log::boxcar::parts;
 use crate::log::open::Scanned;
 use crate::log::position::Lap;
-use crate::log::positions::decode_positions;
 use crate::log::ring::Log;
 use crate::pages::error::StoreError;
 use crate::pages::store::PageStore;
-use crate::state::{NodeState, SegmentState};
+use crate::state::{MISSING_HISTORY, NodeState, SegmentState};
 
 /// A node's memory as far as the log gives it back.
 pub(crate) struct Remembered {
@@ -46,6 +47,7 @@ impl<S: Storage> Shard<S> {
         outbound: Box<dyn Outbound>,
     ) -> Result<Self, ShardError> {
         let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
+        shard.check_sole_copies()?;
         shard.make_first_room(oldest_needed).await?;
         shard.begin_lap().await?;
         shard.settle_lost_stores().await?;
@@ -62,9 +64,10 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(Self, Lap), ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.shape(&options)).await?;
+        let checkpoint = Checkpoint::read(&*storage, identity.log_id, options.cipher).await?;
         let mut memories = Vec::new();
         for (slot, (id, _)) in identity.nodes.iter().enumerate() {
-            memories.push(remember(&log, &mut scanned, *id, slot).await?);
+            memories.push(remember(&log, &mut scanned, &checkpoint, *id, slot).await?);
         }
         let Some(oldest_needed) = memories.iter().filter_map(|memory| memory.since).min() else {
             return Err(ShardError::Unusable("no node's memory can be read".into()));
@@ -76,10 +79,68 @@ impl<S: Storage> Shard<S> {
         }
         Node::add_sharing(&mut nodes, &identity);
         scan_tails(&log, &mut scanned, &nodes, &memories).await?;
-        for (node, memory) in nodes.iter().zip(&memories) {
-            restore_segments(&scanned, node, memory);
+        for (slot, (node, memory)) in nodes.iter().zip(&memories).enumerate() {
+            restore_segments(&scanned, node, slot, memory);
         }
-        Ok((Self::assemble(storage, log, nodes, options, identity, handle, outbound), oldest_needed))
+        let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
+        shard.nodes.iter().for_each(|node| node.by_group.borrow().keys().for_each(|pg| shard.wake(*pg)));
+        shard.checkpoint.replace(checkpoint);
+        scanned.iter().for_each(|chunk| shard.replace_lost_copies(chunk));
+        Ok((shard, oldest_needed))
+    }
+
+    /// Nobody can give a group's only segment what it has lost, and a new lap would hide the loss from the next opening.
+    fn check_sole_copies(&self) -> Result<(), ShardError> {
+        let [node] = self.nodes.as_slice() else { return Ok(()) };
+        let segments = node.segments.borrow();
+        let vdl = segments.values().map(|core| core.persisted_positions().vdl).max().unwrap_or_default();
+        let is_sole =
+            |core: &&SegmentCore| core.control().membership.members().len() == 1 && !core.is_retired();
+        let is_damaged = |core: &SegmentCore| {
+            let (pg, history) = (core.control().address.pg, &core.control().history);
+            let unlinked = self.log.chunks_with(pg, core.scl(), vdl);
+            let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.range_of(pg)?.1));
+            node.needs_rebuild.get()
+                || !core.status(RequestId::new(0)).clean
+                || core.scl() < core.persisted_positions().pg_tail
+                || lasts.any(|last| last <= vdl && !history.is_voided(last))
+        };
+        if segments.values().filter(is_sole).any(is_damaged) {
+            return Err(ShardError::Unusable(
+                "the only copy is damaged; restore a backup, or salvage it".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Has the records of blocks that lack copies written again, before any new ones.
+    fn replace_lost_copies(&self, chunk: &Scanned) {
+        let blocks = chunk.scan.blocks.chunk_by(|a, b| a.at == b.at).map(|holders| &holders[0]);
+        let mut rotten = 0;
+        for block in blocks.filter(|block| block.lacks_copies) {
+            // The last write may only be torn.
+            rotten += u64::from(block.header.flushed < chunk.scan.flushed);
+            if block.header.kind == BlockKind::Records
+                && let Some(contents) = block.contents(&chunk.bytes)
+            {
+                self.append_again(
+                    block.header.holders,
+                    parts(&block.header, &contents).unwrap_or_default(),
+                    &contents,
+                );
+            }
+        }
+        if rotten > 0 {
+            tracing::warn!(
+                lap = chunk.lap.get(),
+                blocks = rotten,
+                "copies in the log are damaged, and are written again"
+            );
+            self.count(|counters| {
+                counters.damage_found += rotten;
+                counters.damage_repaired += rotten;
+            });
+        }
     }
 
     /// Nodes whose page store is lost are no clean voters. A store that several share is made anew before anybody asks:
@@ -129,6 +190,7 @@ impl<S: Storage> Shard<S> {
 pub(crate) async fn remember<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<Scanned>,
+    checkpoint: &Checkpoint,
     node: NodeId,
     slot: usize,
 ) -> Result<Remembered, ShardError> {
@@ -157,14 +219,26 @@ pub(crate) async fn remember<S: Storage>(
             for part in chunk.scan.state_of(&chunk.bytes, node).unwrap_or_default() {
                 state.take(part)?;
             }
+            if state.checkpoint > checkpoint.number {
+                return Err(ShardError::Unusable("its file \"segments\" is missing or out of date".into()));
+            }
+            for (segment, kept) in checkpoint.nodes.get(slot).iter().flat_map(|node| &node.segments) {
+                state.segments.entry(*segment).or_insert_with(|| kept.clone());
+            }
         }
         for block in chunk.scan.blocks_of(node) {
             if block.header.kind == BlockKind::Items {
-                // After rot a history may be missing that was written once in the lap.
-                has_rot |= state.take(&chunk.bytes[block.payload.clone()]).is_err();
+                // A history is written once in a lap. A torn write may lose it and keep an item that names it.
+                let may_be_torn = block.header.flushed == chunk.scan.flushed;
+                let taken = state.take(&chunk.bytes[block.payload.clone()]);
+                has_rot |= taken.is_err_and(|error| error != MISSING_HISTORY || !may_be_torn);
             }
         }
     }
+    // The checkpoint may still have a segment that has made way for a newer one of its group.
+    let newest: BTreeMap<_, _> =
+        state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
+    state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
     Ok(Remembered { state, has_rot, since: Some(scanned[since].lap) })
 }
 
@@ -174,6 +248,9 @@ pub(crate) async fn remember<S: Storage>(
 /// acknowledge and refuse under what it remembers, so it must not fall behind what it had promised. Whatever a
 /// quorum promised is known to enough of the others; what no quorum promised, nobody went on from.
 fn remind(memories: &mut [Remembered], identity: &ShardIdentity) {
+    if !memories.iter().any(|memory| memory.has_rot) {
+        return;
+    }
     let is_sound = |memory: &&Remembered| !memory.has_rot;
     let known: Vec<SegmentState> = match memories.iter().filter(is_sound).count() {
         0 => memories.iter().flat_map(|memory| memory.state.segments.values().cloned()).collect(),
@@ -254,7 +331,7 @@ async fn scan_tails<S: Storage>(
 }
 
 /// Restores the machines of a node's segments from its memory and the records in the log.
-fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, remembered: &Remembered) {
+fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, slot: usize, remembered: &Remembered) {
     let mut cores = BTreeMap::new();
     for (segment, state) in &remembered.state.segments {
         let applied = node.store.borrow().applied(*segment);
@@ -263,7 +340,7 @@ fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, remembered:
         cores.insert(*segment, Restoring { core, applied, is_sound: !remembered.has_rot });
     }
     for chunk in scanned.iter() {
-        restore_records(&mut cores, chunk, node.id);
+        restore_records(&mut cores, chunk, node.id, slot);
     }
     for Restoring { mut core, applied, is_sound } in cores.into_values() {
         core.on_coalesced(applied.min(core.coalesce_limit()));
@@ -301,24 +378,21 @@ fn with_images(point: RestorePoint, applied: Lsn) -> RestorePoint {
 }
 
 /// Feeds the records of one node in a chunk to the machines of its segments, in log order.
-fn restore_records(cores: &mut BTreeMap<SegmentId, Restoring>, chunk: &Scanned, node: NodeId) {
+fn restore_records(cores: &mut BTreeMap<SegmentId, Restoring>, chunk: &Scanned, node: NodeId, slot: usize) {
     for block in chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
-        let Some(restoring) = cores.get_mut(&block.header.segment) else { continue };
-        let contents = block.contents(&chunk.bytes);
-        let Some((positions, records)) = contents.as_deref().and_then(decode_positions) else {
-            restoring.is_sound = false;
+        let contents = block.contents(&chunk.bytes).unwrap_or_default();
+        let Some(parts) = parts(&block.header, &contents) else {
+            cores.values_mut().for_each(|restoring| restoring.is_sound = false);
             continue;
         };
-        let batch = match records {
-            [] => None,
-            records => match RecordBatch::parse(SharedBytes::from(records.to_vec())) {
-                Ok(batch) => Some(batch),
-                Err(_) => {
-                    restoring.is_sound = false;
-                    continue;
-                }
-            },
-        };
-        restoring.is_sound &= restoring.core.restore_batch(batch.as_ref(), positions).is_ok();
+        for part in parts {
+            let Some(Restoring { core, is_sound, .. }) = cores.get_mut(&part.segments[slot]) else {
+                continue;
+            };
+            let records = Some(&contents[part.records]).filter(|records| !records.is_empty());
+            let batch =
+                records.map(|records| RecordBatch::parse(SharedBytes::from(records.to_vec()))).transpose();
+            *is_sound &= batch.is_ok_and(|batch| core.restore_batch(batch.as_ref(), part.positions).is_ok());
+        }
     }
 }

@@ -201,9 +201,13 @@ impl Pending {
 
     /// Takes everything.
     pub fn take(&mut self) -> Load {
+        // Promises keep their order: the last one in the log is the one that a restart finds.
+        let carried = std::mem::take(&mut self.carried.urgent_count);
         let mut load = Load::default();
+        load.groups.extend(self.carried.groups.drain(..carried));
+        load.completes.extend(self.carried.completes.drain(..carried));
         self.promises.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
-        load.urgent_count = load.groups.len() + std::mem::take(&mut self.carried.urgent_count);
+        load.urgent_count = load.groups.len();
         load.groups.append(&mut self.carried.groups);
         load.completes.append(&mut self.carried.completes);
         self.records.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
@@ -288,5 +292,22 @@ impl Load {
                 });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promise_does_not_overtake_one_that_had_no_room() {
+        let (mut pending, segment) = (Pending::default(), SegmentId::new(1));
+        pending.push_control(0, segment, ControlToken::new(1), vec![1]);
+        let unwritten = pending.take();
+        pending.carry(unwritten);
+        pending.push_control(0, segment, ControlToken::new(2), vec![2]);
+        let load = pending.take();
+        assert_eq!(Vec::from_iter(load.groups.iter().map(|group| group.body[0])), [1, 2]);
+        assert_eq!(load.urgent_count(), 2);
     }
 }

@@ -272,8 +272,8 @@ impl<S: Storage> Shard<S> {
         let enough = max_bytes as usize / LEAST_RECORD_BYTES + 1;
         let mut wanted: Vec<Found> = Vec::new();
         for (at, chunk) in chunks.iter().enumerate() {
-            for entry in self.log.entries(chunk).await? {
-                let inside = entry.lsn > after && entry.lsn <= upto && pages.contains(&entry.page.get());
+            for entry in self.log.entries_in(chunk, pages).await? {
+                let inside = entry.lsn > after && entry.lsn <= upto;
                 if inside && entry.copies.contains(slot) {
                     wanted.push(Found { chunk: Rc::clone(chunk), entry });
                 }

@@ -1,21 +1,20 @@
 //! Damage that was met, and its repair from the other nodes of the shard.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{
-    Address, Message, PersistToken, RecordBatch, RequestId, SegmentCore, SegmentId, SharedBytes,
-};
+use redoubt_protocol::{Message, PersistToken, RecordBatch, RequestId, SegmentId, SharedBytes};
 
 use super::create::pages_name;
 use super::materialise::MakeError;
 use super::{PEERS, Shard};
 use crate::error::ShardError;
+use crate::log::boxcar::Part;
+use crate::log::entry::CopySet;
 use crate::log::error::LogError;
 use crate::log::lookup::Found;
-use crate::log::positions::decode_positions;
 use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
 use crate::pages::staging::Staged;
@@ -99,17 +98,38 @@ impl<S: Storage> Shard<S> {
                 Err(LogError::Rot | LogError::Unreadable(_)) => continue,
                 Err(error) => return Err(error.into()),
             };
-            let Some((positions, records)) = decode_positions(copy.payload()) else { continue };
-            let Ok(batch) = RecordBatch::parse(SharedBytes::from(records.to_vec())) else { continue };
-            let Some(segment) = self.nodes[slot].by_group.borrow().get(&pg).copied() else { return Ok(()) };
-            // No machine waits for this: the token completes nothing.
-            let token = PersistToken::new(0);
-            self.pending.borrow_mut().push_records(slot, segment, pg, token, Some(batch), positions);
-            self.write_wanted.set();
+            self.append_again(CopySet::new(1 << slot), copy.parts(), copy.payload());
             self.count(|counters| counters.damage_repaired += 1);
             return Ok(());
         }
         Ok(())
+    }
+
+    /// Queues the records of a block for the log, for those of these nodes whose segments still need them.
+    pub(super) fn append_again(&self, holders: CopySet, parts: Vec<Part>, payload: &[u8]) {
+        for Part { positions, records, .. } in parts {
+            let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[records].to_vec())) else {
+                continue;
+            };
+            let (pg, first, last) = (batch.summary().pg(), batch.summary().first(), batch.summary().last());
+            for (slot, node) in self.nodes.iter().enumerate().filter(|(slot, _)| holders.contains(*slot)) {
+                let is_needed = last > self.contained(slot, pg) && !self.is_voided(slot, pg, first);
+                let Some(segment) = node.by_group.borrow().get(&pg).copied().filter(|_| is_needed) else {
+                    continue;
+                };
+                // No machine waits for this: the token completes nothing.
+                let token = PersistToken::new(0);
+                self.pending.borrow_mut().push_records(
+                    slot,
+                    segment,
+                    pg,
+                    token,
+                    Some(batch.clone()),
+                    positions,
+                );
+                self.write_wanted.set();
+            }
+        }
     }
 
     /// Writes another node's image of a page in place of a damaged one.
@@ -217,6 +237,7 @@ impl<S: Storage> Shard<S> {
         self.note_applied(applied);
         self.deliver();
         self.nodes[slot].needs_rebuild.set(false);
+        self.is_all_trusted.set(false);
         self.nodes[slot].knows_space.set(true);
         self.count(|counters| counters.damage_repaired += 1);
         self.count_lost_stores();
@@ -225,26 +246,20 @@ impl<S: Storage> Shard<S> {
 
     /// Lets segments that hold less than their peers ask the one that holds most (gossip, within the shard).
     pub(super) fn close_gaps(&self) {
-        let mut best: BTreeMap<PgId, (Lsn, Address)> = BTreeMap::new();
-        for node in &self.nodes {
-            for core in node.segments.borrow().values() {
-                let address = core.control().address;
-                let known = best.entry(address.pg).or_insert((core.scl(), address));
-                if core.scl() > known.0 {
-                    *known = (core.scl(), address);
-                }
-            }
-        }
         let mut questions = Vec::new();
-        for node in &self.nodes {
-            for core in node.segments.borrow().values() {
-                let (scl, peer) = best[&core.control().address.pg];
-                // What is on its way to the disk needs no asking for.
-                if core.scl() < scl && core.unflushed_count() == 0 {
-                    questions.extend(core.gap_question(peer));
-                }
-            }
-        }
+        let all: Vec<_> =
+            self.nodes.iter().map(|node| (node.by_group.borrow(), node.segments.borrow())).collect();
+        self.uneven.borrow_mut().retain(|pg| {
+            let mut cores = all.iter().filter_map(|(by_group, segments)| segments.get(by_group.get(pg)?));
+            let Some(best) = cores.clone().rev().max_by_key(|core| core.scl()) else { return false };
+            // What is on its way to the disk needs no asking for.
+            let behind = cores.clone().filter(|core| core.scl() < best.scl() && core.unflushed_count() == 0);
+            questions.extend(behind.filter_map(|core| core.gap_question(best.control().address)));
+            cores.any(|core| {
+                core.scl() < best.scl() || core.unflushed_count() > 0 || core.image_progress().is_some()
+            })
+        });
+        drop(all);
         for question in questions {
             self.take_message(PEERS, Message::AskGaps(question));
         }
@@ -300,17 +315,23 @@ impl<S: Storage> Shard<S> {
     /// A segment whose log was found damaged counts again once it has everything its peers have, and has
     /// promised anew.
     fn trust_the_repaired(&self) {
+        if self.is_all_trusted.replace(true) {
+            return;
+        }
         for node in self.nodes.iter().filter(|node| !node.needs_rebuild.get()) {
             let mut segments = node.segments.borrow_mut();
             for core in segments.values_mut().filter(|core| !core.status(RequestId::new(0)).clean) {
                 let pg = core.control().address.pg;
                 let is_current = core.control().history.epoch() == core.control().volume_epoch;
-                let is_behind =
-                    |other: &SegmentCore| other.control().address.pg == pg && other.scl() > core.scl();
-                let others = self.nodes.iter().filter(|other| other.id != node.id);
-                let behind = others
-                    .map(|other| other.segments.borrow())
-                    .any(|segments| segments.values().any(is_behind));
+                let mut others = self.nodes.iter().filter(|other| other.id != node.id);
+                let behind = others.any(|other| {
+                    let (by_group, segments) = (other.by_group.borrow(), other.segments.borrow());
+                    by_group
+                        .get(&pg)
+                        .and_then(|segment| segments.get(segment))
+                        .is_some_and(|other| other.scl() > core.scl())
+                });
+                self.is_all_trusted.set(false);
                 // Peers in other shards are not at hand: what the writer says must exist is the measure then.
                 let positions = core.persisted_positions();
                 let is_told = positions.volume_epoch == core.control().volume_epoch;

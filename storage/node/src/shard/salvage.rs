@@ -10,7 +10,9 @@ use std::sync::Arc;
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Page, PageId, PgId, decode_record_prefix};
-use redoubt_protocol::{History, Message, NodeId, Origin, Positions, VolumeGeometry};
+use redoubt_protocol::{
+    History, Membership, Message, NodeId, Origin, Positions, RequestId, SegmentId, VolumeGeometry,
+};
 
 use super::{Shard, ShardOptions};
 use crate::error::ShardError;
@@ -60,6 +62,10 @@ struct Source<S: Storage> {
     contained: Lsn,
     scl: Lsn,
     persisted: Positions,
+    segment: SegmentId,
+    membership: Arc<Membership>,
+    /// Nothing suggests that it has lost a record.
+    is_sound: bool,
 }
 
 /// The segments of one group, by rising SCL.
@@ -91,9 +97,20 @@ impl<S: Storage> Group<S> {
         self.0.iter().rev().filter(move |base| reach.is_some() && self.reach_of(base) == reach)
     }
 
+    /// Whether every member is here and sound, and none knows of a record above `reach`.
+    fn ends_at(&self, reach: Lsn) -> bool {
+        let vouches = |s: &Source<S>| s.is_sound && s.scl.max(s.persisted.pg_tail) <= reach;
+        let mut members = self.0.iter().flat_map(|source| source.membership.members());
+        members.all(|member| self.0.iter().any(|s| s.segment == member.segment && vouches(s)))
+    }
+
     /// Up to where the group is known to lack no record.
-    fn complete_to(&self) -> Option<Lsn> {
+    fn complete_to(&self, known_durable: Lsn) -> Option<Lsn> {
         let reach = self.reach()?;
+        // An idle group is not told the VDL.
+        if self.ends_at(reach) {
+            return Some(reach.max(known_durable));
+        }
         Some(
             self.0
                 .iter()
@@ -138,7 +155,8 @@ impl<S: Storage> Salvage<S> {
         let vdls: Vec<Lsn> =
             groups.values().flat_map(|group| &group.0).map(|source| source.persisted.vdl).collect();
         let known_durable = vdls.iter().copied().max().unwrap_or_default();
-        let complete_to = groups.values().filter_map(Group::complete_to).min().unwrap_or_default();
+        let complete_to =
+            groups.values().filter_map(|group| group.complete_to(known_durable)).min().unwrap_or_default();
         let imaged = groups.values().filter_map(|group| group.bases().map(|base| base.contained).min()).max();
         let mut salvage =
             Self { groups, history, geometry, point: known_durable, known_durable, complete_to };
@@ -159,7 +177,7 @@ impl<S: Storage> Salvage<S> {
 
     /// Up to where a group is known to lack no record, at most `point`. Nothing if no segment has its pages.
     pub fn complete_to(&self, pg: PgId) -> Option<Lsn> {
-        Some(self.groups.get(&pg)?.complete_to()?.max(self.complete_to).min(self.point))
+        Some(self.groups.get(&pg)?.complete_to(self.known_durable)?.max(self.complete_to).min(self.point))
     }
 
     /// A page as of `point`, or as of later if every image has passed that. Nothing if no copy can be read.
@@ -257,6 +275,10 @@ fn groups_in<S: Storage>(shards: &[Remains<S>], history: &History) -> BTreeMap<P
             for core in node.segments.borrow().values().filter(|core| !core.is_retired()) {
                 let (pg, Some(scl)) = (core.control().address.pg, core.scl_under(history)) else { continue };
                 let (contained, persisted) = (shard.contained(slot, pg), core.persisted_positions());
+                let unlinked = shard.log.chunks_with(pg, scl, Lsn::MAX);
+                let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.range_of(pg)?.1));
+                let is_sound =
+                    core.status(RequestId::new(0)).clean && lasts.all(|last| history.is_voided(last));
                 let source = Source {
                     shard: Rc::clone(shard),
                     slot,
@@ -264,6 +286,9 @@ fn groups_in<S: Storage>(shards: &[Remains<S>], history: &History) -> BTreeMap<P
                     contained,
                     scl,
                     persisted,
+                    segment: core.control().address.segment,
+                    membership: Arc::clone(&core.control().membership),
+                    is_sound,
                 };
                 groups.entry(pg).or_insert_with(|| Group(Vec::new())).0.push(source);
             }

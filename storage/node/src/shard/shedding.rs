@@ -18,7 +18,13 @@ impl<S: Storage> Shard<S> {
     /// Lets the segment of a group do something, if the node is alone in its shard.
     pub(super) fn with_lone<T>(&self, pg: PgId, act: impl FnOnce(&mut SegmentCore) -> T) -> Option<T> {
         let [node] = self.nodes.as_slice() else { return None };
-        node.segments.borrow_mut().get_mut(node.by_group.borrow().get(&pg)?).map(act)
+        let mut segments = node.segments.borrow_mut();
+        let core = segments.get_mut(node.by_group.borrow().get(&pg)?)?;
+        let done = act(core);
+        if core.is_stuck() {
+            self.wake(pg);
+        }
+        Some(done)
     }
 
     pub(super) fn is_bare(&self, pg: PgId) -> bool {
@@ -31,6 +37,9 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn ask_full_segments(&self, core: &mut SegmentCore) {
+        if core.is_stuck() {
+            self.shed_if_worth_it(core);
+        }
         for (by_way_of, question) in core.tail_questions() {
             let to = question.address();
             let peer = || self.outbound.peer(core.control().membership.member(to.segment)?.node, to.pg);
@@ -43,15 +52,23 @@ impl<S: Storage> Shard<S> {
     pub(super) fn take_peer_status(&self, status: &Status) {
         self.with_lone(status.from.pg, |core| {
             core.on_peer_status(status);
-            if self.worth_shedding(core).is_some() {
-                self.background_wanted.set();
-            }
+            self.shed_if_worth_it(core);
         });
+    }
+
+    fn shed_if_worth_it(&self, core: &SegmentCore) {
+        if self.worth_shedding(core).is_some() {
+            self.is_shed_due.set(true);
+            self.background_wanted.set();
+        }
     }
 
     /// Notes durably what counts as applied from now on. The chunks go as any whose records are in images.
     pub(super) async fn shed(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
+        if !self.is_shed_due.take() {
+            return Ok(());
+        }
         let shed: Vec<(SegmentId, Lsn)> = node
             .segments
             .borrow()
@@ -79,6 +96,7 @@ impl<S: Storage> Shard<S> {
             }
             Err(StoreError::Full) => {
                 self.is_store_full.set(true);
+                self.is_shed_due.set(true);
                 set_bare(&|id| store.is_bare(id));
             }
             Err(StoreError::Lost(_)) => self.lose_store(0),

@@ -117,6 +117,10 @@ impl<S: Storage> Shard<S> {
         };
         let mut segments = self.nodes[slot].segments.borrow_mut();
         let core = segments.get_mut(&to.segment).expect("the segment was just found");
+        // A peer's guess wakes nobody, or peers would keep one another awake.
+        if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) {
+            self.wake(core.control().address.pg);
+        }
         match message {
             Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, core, read),
             message => core.on_message(from, message),
@@ -237,7 +241,12 @@ impl<S: Storage> Shard<S> {
     /// A segment's promises as items, with its history unless that is stored in this lap already.
     fn control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
-        if self.nodes[slot].known_histories.borrow_mut().insert(control.history.epoch()) {
+        if self.nodes[slot]
+            .known_histories
+            .borrow_mut()
+            .insert(control.history.epoch(), control.history.clone())
+            .is_none()
+        {
             put_history(&mut items, &control.history);
         }
         put_segment(&mut items, control, point);

@@ -223,7 +223,7 @@ fn damage_to_any_two_nodes_loses_nothing() {
                 let node = NodeId::new(slot as u16);
                 let chunk = &scanned[0];
                 if slot == first || slot == second {
-                    assert!(readable(&log, slot).is_empty());
+                    assert_eq!(readable(&log, slot), all(300), "from the others' copies");
                     assert!(chunk.scan.has_rot(node, slot, 0), "rot is not a torn tail");
                     assert!(chunk.scan.state_of(&chunk.bytes, node).is_none());
                 } else {
@@ -238,7 +238,7 @@ fn damage_to_any_two_nodes_loses_nothing() {
 }
 
 #[test]
-fn one_damaged_byte_costs_one_block_of_one_node() {
+fn a_block_is_rot_only_when_all_its_copies_are_damaged() {
     let storage = ForgettingStorage::new();
     let log = create(&storage);
     fill(&log, 1, 120);
@@ -249,21 +249,37 @@ fn one_damaged_byte_costs_one_block_of_one_node() {
     let bytes = storage.durable(&chunk_file(0)).expect("there");
     let blocks = blocks_in(&bytes);
     let mut random = Seeded::new(9);
-    for (at, len, node) in blocks.iter().take(blocks.len() - NODES) {
-        let hit = at + random.below(*len as u64) as usize;
-        storage.damage(&chunk_file(0), hit as u64, &[bytes[hit] ^ (1 << random.below(8))]);
-        let (log, scanned) = reopen(&storage);
-        let is_padding = scanned[0].scan.blocks.len() == blocks.len();
-        for slot in 0..NODES {
-            let is_hit = usize::from(node.get()) == slot && !is_padding;
-            let has_rot = scanned[0].scan.has_rot(NodeId::new(slot as u16), slot, 0);
-            assert_eq!(has_rot, is_hit, "byte {hit} of a block of {node}");
-            if !is_hit {
-                assert!(readable(&log, slot).is_superset(&flushed));
+    let header = |at: usize| BlockHeader::decode(&bytes[at..]).expect("a block").0;
+    let origins: BTreeSet<u64> =
+        blocks[..blocks.len() - NODES].iter().map(|(at, ..)| header(*at).origin).collect();
+    for origin in origins {
+        let copies: Vec<usize> =
+            blocks.iter().map(|(at, ..)| *at).filter(|at| header(*at).origin == origin).collect();
+        for at in &copies {
+            let hit = at + random.below(96 + u64::from(header(*at).length)) as usize;
+            storage.damage(&chunk_file(0), hit as u64, &[bytes[hit] ^ (1 << random.below(8))]);
+            let (log, scanned) = reopen(&storage);
+            for slot in 0..NODES {
+                let is_lost = Some(at) == copies.last() && header(*at).holders.contains(slot);
+                assert_eq!(scanned[0].scan.has_rot(NodeId::new(slot as u16), slot, 0), is_lost, "byte {hit}");
+                assert!(is_lost || readable(&log, slot).is_superset(&flushed));
             }
         }
-        storage.damage(&chunk_file(0), hit as u64, &[bytes[hit]]);
+        storage.damage(&chunk_file(0), 0, &bytes);
     }
+}
+
+#[test]
+fn small_batches_share_a_block_and_two_device_blocks() {
+    let storage = ForgettingStorage::new();
+    let log = create(&storage);
+    let before = reopen(&storage).1.remove(0).scan;
+    let groups = Vec::from_iter((1..=8).map(|lsn| group(lsn, 1, 60, 0b11_1111)));
+    assert_eq!(now(log.append(&groups)).expect("appended"), 8);
+    let (again, scanned) = reopen(&storage);
+    assert_eq!(scanned[0].scan.blocks.len() - before.blocks.len(), NODES);
+    assert_eq!(scanned[0].scan.end.div_ceil(4096) - before.end.div_ceil(4096), 2);
+    (0..NODES).for_each(|slot| assert_eq!([readable(&log, slot), readable(&again, slot)], [all(8), all(8)]));
 }
 
 #[test]

@@ -4,5 +4,6 @@ mod log_bytes;
 mod nodes;
 mod page_store;
 mod poll;
+mod promises;
 mod round;
 mod seeded;

@@ -32,7 +32,7 @@ const WRITER: Origin = Origin::new(1);
 type Running = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
 #[derive(Clone, Default)]
-struct IntoList(Rc<RefCell<Vec<Message>>>);
+pub struct IntoList(pub Rc<RefCell<Vec<Message>>>);
 
 impl Outbound for IntoList {
     fn deliver(&self, _to: Origin, messages: &mut Vec<Message>) {

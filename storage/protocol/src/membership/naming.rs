@@ -197,14 +197,15 @@ impl MembershipCore {
 
     /// Names the groups again, in turn. That only reads, unless a deposed writer's request has landed late or the store has
     /// gone back. Readers go by the store.
-    pub(super) fn audit(&mut self, groups: &[Arc<Membership>]) {
+    pub(super) fn audit(&mut self, writer: &WriterCore) {
         let (last, at_ms) = self.audited;
         let is_due = self.now_ms >= at_ms + self.patience_ms / AUDITS_PER_PATIENCE;
         if is_due && self.pool.is_some() && self.jobs.is_empty() {
-            let next = (last + 1) % groups.len().max(1) as u32;
+            let next = (last + 1) % writer.group_count().max(1) as u32;
             self.audited = (next, self.now_ms);
             let pg = PgId::new(next);
-            if let Some(membership) = groups.get(next as usize).filter(|_| !self.changes.contains_key(&pg)) {
+            if let Some(membership) = writer.newest_membership(pg).filter(|_| !self.changes.contains_key(&pg))
+            {
                 self.name(pg, Arc::clone(membership));
             }
         }

@@ -3,9 +3,6 @@
 use super::*;
 use crate::ids::Zone;
 
-/// Segments of a protection group in each zone.
-pub const SEGMENTS_PER_ZONE: usize = 2;
-
 /// The nodes that may hold segments. Any other that holds some is being drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodePool {
@@ -146,12 +143,12 @@ impl MembershipCore {
 
     /// A node that stays away and holds nothing any more must get no new groups. It is a spare when it returns. So is a
     /// spare that was not needed after all.
-    pub(super) fn release_absent_nodes(&mut self, loads: &Loads) {
+    pub(super) fn release_absent_nodes(&mut self, loads: &Loads, per_zone: usize) {
         let Some(NodePool { active, .. }) = &self.pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {
             (self.stays_away(**node) || self.activated.contains(node))
                 && !loads.0.contains_key(node)
-                && active.values().filter(|other| other == zone).count() > SEGMENTS_PER_ZONE
+                && active.values().filter(|other| other == zone).count() > per_zone
         };
         if let Some((&node, _)) = active.iter().find(is_dispensable) {
             self.request(LayoutRequest::Deactivate(node));

@@ -95,9 +95,7 @@ impl OpeningCore {
         let Some(group) = self.groups.get_mut(written.from.pg.get() as usize) else { return };
         let Some(candidate) = group.candidate(written.from.segment) else { return };
         candidate.membership_epoch = candidate.membership_epoch.max(written.membership_epoch);
-        if self.state == OpeningState::Copying && !self.is_sealed {
-            self.go_on_copying();
-        }
+        self.has_news |= self.state == OpeningState::Copying && !self.is_sealed;
     }
 }
 

@@ -89,11 +89,16 @@ impl SegmentCore {
         }
     }
 
+    /// Whether this is a tail with questions to ask.
+    pub fn awaits_full_segments(&self) -> bool {
+        self.is_tail() && (self.is_stuck() || self.tail.sheddable.max(self.coalesced) < self.heard.pg_tail)
+    }
+
     /// What a tail asks at the interval of gossip. Each question goes to the origin given with it, or else to its segment.
     pub fn tail_questions(&mut self) -> Vec<(Option<Origin>, Message)> {
         self.tail.stuck =
             self.tail.stuck.filter(|_| self.is_stuck()).map(|s| Stuck { looks: s.looks + 1, ..s });
-        if !self.is_tail() || self.tail.stuck.is_none() && self.tail.sheddable >= self.heard.pg_tail {
+        if !self.awaits_full_segments() {
             return Vec::new();
         }
         let ask = |segment| AskStatus {

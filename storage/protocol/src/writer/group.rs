@@ -34,6 +34,9 @@ pub(super) struct Group {
     pgcl: Lsn,
     /// The group's last record at or below VDL.
     tail: Lsn,
+    /// The group has no record strictly between these, so a read floor there is no news.
+    idle_stretch: (Lsn, Lsn),
+    pub(super) is_awake: bool,
 }
 
 impl Group {
@@ -55,6 +58,8 @@ impl Group {
             last: start.tail,
             pgcl: start.tail,
             tail: start.tail,
+            idle_stretch: (Lsn::ZERO, Lsn::ZERO),
+            is_awake: false,
         }
     }
 
@@ -115,7 +120,7 @@ impl Group {
 
     pub(super) fn has_pending(&self, segment: SegmentId) -> bool {
         let Some(link) = self.links.iter().find(|l| l.segment == segment) else { return false };
-        let records = link.next_seq < self.end_seq() || !self.open.is_empty() || link.announce;
+        let records = link.next_seq < self.end_seq() || !self.open.is_empty() || link.announce || link.probe;
         link.has_question() || (link.is_ready() && records)
     }
 
@@ -130,7 +135,7 @@ impl Group {
             {
                 false
             }
-            _ if !link.is_ready() || link.announce => true,
+            _ if !link.is_ready() || link.announce || link.probe => true,
             Pace::All => true,
             Pace::Trailing => is_behind,
             Pace::Leading => {
@@ -156,8 +161,10 @@ impl Group {
         let batch = self.next_batch(at);
         let link = &mut self.links[at];
         if batch.is_none() && !link.announce {
-            return None;
+            let ask = AskStatus { to, request: context.request };
+            return core::mem::take(&mut link.probe).then_some(Message::AskStatus(ask));
         }
+        link.told = Some((context.vdl, context.read_floor));
         link.announce = false;
         Some(Message::Append(Append {
             to,
@@ -213,8 +220,48 @@ impl Group {
         }
     }
 
-    pub(super) fn announce_positions(&mut self) {
-        self.links.iter_mut().for_each(|l| l.announce = true);
+    /// Before the record `next` is pushed. Logs may also hold voided records, up to `voided`.
+    pub(super) fn note_idle_stretch(&mut self, read_floor: Lsn, voided: Lsn, next: Lsn) {
+        if self.last <= read_floor {
+            self.idle_stretch = (self.last.max(voided), next);
+        }
+    }
+
+    /// Returns whether the group stays awake.
+    pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: Bugs) -> bool {
+        let last = if bugs.has(Planted::IdleGroupsTold) { Lsn::MAX } else { self.last };
+        let useful_floor = floor.min(if floor < self.idle_stretch.1 { self.idle_stretch.0 } else { last });
+        let suffices = |known: Option<(Lsn, Lsn)>| {
+            known.is_some_and(|known| known.0 >= vdl.min(last) && known.1 >= useful_floor)
+        };
+        let mut is_awake = floor < last || self.pending.is_some();
+        for link in self.links.iter_mut().filter(|link| link.state != LinkState::Down) {
+            let is_told = suffices(link.told);
+            let is_confirmed = suffices(link.confirmed) || is_told && bugs.has(Planted::QuiescentUnconfirmed);
+            link.announce |= !is_told && link.is_ready();
+            link.probe = is_told && !is_confirmed;
+            is_awake |= !link.is_ready() || link.announce || !is_confirmed || link.scl < last;
+        }
+        if !is_awake && self.open.is_empty() {
+            // It keeps room for a batch as long as the last.
+            self.open = BatchBuilder::default();
+            self.release_stragglers(0);
+            self.kept.shrink_to_fit();
+        }
+        is_awake
+    }
+
+    pub(super) fn refresh_positions(&mut self, vdl: Lsn) {
+        self.links.iter_mut().for_each(|link| link.announce |= link.told.is_some_and(|told| told.0 < vdl));
+    }
+
+    /// A restart may have lowered them.
+    pub(super) fn take_positions(&mut self, status: &Status) {
+        if let Some(link) = self.link(status.from.segment) {
+            link.confirmed =
+                (status.joined && status.clean).then_some((status.persisted_vdl, status.read_floor));
+            link.told = link.confirmed;
+        }
     }
 
     pub(super) fn take_scl(&mut self, segment: SegmentId, scl: Lsn) {

@@ -42,6 +42,12 @@ pub(super) struct Link {
     pub(super) next_seq: u64,
     /// Positions are to be sent even without records.
     pub(super) announce: bool,
+    /// The VDL and read floor that it should have, unless a message was lost,
+    pub(super) told: Option<(Lsn, Lsn)>,
+    /// and those that it last said it has. Nothing while it needs positions to count in quorums.
+    pub(super) confirmed: Option<(Lsn, Lsn)>,
+    /// It is to be asked for them.
+    pub(super) probe: bool,
     /// It was among those that made PGCL rise last.
     pub(super) leads: bool,
     /// The SCL at the last tick, and whether something had been sent by then.
@@ -57,6 +63,9 @@ impl Link {
             membership_epoch,
             next_seq: 0,
             announce: false,
+            told: None,
+            confirmed: None,
+            probe: false,
             leads: true,
             ticked: None,
         }

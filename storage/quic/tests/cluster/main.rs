@@ -3,6 +3,7 @@
 mod draining;
 mod failures;
 mod gossip;
+mod many_groups;
 #[allow(dead_code)] // Shared with the tests of another crate, which use more of it.
 #[path = "../../../embedded/tests/cluster/model.rs"]
 mod model;

@@ -41,8 +41,9 @@ pub struct Nodes {
     pub admitted: Admitted,
     /// How many shards the next node to start has.
     pub shards: usize,
-    /// Whether the next volume has tail segments: on nodes 2, 4 and 6.
+    /// Whether the next volume has tail segments: those of its first group on nodes 2, 4 and 6.
     pub has_tails: bool,
+    pub segment_pages: u64,
 }
 
 pub fn all() -> Vec<NodeId> {
@@ -85,6 +86,7 @@ impl Nodes {
             admitted: Admitted::default(),
             shards: 1,
             has_tails: false,
+            segment_pages: SEGMENT_PAGES,
         };
         all().into_iter().for_each(|node| nodes.make(node));
         nodes
@@ -129,7 +131,7 @@ impl Nodes {
         self.running[&node].handles()
     }
 
-    fn connect(&self) -> (Receiver, Arc<dyn Transport>) {
+    pub fn connect(&self) -> (Receiver, Arc<dyn Transport>) {
         let receiver = Receiver::new();
         let identity = self.identity(MemberName::Writer);
         let addresses = Arc::new(self.listening.clone());
@@ -145,7 +147,8 @@ impl Nodes {
         let shape = VolumeShape {
             has_tails: self.has_tails,
             volume: VolumeId::new([7; 16]),
-            segment_pages: SEGMENT_PAGES,
+            segment_pages: self.segment_pages,
+            copies: redoubt_protocol::Copies::Six,
             allocation_limit: 1_000_000,
             base_lsn: redoubt_page::Lsn::ZERO,
             nodes: all().into_iter().map(|node| (node, zone(node))).collect(),

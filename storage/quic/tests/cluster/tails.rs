@@ -1,4 +1,4 @@
-//! Nodes 1, 3 and 5 have the full segments, the others the tails.
+//! In a volume of one group, nodes 1, 3 and 5 have the full segments, the others the tails.
 
 use redoubt_node::ShardOptions;
 use redoubt_protocol::NodeId;
@@ -10,7 +10,7 @@ use crate::wiped::{is_whole, let_logs_go_round, small_logs, write};
 #[test]
 fn tails_make_no_images_and_a_new_one_takes_none() {
     let mut nodes = Nodes::start_with(ShardOptions { lazy_chunks: 4, ..small_logs() });
-    nodes.has_tails = true;
+    (nodes.has_tails, nodes.segment_pages) = (true, 64);
     let (volume, mut model) = (nodes.create(), Model::default());
     let [full, tail] = [1, 6].map(NodeId::new);
     // Until it has shed for the first time, a tail that is short of room makes images.

@@ -1,0 +1,113 @@
+//! Volumes with one copy or three, in every topology.
+
+use super::loopback::{Site, refused};
+use crate::{local, wait};
+use redoubt_conformance::{Server, members};
+use serde_json::json;
+use std::path::Path;
+
+/// It makes the volume grow.
+const FILL: &str =
+    "CREATE TABLE t WITH (fillfactor = 10) AS SELECT i, repeat('x', 500) FROM generate_series(1, 1100) i";
+const COUNT: &str = "SELECT count(*) FROM t";
+
+#[track_caller]
+fn wait_for_status(dir: &Path, copies: usize, missing: i32, tolerated: i32) {
+    wait("the status", || {
+        let status = members::status(dir);
+        let writer = members::writer(&status);
+        writer["copies"] == copies
+            && writer["copies_missing"] == missing
+            && writer["tolerates"] == json!({ "writes": tolerated, "data": tolerated })
+            && members::groups(&status)
+                .iter()
+                .all(|group| group["segments"].as_array().map(Vec::len) == Some(copies))
+    });
+}
+
+#[test]
+fn restores_and_clones_choose_their_own_copies() {
+    let site = Site::new();
+    let start = |name: &str, words: &[&str]| Server::start_with(&site.home.join(name), site.port(1), words);
+    refused(site.run("start -D one --copies 2"), "expected 1, 3 or 6");
+    let server = start("one", &["--copies=1", "--segment-pages=1024", "-carchive_mode=on"]);
+    server.psql(FILL);
+    wait_for_status(&server.dir, 1, 0, 0);
+    assert!(site.run("ctl status -D one").expect("a status").contains("no damage to its one copy"));
+    wait("a base backup", || site.run("restore --from one -D three --copies 3").is_ok());
+    for words in [
+        "ctl clone -D one six",
+        "ctl clone -D one single --copies 1 --processes",
+        "restore --from one -D standby --standby --copies 3",
+    ] {
+        site.run(words).expect(words);
+    }
+    server.kill();
+    refused(site.run("start -D one --copies 3"), "made with --copies 1");
+    for (name, words, copies) in [
+        ("one", &["--copies=1"][..], 1),
+        ("three", &[], 3),
+        ("six", &[], 6),
+        ("single", &["--processes"], 1),
+        ("standby", &[], 3),
+    ] {
+        let server = start(name, words);
+        if name == "standby" {
+            site.run("ctl promote -D standby --allow-data-loss").expect("promoted");
+        }
+        wait(name, || server.try_psql("INSERT INTO t VALUES (0)").is_ok());
+        assert_eq!(server.psql(COUNT), "1101");
+        wait_for_status(&server.dir, copies, 0, (copies as i32 - 1) / 2);
+        server.stop();
+    }
+}
+
+#[test]
+fn three_processes_do_without_one_and_repair_it() {
+    let site = Site::new();
+    let words = ["--processes", "--copies=3", "--segment-pages=1024", "-crestart_after_crash=off"];
+    let server = Server::start_with(&site.home.join("data"), site.port(1), &words);
+    server.psql(FILL);
+    let lose = |node: &str| {
+        wait("three copies", || {
+            (1..=3).all(|node| members::is_complete(&members::status(&server.dir), node))
+        });
+        members::kill_9(&server.dir, node);
+        site.shell(&format!("rm -r data/{node}")).expect("removed");
+        server.psql("INSERT INTO t VALUES (0)");
+        wait_for_status(&server.dir, 3, 1, 0);
+    };
+    lose("node-1");
+    let _emptied = members::Member::start(&server.dir, &["--node", "1"]);
+    lose("node-2");
+    assert_eq!(server.psql(COUNT), "1102");
+    server.stop();
+}
+
+#[test]
+fn machines_with_fewer_copies_move_segments_and_start_again() {
+    for (copies, zones, nodes) in [(3, "abc", "n1 n2 n3"), (1, "a", "n1")] {
+        let mut site = Site::new();
+        site.zones = zones;
+        site.start("etcd");
+        let init = format!(
+            "cluster init --copies {copies} --segment-pages 1024 --metadata etcd://{}",
+            local(site.etcd_port())
+        );
+        site.environment.insert("REDOUBT_JOIN", site.run(&init).expect("a token"));
+        site.start(&format!("i1 {nodes}"));
+        site.sql(FILL);
+        if copies == 1 {
+            refused(site.run("node -D other --zone b"), "only zone a");
+        }
+        refused(site.run("ctl node drain 1 -D i1"), "every zone needs an active node");
+        site.start(&format!("n{}", copies + 1));
+        site.run(&format!("ctl node add {} -D i1", copies + 1)).expect("added");
+        site.run("ctl node drain 1 -D i1").expect("drained");
+        site.stop("i1 n1");
+        site.run("ctl node remove 1 -D i1").expect("removed");
+        site.start("i1");
+        assert_eq!(site.sql(COUNT), "1100");
+        wait_for_status(&site.home.join("i1"), copies, 0, copies as i32 / 2);
+    }
+}

@@ -1,0 +1,49 @@
+//! How many copies a new volume gets. On one machine the choice is a file of the directory, which a standby keeps until it is
+//! promoted. On several it is in the registry. A volume that exists goes by its own segments.
+
+use crate::datadir::directory;
+use crate::datadir::joining::Machine;
+use crate::error::{Context, Result};
+use redoubt_protocol::Copies;
+use std::path::Path;
+use std::{fs, io};
+
+const FILE: &str = "copies";
+
+pub(crate) fn parse(text: &str) -> Result<Copies> {
+    Ok(text.parse().ok().and_then(Copies::new).ok_or("expected 1, 3 or 6")?)
+}
+
+/// For a directory that is being made.
+pub(crate) fn choose(dir: &Path, copies: Option<Copies>) -> Result<()> {
+    match Machine::read(dir)? {
+        Some(_) => check(dir, copies),
+        None => Ok(directory::write_durably(
+            &dir.join(FILE),
+            &format!("{}\n", copies.unwrap_or_default().count()),
+        )?),
+    }
+}
+
+/// What was chosen. Earlier releases had no choice.
+pub(crate) fn chosen(dir: &Path) -> Result<Copies> {
+    if let Some(machine) = Machine::read(dir)? {
+        return Ok(machine.registry(&machine.store()?)?.copies());
+    }
+    match fs::read_to_string(dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Copies::default()),
+        text => parse(text?.trim()).context(format!("\"{}\"", dir.join(FILE).display())),
+    }
+}
+
+/// Refuses another number than was chosen.
+pub(crate) fn check(dir: &Path, wanted: Option<Copies>) -> Result<()> {
+    match wanted.map(|_| chosen(dir)).transpose()? {
+        Some(made) if wanted != Some(made) => Err(format!(
+            "the cluster was made with --copies {}; restore or clone it to change that",
+            made.count()
+        )
+        .into()),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,78 @@
+//! The states of all segments of a shard, in a control file. A lap then begins with only those that differ from it.
+//!
+//! A checkpoint is durable before a lap names it. A later one serves as well: it has only what the log had before.
+
+use std::io;
+
+use redoubt_crypto::Cipher;
+use redoubt_io::Storage;
+
+use crate::log::block::trailer_bytes;
+use crate::log::bytes::u64_at;
+use crate::state::{NodeState, encode_state};
+
+const NAME: &str = "segments";
+/// The log's identity and the checkpoint's number.
+const HEAD_BYTES: usize = 16;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Checkpoint {
+    /// They are counted from one. Zero is none.
+    pub(crate) number: u64,
+    /// By the nodes' places.
+    pub(crate) nodes: Vec<NodeState>,
+    /// States of segments that laps have begun with since.
+    pub(crate) repeated: usize,
+}
+
+impl Checkpoint {
+    /// An empty one if the file is missing, malformed or another log's.
+    pub(crate) async fn read<S: Storage>(
+        storage: &S,
+        log_id: u64,
+        cipher: Option<Cipher>,
+    ) -> io::Result<Self> {
+        Ok(storage
+            .read_control(NAME)
+            .await?
+            .and_then(|bytes| Self::decode(bytes, log_id, cipher))
+            .unwrap_or_default())
+    }
+
+    pub(crate) async fn write<S: Storage>(
+        &self,
+        storage: &S,
+        log_id: u64,
+        cipher: Option<Cipher>,
+    ) -> io::Result<()> {
+        let mut plain = Vec::new();
+        for node in &self.nodes {
+            let states = node.segments.values().map(|state| (&state.control, Some(state.point)));
+            let items = encode_state(node.store, 0, states).concat();
+            plain.extend((items.len() as u64).to_le_bytes());
+            plain.extend(items);
+        }
+        let head = [log_id, self.number].map(u64::to_le_bytes).concat();
+        let mut body = zstd::bulk::compress(&plain, 1)?;
+        body.resize(body.len() + trailer_bytes(cipher.as_ref()), 0);
+        cipher.inspect(|cipher| cipher.encrypt(&head, &mut body));
+        storage.write_control(NAME, &[head, body].concat()).await
+    }
+
+    fn decode(mut bytes: Vec<u8>, log_id: u64, cipher: Option<Cipher>) -> Option<Self> {
+        let (head, mut body) =
+            bytes.split_at_mut_checked(HEAD_BYTES).filter(|(head, _)| u64_at(head, 0) == log_id)?;
+        if let Some(cipher) = cipher {
+            body = cipher.decrypt(head, body).ok()?;
+        }
+        let plain = zstd::decode_all(&*body).ok()?;
+        let (mut rest, mut nodes) = (&plain[..], Vec::new());
+        while let Some(length) = rest.split_off(..8) {
+            let mut node = NodeState::default();
+            node.take(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
+            nodes.push(node);
+        }
+        Some(Self { number: u64_at(head, 8), nodes, repeated: 0 })
+    }
+}

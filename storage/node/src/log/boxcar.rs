@@ -1,0 +1,104 @@
+//! The payload of a block of records: a directory, then the batches of any number of protection groups (SIGMOD 2018,
+//! section 2.2). It names every holder's segment, so that any copy serves all of them.
+
+use std::ops::Range;
+
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{Positions, SegmentId};
+
+use super::block::{BlockHeader, MAX_NODES};
+use super::bytes::u64_at;
+use super::ring::Group;
+
+/// In formats 2 and 3 a block has one batch, behind four positions.
+const OLD_DIRECTORY_BYTES: usize = 32;
+
+/// One batch of a block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// Each holder's segment, by its place in the log.
+    pub segments: [SegmentId; MAX_NODES],
+    /// What travelled with the records.
+    pub positions: Positions,
+    /// Where the records are in the unpacked payload. Empty for positions alone.
+    pub records: Range<usize>,
+}
+
+/// Gives `put` the bytes of the directory's entries.
+fn encode_entries(groups: &[Group], mut put: impl FnMut(u8)) {
+    let mut put_number = |mut number: u64| {
+        while number >= 0x80 {
+            put(number as u8 | 0x80);
+            number >>= 7;
+        }
+        put(number as u8);
+    };
+    for group in groups {
+        let Positions { volume_epoch, vdl, pg_tail, read_floor } =
+            group.positions.expect("records have positions");
+        let (vdl, mut before) = (vdl.get(), 0);
+        [group.body.len() as u64, volume_epoch.get(), vdl, vdl ^ pg_tail.get(), vdl ^ read_floor.get()]
+            .into_iter()
+            .for_each(&mut put_number);
+        for segment in group.copies.slots().map(|slot| group.segments[slot].get()) {
+            put_number(segment ^ std::mem::replace(&mut before, segment));
+        }
+    }
+}
+
+/// How long the directory of these batches is.
+pub(super) fn directory_bytes(groups: &[Group]) -> usize {
+    let mut bytes = size_of::<u16>();
+    encode_entries(groups, |_| bytes += 1);
+    bytes
+}
+
+/// Appends the directory of these batches.
+pub(super) fn put_directory(groups: &[Group], out: &mut Vec<u8>) {
+    out.extend(u16::try_from(directory_bytes(groups)).expect("a block has few batches").to_le_bytes());
+    encode_entries(groups, |byte| out.push(byte));
+}
+
+/// Where the records begin in a payload.
+pub(super) fn records_at(header: &BlockHeader, payload: &[u8]) -> usize {
+    match header.holders.is_empty() {
+        true => OLD_DIRECTORY_BYTES,
+        false => payload.first_chunk().map_or(0, |bytes| u16::from_le_bytes(*bytes).into()),
+    }
+}
+
+/// The batches of an unpacked payload. Nothing if it is malformed.
+pub fn parts(header: &BlockHeader, payload: &[u8]) -> Option<Vec<Part>> {
+    let mut at = records_at(header, payload);
+    let directory = payload.get(..at)?;
+    if header.holders.is_empty() {
+        let positions = positions([0, 8, 16, 24].map(|at| u64_at(directory, at)));
+        let segments = [SegmentId::new(header.origin); MAX_NODES];
+        return Some(vec![Part { segments, positions, records: at..payload.len() }]);
+    }
+    let (mut rest, mut parts) = (directory.get(size_of::<u16>()..)?, Vec::new());
+    while !rest.is_empty() {
+        let mut next = || take_number(&mut rest);
+        let (end, epoch, vdl) = (at.checked_add(next()? as usize)?, next()?, next()?);
+        let positions = positions([epoch, vdl, vdl ^ next()?, vdl ^ next()?]);
+        let (mut segments, mut segment) = ([SegmentId::new(0); MAX_NODES], 0);
+        for slot in header.holders.slots() {
+            segment ^= next()?;
+            segments[slot] = SegmentId::new(segment);
+        }
+        parts.push(Part { segments, positions, records: at..end });
+        at = end;
+    }
+    (at == payload.len()).then_some(parts)
+}
+
+fn positions([epoch, lsns @ ..]: [u64; 4]) -> Positions {
+    let [vdl, pg_tail, read_floor] = lsns.map(Lsn::new);
+    Positions { volume_epoch: VolumeEpoch::new(epoch), vdl, pg_tail, read_floor }
+}
+
+/// LEB128.
+fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    let digits = bytes.split_off(..=bytes.iter().position(|byte| *byte < 0x80)?)?;
+    Some(digits.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
+}

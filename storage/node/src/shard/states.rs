@@ -1,0 +1,81 @@
+//! The states that a lap begins with, and when a checkpoint takes their place.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use redoubt_io::Storage;
+use redoubt_protocol::SegmentCore;
+
+use super::{Node, Shard};
+use crate::checkpoint::Checkpoint;
+use crate::error::ShardError;
+use crate::state::{NodeState, SegmentState, encode_state, put_history};
+
+/// About what a segment's state takes.
+const STATE_BYTES: usize = 400;
+/// States that take less than this part of a chunk are not worth a checkpoint,
+const LEAST_DIVISOR: usize = 256;
+/// and those that take more than this part get one at once.
+const MOST_DIVISOR: usize = 8;
+
+impl<S: Storage> Shard<S> {
+    /// The parts of every node's memory, as of now. Writes a checkpoint first when laps have repeated as much as it holds.
+    pub(super) async fn states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
+        let (states, changed) = self.changed_states();
+        let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
+        let (room, log_id) =
+            (self.identity.borrow().chunk_bytes / STATE_BYTES, self.identity.borrow().log_id);
+        self.checkpoint.borrow_mut().repeated += changed;
+        let has_paid = self.checkpoint.borrow().repeated > 2 * all;
+        if changed <= room / if has_paid { LEAST_DIVISOR } else { MOST_DIVISOR } {
+            return Ok(states);
+        }
+        let number = self.checkpoint.borrow().number + 1;
+        let next = Checkpoint { number, nodes: self.nodes.iter().map(whole_state).collect(), repeated: 0 };
+        match next.write(&*self.storage, log_id, self.options.cipher).await {
+            Ok(()) => *self.checkpoint.borrow_mut() = next,
+            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
+            Err(error) => return Err(error.into()),
+        }
+        Ok(self.changed_states().0)
+    }
+
+    /// Notes which histories a lap begins with. Promises that wait may name any of the lap before, so these are added.
+    pub(super) fn carry_histories(&self, states: &mut [Vec<Vec<u8>>]) {
+        for (node, parts) in self.nodes.iter().zip(states) {
+            let (mut earlier, mut known) = (node.known_histories.take(), node.known_histories.borrow_mut());
+            for history in node.segments.borrow().values().map(|core| &core.control().history) {
+                known.entry(history.epoch()).or_insert_with(|| Arc::clone(history));
+            }
+            if self.pending.borrow().has_promises() {
+                earlier.retain(|epoch, _| !known.contains_key(epoch));
+                earlier.values().for_each(|history| put_history(&mut parts[0], history));
+                known.append(&mut earlier);
+            }
+        }
+    }
+
+    /// With the number of segments that differ from the checkpoint.
+    fn changed_states(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
+        let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
+        let state = |(slot, node): (usize, &Node<S>)| {
+            let (store, segments) = (node.store.borrow(), node.segments.borrow());
+            let items = segments.iter().map(|(segment, core)| {
+                let kept = checkpoint.nodes.get(slot).and_then(|node| node.segments.get(segment));
+                let (control, point) = (core.control(), core.restore_point());
+                let differs = kept.is_none_or(|kept| kept.point != point || kept.control != *control);
+                changed += usize::from(differs);
+                (control, differs.then_some(point))
+            });
+            encode_state((store.store_id(), store.sequence()), checkpoint.number, items)
+        };
+        (self.nodes.iter().enumerate().map(state).collect(), changed)
+    }
+}
+
+fn whole_state<S: Storage>(node: &Node<S>) -> NodeState {
+    let state =
+        |core: &SegmentCore| SegmentState { control: core.control().clone(), point: core.restore_point() };
+    let segments = node.segments.borrow().iter().map(|(segment, core)| (*segment, state(core))).collect();
+    NodeState { segments, ..NodeState::default() }
+}

@@ -1,0 +1,99 @@
+//! A volume of many small groups grows, commits, fails over and repairs a node. `make groups` runs it with 13,000.
+
+use std::time::{Duration, Instant};
+
+use redoubt_client::{Placement, Volume, WriterOptions};
+use redoubt_node::ShardOptions;
+use redoubt_page::PageId;
+use redoubt_protocol::NodeId;
+
+use crate::model::Model;
+use crate::nodes::{Nodes, SEGMENT_PAGES, all};
+use crate::wiped::{is_whole, names_on};
+
+/// Prints what a step took, in all seven members together.
+fn step<T>(name: &str, work: impl FnOnce() -> T) -> T {
+    let stat = || {
+        let text = std::fs::read_to_string("/proc/self/stat").expect("Linux");
+        let field =
+            |at| text.split(' ').nth(at).and_then(|field| field.parse::<u64>().ok()).expect("a number");
+        ((field(13) + field(14)) * 10, field(23) / 256)
+    };
+    let (begun, (before_ms, _), done, (after_ms, resident_mb)) = (Instant::now(), stat(), work(), stat());
+    println!(
+        "{name}: {:.1?}, {} ms of processor, then {resident_mb} MB",
+        begun.elapsed(),
+        after_ms - before_ms
+    );
+    done
+}
+
+/// Looks seldom, because a status visits every group.
+fn wait(what: &str, is_so: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !is_so() {
+        assert!(begun.elapsed() < Duration::from_secs(300), "not in time: {what}");
+        std::thread::park_timeout(Duration::from_millis(500));
+    }
+}
+
+fn commit(model: &mut Model, volume: &Volume, groups: impl Iterator<Item = u64>) {
+    let last = groups.map(|pg| model.put(volume, &[PageId::new(pg * SEGMENT_PAGES)], b"row")).max();
+    volume.wait_durable_blocking(last.expect("some")).expect("durable");
+    volume.set_read_floor(volume.vdl());
+}
+
+fn take_over(nodes: &Nodes, model: &mut Model) -> Volume {
+    let (receiver, transport) = nodes.connect();
+    Volume::verify_layout(&[], &*nodes.metadata, &*transport, &receiver).expect("surveyed");
+    let volume =
+        Volume::open(WriterOptions::default(), nodes.metadata.clone(), transport, &receiver).expect("opened");
+    commit(model, &volume, 0..1);
+    volume
+}
+
+#[test]
+fn a_volume_of_many_groups_fails_over_and_is_repaired() {
+    let groups: u64 = std::env::var("REDOUBT_GROUPS").map_or(300, |text| text.parse().expect("a number"));
+    let chunk_bytes = if groups > 1000 { 16 << 20 } else { 1 << 20 };
+    let mut nodes = Nodes::start_with(ShardOptions { chunk_bytes, ..ShardOptions::default() });
+    nodes.has_tails = true;
+    let (first, mut model) = (nodes.create(), Model::default());
+    step("2,000 commits, one group", || (0..2000).for_each(|_| commit(&mut model, &first, 0..1)));
+    step("growth", || first.reserve_pages(PageId::new(groups * SEGMENT_PAGES - 1)).expect("grown"));
+    let full = Placement::read(&*nodes.metadata).expect("read").full_segments;
+    assert!(all().iter().all(|node| full[node].abs_diff(groups as usize / 2) <= 1), "{full:?}");
+    for group in first.status().groups {
+        let full = group.segments.iter().filter(|segment| segment.is_full);
+        let odd = full.filter(|segment| segment.node.get() % 2 == 1).count();
+        assert!(odd.is_multiple_of(3), "only two sets of three nodes have all full segments of a group");
+    }
+    let even = first.status().groups.into_iter().step_by(2).flat_map(|group| group.segments);
+    let share = even.filter(|segment| segment.is_full && segment.node.get() == 1).count() as u64;
+    assert!((groups / 6..=groups / 3).contains(&share), "one of two shards would have {share} full segments");
+    step("a change in every group, until all are idle", || {
+        commit(&mut model, &first, 0..groups);
+        wait("groups are quiescent", || first.status().awake_groups < 10);
+    });
+    step("2,000 commits, all groups", || (0..2000).for_each(|_| commit(&mut model, &first, 0..1)));
+
+    let second = step("failover", || take_over(&nodes, &mut model));
+    wait("the first writer is fenced", || first.ended().is_some());
+    let (lost, names) = (NodeId::new(1), names_on(&second, NodeId::new(1)));
+    nodes.kill(lost);
+    let third = step("failover without a node", || take_over(&nodes, &mut model));
+    step("repair of that node", || {
+        nodes.make(lost);
+        let is_replaced = || names_on(&third, lost).iter().zip(&names).all(|(new, old)| new != old);
+        wait("it is whole", || is_replaced() && is_whole(&third, lost, third.vdl()));
+    });
+    all().into_iter().for_each(|node| nodes.kill(node));
+    step("start of four killed nodes, one by one", || {
+        (1..=4).for_each(|node| nodes.restart(NodeId::new(node)))
+    });
+    let fourth = step("opening", || take_over(&nodes, &mut model));
+    [3, 4].into_iter().for_each(|node| nodes.kill(NodeId::new(node)));
+    let is_down = |segment: &redoubt_client::SegmentStatus| segment.node.get() <= 2 || !segment.view.ready;
+    wait("only the repaired zone is left", || fourth.status().groups[0].segments.iter().all(is_down));
+    step("reading every group", || model.check_all(&fourth, fourth.vdl()));
+}

@@ -1,0 +1,43 @@
+//! After healing, all groups but the first fall idle. They must learn that their records are durable although notices are lost,
+//! and then hear nothing from a writer that goes on committing.
+
+use redoubt_page::{PageId, PgId};
+
+use crate::party::Party;
+use crate::world::World;
+
+/// Enough ticks for the read floor to reach VDL, and for the segments to confirm it.
+const SETTLE_US: u64 = 1_000_000;
+
+impl World {
+    pub(crate) fn check_idle_groups(&mut self) {
+        let at = self.computes.len() - 1;
+        let epoch = self.computes[at].epoch;
+        self.shape.keep_points = 1;
+        self.network.loses_notices = true;
+        self.append_last();
+        self.run_until(self.now_us + SETTLE_US);
+        self.network.loses_notices = false;
+        self.run_until(self.now_us + SETTLE_US);
+        let mut idle = self.sound_members();
+        idle.retain(|member| member.pg > PgId::new(0));
+        for status in idle.iter().map(|member| self.statuses[&member.segment]) {
+            assert!(
+                status.persisted_vdl.min(status.read_floor) >= status.scl,
+                "an idle segment cannot free its log: {status:?}"
+            );
+        }
+        self.network.addressed = Some(Vec::new());
+        for _ in 0..20 {
+            assert!(self.computes[at].append(&[PageId::new(0)], 10, &mut self.truth), "there is room");
+            self.pump(epoch);
+            self.run_until(self.now_us + 10_000);
+        }
+        for (from, to) in self.network.addressed.take().unwrap_or_default() {
+            assert!(
+                from != Party::Compute(epoch) || !idle.contains(&to),
+                "an idle segment is sent messages: {to:?}"
+            );
+        }
+    }
+}
