@@ -160,4 +160,10 @@ fn a_command_that_waits_for_a_partition_finds_the_tree_as_it_is_afterwards() {
         assert_eq!(gist(&waiting.until_ready()), expect, "{command}");
         server.psql("DROP TABLE one, two, top");
     }
+    server.psql("CREATE TABLE top (); CREATE TABLE middle () INHERITS (top); CREATE TABLE one AS SELECT 1 n");
+    assert_eq!(ask(admin, "BEGIN; ALTER TABLE one INHERIT middle"), "");
+    begin(waiting, "TRUNCATE top; SELECT count(*) FROM one");
+    wait_until("it waits", || server.psql(WAITERS) == "1");
+    ask(admin, "COMMIT");
+    assert_eq!(gist(&waiting.until_ready()), "0");
 }
