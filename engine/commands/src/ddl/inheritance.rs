@@ -42,10 +42,19 @@ pub(super) fn tree_locked_in(
 /// Locks all that inherit from a locked table, and returns its tree as it is then: while a lock is waited for, tables
 /// may be attached or detached further down.
 pub(super) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
+    lock_tree(tx, mode, |scope| scope.catalog().tree_of(table))
+}
+
+/// The same for the part of a tree that `list` gives, which begins with the root.
+pub(super) fn lock_tree(
+    tx: Transaction<'_>,
+    mode: LockMode,
+    list: impl Fn(&StatementScope<'_>) -> PgResult<Vec<(Oid, i32)>>,
+) -> PgResult<Vec<(Oid, i32)>> {
     let mut locked = Vec::new();
     loop {
         let scope = StatementScope::current(tx)?;
-        let tree = scope.catalog().tree_of(table)?;
+        let tree = list(&scope)?;
         if tree == locked {
             return Ok(tree);
         }

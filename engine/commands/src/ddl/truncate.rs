@@ -133,17 +133,23 @@ fn add_inheriting(
     if only || !table.class.relhassubclass {
         return Ok(());
     }
-    super::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
+    let tree = super::inheritance::lock_tree(tx, LockMode::AccessExclusive, |scope| {
+        let mut reached = Vec::new();
+        for member in scope.catalog().tree_of(table.oid)? {
+            let child = scope.relation(member.0)?;
+            // Nobody else can reach what is in another session's temporary tables.
+            if child.persistence != 't' || scope.own_temporary_schema() == Some(child.namespace) {
+                reached.push(member);
+            }
+        }
+        Ok(reached)
+    })?;
     let scope = StatementScope::current(tx)?;
-    for (oid, _) in scope.catalog().tree_of(table.oid)? {
+    for (oid, _) in tree {
         if tables.iter().any(|known| known.oid == oid) {
             continue;
         }
         let child = scope.relation(oid)?;
-        // Nobody else can reach what is in another session's temporary tables.
-        if child.persistence == 't' && scope.own_temporary_schema() != Some(child.namespace) {
-            continue;
-        }
         if child.kind == 'f' {
             check_truncatable(tx, &child)?;
         }
