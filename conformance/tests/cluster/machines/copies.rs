@@ -13,12 +13,14 @@ const COUNT: &str = "SELECT count(*) FROM t";
 
 #[track_caller]
 fn wait_for_status(dir: &Path, copies: usize, missing: i32, tolerated: i32) {
+    // Six are tried embedded, where all segments are full: any three have the data.
+    let data = if copies == 6 { 3 } else { tolerated };
     wait("the status", || {
         let status = members::status(dir);
         let writer = members::writer(&status);
         writer["copies"] == copies
             && writer["copies_missing"] == missing
-            && writer["tolerates"] == json!({ "writes": tolerated, "data": tolerated })
+            && writer["tolerates"] == json!({ "writes": tolerated, "data": data })
             && members::groups(&status)
                 .iter()
                 .all(|group| group["segments"].as_array().map(Vec::len) == Some(copies))
