@@ -3,6 +3,7 @@
 //! Every call blocks. Reads are linearizable.
 
 mod access;
+mod resolver;
 
 pub use access::{Access, SetupError};
 
@@ -92,7 +93,11 @@ impl Etcd {
             servers: servers.filter(|_| !name.is_empty() && !name.contains('/')).ok_or_else(wrong)?,
             prefix: format!("/redoubt/{name}/"),
             turn: AtomicUsize::new(0),
-            agent: config.tls_config(access.tls(scheme == "https")?).build().into(),
+            agent: ureq::Agent::with_parts(
+                config.tls_config(access.tls(scheme == "https")?).build(),
+                ureq::unversioned::transport::DefaultConnector::new(),
+                resolver::HostResolver,
+            ),
             scheme,
             login: access.login()?.map(|(name, password)| json!({ "name": name, "password": password })),
             token: Mutex::default(),

@@ -1,0 +1,32 @@
+//! Host names. ureq's own resolver starts a thread for every request, and panics if Linux refuses that, as it does while
+//! the process replaces itself in an upgrade.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::mpsc;
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::NextTimeout;
+use ureq::{Error, config::Config, http::Uri};
+
+/// As many as [`ResolvedSocketAddrs`] holds.
+const MAX_ADDRESSES: usize = 16;
+
+/// For addresses that name their port.
+#[derive(Debug)]
+pub(crate) struct HostResolver;
+
+impl Resolver for HostResolver {
+    fn resolve(&self, uri: &Uri, _: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let server = uri.authority().ok_or(Error::HostNotFound)?.to_string();
+        let mut found = self.empty();
+        if let Ok(address) = server.parse::<SocketAddr>() {
+            found.push(address);
+            return Ok(found);
+        }
+        // A look-up cannot be interrupted, only left behind.
+        let (sender, answer) = mpsc::channel();
+        std::thread::Builder::new().spawn(move || sender.send(server.to_socket_addrs()).is_ok())?;
+        let addresses = answer.recv_timeout(*timeout.after).map_err(|_| Error::Timeout(timeout.reason))??;
+        addresses.take(MAX_ADDRESSES).for_each(|address| found.push(address));
+        if found.is_empty() { Err(Error::HostNotFound) } else { Ok(found) }
+    }
+}
