@@ -117,7 +117,9 @@ fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
     let _filling = disk.fill(500 << 20);
     while server.try_psql(insert).is_ok() {}
     assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
-    assert_eq!(OpenSession::start(&server).run(freeing), "00000");
+    // Less than a chunk of log.
+    let _reserve = disk.fill(12 << 20);
+    server.psql(freeing);
     let refill = "SELECT pg_sleep(0.2); CREATE TABLE IF NOT EXISTS again AS SELECT bytes FROM noise, generate_series(1, 20)";
     wait_until("writes resume", || server.try_psql(refill).is_ok());
     assert_eq!(server.psql("SELECT count(*) FROM again JOIN noise USING (bytes)"), "20020");

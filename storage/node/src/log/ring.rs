@@ -169,7 +169,7 @@ impl<S: Storage> Log<S> {
             if ring.dead {
                 return Err(LogError::Dead);
             }
-            let count = self.how_many_fit(&ring, groups);
+            let count = self.how_many_fit(&ring, groups, self.shape.chunk_bytes);
             if count == 0 {
                 return Ok(0);
             }
@@ -201,8 +201,13 @@ impl<S: Storage> Log<S> {
         Ok(count)
     }
 
+    /// How many of the groups leave a quarter of the current chunk free.
+    pub fn how_many_leave_room(&self, groups: &[Group]) -> usize {
+        self.how_many_fit(&self.ring.borrow(), groups, self.shape.chunk_bytes / 4 * 3)
+    }
+
     /// How many of the groups fit behind one another, the index of the chunk included.
-    fn how_many_fit(&self, ring: &Ring<S::Log>, groups: &[Group]) -> usize {
+    fn how_many_fit(&self, ring: &Ring<S::Log>, groups: &[Group], limit_bytes: usize) -> usize {
         if !ring.writable {
             return 0;
         }
@@ -215,7 +220,7 @@ impl<S: Storage> Log<S> {
                 index.entry_count() + records.clone().sum::<usize>(),
                 index.group_count() + records.count(),
             );
-            lay_out(&self.shape, &groups[..*count], ring.cursor.end, |_| {}) + room <= self.shape.chunk_bytes
+            lay_out(&self.shape, &groups[..*count], ring.cursor.end, |_| {}) + room <= limit_bytes
         };
         if fit(&groups.len()) { groups.len() } else { Vec::from_iter(1..groups.len()).partition_point(fit) }
     }

@@ -36,13 +36,27 @@ impl<S: Storage> Shard<S> {
     }
 
     /// The writer holds back everything but what frees space for as long as the reserve is open.
+    ///
+    /// The log's own reserve comes first. The disk's may be shared with other nodes, and be gone before a quorum has its part.
     pub(super) fn open_reserve_if_asked(&self, message: &Message) {
-        if matches!(message, Message::AskStatus(ask) if ask.request == USE_RESERVE_REQUEST)
+        if !matches!(message, Message::AskStatus(ask) if ask.request == USE_RESERVE_REQUEST) {
+            return;
+        }
+        let (was_open, now) = (self.is_log_reserve_open(), Some(self.handle.nudges()));
+        if self.reclaim.reserve_asked_at.replace(now) != now
+            && was_open
+            && self.starved.get()
             && let Some(reserve) = self.storage.reserve()
         {
             reserve.open_for(USE_RESERVE_FOR);
             self.background_wanted.set();
         }
+    }
+
+    /// Then records may have most of one reserved chunk.
+    pub(super) fn is_log_reserve_open(&self) -> bool {
+        let asked_at = self.reclaim.reserve_asked_at.get();
+        asked_at.is_some_and(|nudge| self.handle.nudges() < nudge + USE_RESERVE_FOR.as_secs())
     }
 
     /// Then records get no new chunk, not even a free one: its space pays back what the page files have borrowed.

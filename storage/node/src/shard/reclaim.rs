@@ -35,6 +35,8 @@ const FREE_PER_SWEEP: u64 = 16;
 pub(super) struct Reclaim {
     /// The disk was nearly full at the last nudge. Then no space is kept to save writes.
     pub(super) is_disk_low: Cell<bool>,
+    /// The nudge at which a writer last said that records which free space are waiting.
+    pub(super) reserve_asked_at: Cell<Option<u64>>,
     /// A chunk is on its way into the stores.
     pub(super) is_coalescing: Cell<bool>,
     /// Discard records in the log that the stores may not have yet.

@@ -258,7 +258,7 @@ impl<S: Storage> Shard<S> {
         // A chunk that was begun from the reserve takes records as soon as the reserve is whole again.
         let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
         let may_go_on = !self.starved.get() || is_reserve_whole || self.pending.borrow().has_promises();
-        if !may_go_on && !self.make_room(false).await? {
+        if !may_go_on && !self.is_log_reserve_open() && !self.make_room(false).await? {
             return Ok(());
         }
         self.starved.set(false);
@@ -266,8 +266,13 @@ impl<S: Storage> Shard<S> {
         while !self.pending.borrow().is_empty() {
             let mut load = self.pending.borrow_mut().take();
             // A chunk that was begun from the reserve is none for records: what frees space must be written.
-            let for_records = self.log.free_chunks() >= RESERVED_CHUNKS;
-            let wanted = if for_records { load.groups.len() } else { load.urgent_count() };
+            let wanted = match self.log.free_chunks() {
+                RESERVED_CHUNKS.. => load.groups.len(),
+                1.. if self.is_log_reserve_open() => {
+                    self.log.how_many_leave_room(&load.groups).max(load.urgent_count())
+                }
+                _ => load.urgent_count(),
+            };
             let was_well_begun = self.log.is_well_begun();
             let count = self.log.append(&load.groups[..wanted]).await?;
             if self.log.is_well_begun() && !was_well_begun {
@@ -326,6 +331,7 @@ impl<S: Storage> Shard<S> {
     /// room now.
     async fn make_room(&self, is_urgent: bool) -> Result<bool, ShardError> {
         self.background_wanted.set();
+        let is_urgent = is_urgent || self.is_log_reserve_open() && self.log.free_chunks() >= RESERVED_CHUNKS;
         // The reserve is made of files that exist: a full device must not take it away.
         let wanted = if is_urgent { 1 } else { RESERVED_CHUNKS + 1 };
         if !is_urgent && self.is_reserve_overdrawn() || !self.log.keep_free(wanted).await? {
