@@ -1,0 +1,82 @@
+//! What differs between the versions, by name.
+
+use crate::PostgresVersion;
+
+macro_rules! behaviors {
+    ($($version:ident { $($(#[$doc:meta])* $name:ident,)* })*) => {
+        /// Something that clusters do from a certain version on.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Behavior {
+            $($($(#[$doc])* $name,)*)*
+        }
+
+        impl Behavior {
+            /// The first version that has it.
+            pub const fn since(self) -> PostgresVersion {
+                match self {
+                    $($(Self::$name)|* => PostgresVersion::$version,)*
+                }
+            }
+        }
+    };
+}
+
+behaviors! {
+    V18 {
+        /// Constructors, predicates and query functions of SQL/JSON, JSON_TABLE, and more methods in `jsonpath`.
+        SqlJson,
+        /// MERGE has RETURNING and BY SOURCE, and works on views and in WITH.
+        ExtendedMerge,
+        /// RETURNING can name OLD and NEW.
+        ReturningOldAndNew,
+        /// Generated columns may be virtual, which is the default.
+        VirtualColumns,
+        /// NOT NULL is a constraint with a name and a row in `pg_constraint`.
+        NamedNotNull,
+        /// Checks and foreign keys may be NOT ENFORCED.
+        UnenforcedConstraints,
+        /// WITHOUT OVERLAPS and PERIOD.
+        TemporalKeys,
+        /// Partitions share their table's identity columns, and partitioned tables take more kinds of constraints.
+        ExtendedPartitioning,
+        /// Memberships have grantors and options of their own, and CREATEROLE needs ADMIN on a role.
+        MembershipsByGrantor,
+        /// MAINTAIN is part of ALL, and maintenance runs with a safe search path.
+        MaintainPrivilege,
+        /// Numbers may be hexadecimal, octal or binary, and have underscores.
+        ExtendedNumbers,
+        /// Intervals may be infinite.
+        InfiniteIntervals,
+        /// The collation provider `builtin`, and more operations under nondeterministic collations.
+        ExtendedCollations,
+        /// Protocol 3.2, and TLS without an SSLRequest.
+        ExtendedHandshake,
+        /// Smaller additions to the grammar, such as AT LOCAL and subqueries without an alias.
+        AddedClauses,
+        /// More options of COPY, EXPLAIN, VACUUM, publications and the like.
+        AddedOptions,
+        /// Input and format functions accept and refuse other texts in corner cases.
+        RevisedInput,
+        /// Statements that used to be accepted are refused, or the reverse.
+        RevisedChecks,
+        /// Definitions are printed differently, such as without needless table names.
+        RevisedDeparsing,
+        /// EXPLAIN prints subplans, row counts and disabled nodes differently.
+        RevisedExplain,
+        /// Errors and notices have other words.
+        RevisedMessages,
+    }
+}
+
+impl Behavior {
+    /// Whether this process's cluster has it.
+    #[inline]
+    pub fn is_on(self) -> bool {
+        PostgresVersion::current() >= self.since()
+    }
+
+    /// `with` if this process's cluster has it, else `without`.
+    pub fn choose<T>(self, with: T, without: T) -> T {
+        if self.is_on() { with } else { without }
+    }
+}

@@ -1,0 +1,69 @@
+//! The major version of PostgreSQL that a cluster is, and the behaviors that depend on it.
+//!
+//! A process serves one cluster, so the version is the process's. Code asks for a [`Behavior`] by name.
+//! Only tables of facts (catalogs, keywords, settings, extensions) name a [`PostgresVersion`].
+
+mod behavior;
+
+pub use behavior::Behavior;
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+/// A major version that a cluster can have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PostgresVersion {
+    /// PostgreSQL 15, which every cluster of formats 2 and 3 is.
+    #[default]
+    V15,
+    /// PostgreSQL 18.
+    V18,
+}
+
+/// A position in [`PostgresVersion::ALL`].
+static CURRENT: AtomicU8 = AtomicU8::new(0);
+
+impl PostgresVersion {
+    /// All of them, the oldest first.
+    pub const ALL: [Self; 2] = [Self::V15, Self::V18];
+
+    /// The version of this process's cluster.
+    #[inline]
+    pub fn current() -> Self {
+        Self::ALL[usize::from(CURRENT.load(Ordering::Relaxed))]
+    }
+
+    /// Makes this the version of the process. No session may be running.
+    pub fn make_current(self) {
+        CURRENT.store(self as u8, Ordering::Relaxed);
+    }
+
+    /// Such as 15.
+    pub const fn major(self) -> u32 {
+        match self {
+            Self::V15 => 15,
+            Self::V18 => 18,
+        }
+    }
+
+    /// The version with this major number.
+    pub fn from_major(major: u32) -> Option<Self> {
+        Self::ALL.into_iter().find(|version| version.major() == major)
+    }
+}
+
+impl fmt::Display for PostgresVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.major().fmt(f)
+    }
+}
+
+impl FromStr for PostgresVersion {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let known = || format!("expected {}", Self::ALL.map(|version| version.to_string()).join(" or "));
+        text.parse().ok().and_then(Self::from_major).ok_or_else(known)
+    }
+}
