@@ -25,7 +25,6 @@ mod index_key;
 mod index_methods;
 pub mod index_oids;
 mod invalidation;
-mod key_words;
 pub mod memory;
 pub mod names;
 mod nodes;

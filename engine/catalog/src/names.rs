@@ -3,7 +3,6 @@
 
 use crate::ddl::{MAX_NAME_BYTES, PG_CATALOG};
 use crate::index_oids as index;
-use crate::key_words::QUOTED_WORDS;
 use crate::rows::PgConstraint;
 use crate::view::CatalogView;
 use redoubt_error::PgResult;
@@ -12,15 +11,7 @@ use std::fmt::Write;
 
 /// The identifier as SQL needs it written: quoted unless it is plain lower case and no key word.
 pub fn quote_identifier(name: &str) -> String {
-    let plain = name.bytes().enumerate().all(|(at, byte)| match byte {
-        b'a'..=b'z' | b'_' => true,
-        b'0'..=b'9' => at > 0,
-        _ => false,
-    });
-    if plain && !name.is_empty() && QUOTED_WORDS.binary_search(&name).is_err() {
-        return name.to_string();
-    }
-    format!("\"{}\"", name.replace('"', "\"\""))
+    redoubt_functions::quote_identifier(name).into_owned()
 }
 
 /// `schema.name`, each quoted where it must be; without a schema, the name alone.
@@ -79,6 +70,7 @@ fn sql_name(oid: Oid) -> Option<&'static str> {
         t::VARCHAR => "character varying",
         t::BPCHAR => "character",
         t::BIT => "bit",
+        t::JSON if redoubt_version::Behavior::SqlJson.is_on() => "json",
         _ => return None,
     })
 }

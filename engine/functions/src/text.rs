@@ -2,7 +2,6 @@
 
 pub(crate) mod conversion;
 pub(crate) mod escapes;
-pub(crate) mod keywords;
 pub(crate) mod like;
 pub(crate) mod ops;
 pub(crate) mod quote;

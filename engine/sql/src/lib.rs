@@ -4,7 +4,6 @@
 //! [`parse`] gives the statements of a query string as raw trees; see [`tree`] for what they
 //! hold. [`parse_expression`] and [`parse_stored_query`] read what the catalogs store.
 
-pub mod keywords;
 pub mod lexer;
 pub mod plpgsql;
 pub mod replication;
@@ -20,6 +19,7 @@ mod utility;
 pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, too_deep};
 pub use lift::{Lifted, lift_literals};
 pub use normalise::{LiteralKind, LiteralToken, Normalised, normalise};
+pub use redoubt_version::keywords;
 pub use tree::{Statement, StatementKind, UtilityStatement};
 
 use cursor::Cursor;

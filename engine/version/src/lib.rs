@@ -4,6 +4,7 @@
 //! Only tables of facts (catalogs, keywords, settings, extensions) name a [`PostgresVersion`].
 
 mod behavior;
+pub mod keywords;
 
 pub use behavior::Behavior;
 

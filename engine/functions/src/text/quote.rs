@@ -3,10 +3,10 @@
 use crate::args::builtins;
 use crate::limits::push_text;
 use crate::text::is_c_space;
-use crate::text::keywords::needs_quotes;
 use crate::text::ops::{char_count, value_text};
 use crate::{ArrayValue, CallContext, Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::keywords::needs_quoting;
 use std::borrow::Cow;
 
 /// Quotes an identifier where the grammar needs it: anything but lower-case letters, digits and
@@ -15,7 +15,7 @@ pub fn quote_identifier(name: &str) -> Cow<'_, str> {
     let plain_start = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
     let plain =
         plain_start && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
-    if plain && !needs_quotes(name) {
+    if plain && !needs_quoting(name) {
         return Cow::Borrowed(name);
     }
     Cow::Owned(format!("\"{}\"", name.replace('"', "\"\"")))

@@ -89,7 +89,7 @@ impl Cursor<'_> {
     fn at_keyword_type_literal(&self, word: &str) -> bool {
         let string_or_paren = |n| self.at_string_nth(n) || *self.peek_nth(n) == Token::LParen;
         match word {
-            "int" | "integer" | "smallint" | "bigint" | "real" | "boolean" => self.at_string_nth(1),
+            "int" | "integer" | "smallint" | "bigint" | "real" | "boolean" | "json" => self.at_string_nth(1),
             "float" | "decimal" | "dec" | "numeric" | "varchar" | "interval" => string_or_paren(1),
             "bit" | "char" | "character" | "nchar" => {
                 string_or_paren(1) || (self.at_nth(1, "varying") && string_or_paren(2))

@@ -119,6 +119,7 @@ impl Cursor<'_> {
             "bigint" => "int8",
             "real" => "float4",
             "boolean" => "bool",
+            "json" if redoubt_version::Behavior::SqlJson.is_on() => "json",
             "double" if self.at_nth(1, "precision") => {
                 self.advance();
                 "float8"

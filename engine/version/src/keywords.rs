@@ -1,4 +1,7 @@
-//! PostgreSQL 15's keywords (src/include/parser/kwlist.h), as `pg_get_keywords()` lists them.
+//! The keywords of the cluster's version, as `pg_get_keywords()` lists them.
+
+use crate::PostgresVersion;
+use std::sync::LazyLock;
 
 /// How far a keyword may be used as a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +17,7 @@ pub enum Category {
 }
 
 /// One keyword.
+#[derive(Clone, Copy)]
 struct Entry {
     word: &'static str,
     category: Category,
@@ -38,11 +42,25 @@ pub fn needs_quoting(word: &str) -> bool {
 
 /// Every keyword with its category and whether it may be a column label without AS, in order.
 pub fn all() -> impl Iterator<Item = (&'static str, Category, bool)> {
-    KEYWORDS.iter().map(|entry| (entry.word, entry.category, entry.bare_label))
+    table(PostgresVersion::current()).iter().map(|entry| (entry.word, entry.category, entry.bare_label))
 }
 
 fn lookup(word: &str) -> Option<&'static Entry> {
-    KEYWORDS.binary_search_by(|e| e.word.cmp(word)).ok().map(|i| &KEYWORDS[i])
+    let table = table(PostgresVersion::current());
+    table.binary_search_by(|e| e.word.cmp(word)).ok().map(|i| &table[i])
+}
+
+fn table(version: PostgresVersion) -> &'static [Entry] {
+    static OF_18: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+        let kept = KEYWORDS.iter().filter(|entry| entry.word != "recheck");
+        let mut all: Vec<Entry> = kept.chain(ADDED_BY_18).copied().collect();
+        all.sort_by_key(|entry| entry.word);
+        all
+    });
+    match version {
+        PostgresVersion::V15 => KEYWORDS,
+        PostgresVersion::V18 => &OF_18,
+    }
 }
 
 const fn u(word: &'static str, bare_label: bool) -> Entry {
@@ -58,7 +76,19 @@ const fn r(word: &'static str, bare_label: bool) -> Entry {
     Entry { word, category: Category::Reserved, bare_label }
 }
 
-/// Sorted by word.
+#[rustfmt::skip]
+static ADDED_BY_18: &[Entry] = &[
+    u("absent", true), u("conditional", true), u("empty", true), u("enforced", true), u("error", true),
+    u("format", true), u("indent", true), c("json", true), c("json_array", true), c("json_arrayagg", true),
+    c("json_exists", true), c("json_object", true), c("json_objectagg", true), c("json_query", true),
+    c("json_scalar", true), c("json_serialize", true), c("json_table", true), c("json_value", true),
+    u("keep", true), u("keys", true), c("merge_action", true), u("nested", true), u("objects", true),
+    u("omit", true), u("path", true), u("period", true), u("plan", true), u("quotes", true),
+    u("scalar", true), u("source", true), u("string", true), r("system_user", true), u("target", true),
+    u("unconditional", true), u("virtual", true),
+];
+
+/// Those of PostgreSQL 15, sorted by word.
 #[rustfmt::skip]
 static KEYWORDS: &[Entry] = &[
     u("abort", true), u("absolute", true), u("access", true), u("action", true), u("add", true),
@@ -163,6 +193,7 @@ mod tests {
     #[test]
     fn the_table_is_sorted_and_complete() {
         assert_eq!(KEYWORDS.len(), 460);
+        assert_eq!(table(PostgresVersion::V18).len(), 494);
         assert!(KEYWORDS.windows(2).all(|w| w[0].word < w[1].word));
         assert_eq!(category("select"), Some(Category::Reserved));
         assert_eq!(category("between"), Some(Category::ColumnName));
