@@ -8,6 +8,7 @@ use crate::datadir::topology::Topology;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
 use redoubt_protocol::Copies;
+use redoubt_version::PostgresVersion;
 use std::net::IpAddr;
 
 const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
@@ -27,6 +28,9 @@ pub(crate) enum Arguments {
         /// Copies of the volume: 1 (in zone a), 3 (one in each zone) or 6 (two in each). Six by default.
         #[arg(long, value_name = "N", value_parser = copies::parse)]
         copies: Option<Copies>,
+        /// The major version of PostgreSQL that the cluster is: 15 or 18. 15 by default.
+        #[arg(long, value_name = "MAJOR")]
+        postgres_version: Option<PostgresVersion>,
         #[command(flatten)]
         token: Lifetime,
     },
@@ -87,8 +91,8 @@ impl From<JoinArguments> for Joining {
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
-        Arguments::Init { metadata, segment_pages, copies, token } => {
-            output::line(joining::init(&metadata, segment_pages, copies, token.lifetime_s)?)
+        Arguments::Init { metadata, segment_pages, copies, postgres_version, token } => {
+            output::line(joining::init(&metadata, segment_pages, copies, postgres_version, token.lifetime_s)?)
         }
         Arguments::Token { revoke_all: true, place, .. } => {
             join_token::revoke_all(&member(&place)?)?;

@@ -9,6 +9,7 @@ use crate::{cluster, launch};
 use clap::Args;
 use redoubt_protocol::{Copies, NodeId};
 use redoubt_quic::MemberName;
+use redoubt_version::PostgresVersion;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -37,6 +38,9 @@ pub(crate) struct StartArguments {
     /// Copies of a new volume, each on a storage node: 1, 3 or 6. Six by default.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
     copies: Option<Copies>,
+    /// The major version of PostgreSQL that a new cluster is: 15 or 18. 15 by default.
+    #[arg(long, value_name = "MAJOR")]
+    postgres_version: Option<PostgresVersion>,
     /// If the directory is new, writes `archive_mode = on` into its postgresql.conf. Not for a member that joins a cluster.
     #[arg(long)]
     init_archive: bool,
@@ -125,6 +129,7 @@ impl StartArguments {
             settings: self.settings.clone(),
             segment_pages: self.segment_pages,
             copies: self.copies,
+            postgres_version: self.postgres_version,
             mode: super::mode(self.processes),
             readers: self.readers,
             endpoint: self.endpoint.clone(),

@@ -7,6 +7,7 @@ use crate::error::Result;
 use crate::instance::health::Tolerance;
 use crate::instance::reports::{GroupStatus, HeldSegment, NodeStatus, SegmentStatus, WriterStatus};
 use redoubt_session::cluster::Member;
+use redoubt_version::PostgresVersion;
 use std::path::Path;
 
 pub(super) fn run(directory: &Path, json: bool) -> Result<()> {
@@ -62,6 +63,7 @@ fn survival_row(mode: Kind, copies: Option<usize>, Tolerance { writes, data }: T
 fn writer_table(writer: &WriterStatus) -> String {
     let lines = [
         ("port", writer.port.into()),
+        ("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()).into()),
         ("copies", writer.copies.unwrap_or_default() as u64),
         ("epoch", writer.volume_epoch),
         ("VDL", writer.vdl),

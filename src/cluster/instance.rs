@@ -29,6 +29,7 @@ use redoubt_quic::MemberName;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Cluster as _, Role};
 use redoubt_session::settings::{Parameter, Settings};
+use redoubt_version::PostgresVersion;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -77,6 +78,7 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
         port: Some(own.port),
         readers: state.admission.readers,
         listen: state.admission.listen.clone(),
+        postgres_version: state.admission.postgres_version.and_then(PostgresVersion::from_major),
         settings: [&state.admission.settings[..], &options.settings].concat(),
         ..Start::default()
     };

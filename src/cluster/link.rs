@@ -146,6 +146,7 @@ pub(super) struct Admission {
     pub(super) listen: Vec<IpAddr>,
     pub(super) settings: Vec<String>,
     pub(super) segment_pages: Option<u64>,
+    pub(super) postgres_version: Option<u32>,
 }
 
 impl Admission {
@@ -153,7 +154,8 @@ impl Admission {
         let (port, lease_ms) =
             (settings.int(Parameter::Port) as u16, settings.int(Parameter::WriterLease) as u64);
         let Start { readers, listen, settings, segment_pages, .. } = start.clone();
-        Self { port, readers, lease_ms, listen, settings, segment_pages, ..Self::default() }
+        let postgres_version = start.postgres_version.map(|version| version.major());
+        Self { port, readers, lease_ms, listen, settings, segment_pages, postgres_version, ..Self::default() }
     }
 }
 

@@ -127,6 +127,7 @@ pub(crate) fn init(
     metadata: &str,
     segment_pages: Option<u64>,
     copies: Option<Copies>,
+    postgres_version: Option<redoubt_version::PostgresVersion>,
     lifetime_s: u64,
 ) -> Result<String> {
     let (etcd, cluster) = (Etcd::new(metadata, &Access::default().with_environment())?, getrandom::u64()?);
@@ -134,6 +135,7 @@ pub(crate) fn init(
         cluster,
         segment_pages,
         copies: copies.map(Copies::count),
+        postgres_version: postgres_version.map(|version| version.major()),
         refuses_key_tokens: true,
         ..Registry::default()
     };

@@ -3,6 +3,7 @@
 use crate::datadir::directory::Mode;
 use crate::error::{Error, Result};
 use redoubt_protocol::Copies;
+use redoubt_version::PostgresVersion;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -19,6 +20,8 @@ pub(crate) struct Start {
     pub(crate) segment_pages: Option<u64>,
     /// Of a new volume. Any other must have as many.
     pub(crate) copies: Option<Copies>,
+    /// Of a new volume. Any other must have it.
+    pub(crate) postgres_version: Option<PostgresVersion>,
     /// The mode that was asked for.
     pub(crate) mode: Mode,
     pub(crate) readers: u16,

@@ -20,6 +20,9 @@ pub(crate) struct Registry {
     pub(crate) segment_pages: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) copies: Option<usize>,
+    /// What the volume is made with. From then on the volume knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) postgres_version: Option<u32>,
     pub(crate) nodes: Vec<NodeEntry>,
     pub(super) last_node: u16,
     pub(super) last_instance: u16,

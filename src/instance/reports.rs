@@ -15,6 +15,8 @@ use std::net::SocketAddr;
 pub(crate) struct WriterStatus {
     pub(crate) pid: u32,
     pub(crate) port: u16,
+    /// The major version. Earlier releases do not say, and have 15.
+    pub(crate) postgres_version: Option<u32>,
     pub(crate) volume_epoch: u64,
     pub(crate) vdl: u64,
     pub(crate) vcl: u64,
@@ -183,6 +185,7 @@ impl WriterStatus {
         WriterStatus {
             pid: std::process::id(),
             port,
+            postgres_version: Some(redoubt_version::PostgresVersion::current().major()),
             volume_epoch: status.volume_epoch.get(),
             vdl: status.vdl.get(),
             vcl: status.vcl.get(),

@@ -4,6 +4,7 @@
 //! refusal is one line.
 
 use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::joining::Machine;
 use crate::datadir::options::Start;
 use crate::datadir::settings;
 use crate::datadir::shared_config::{Scope, SharedConfig};
@@ -19,6 +20,7 @@ use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_node::ShardHandle;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Durability, Instance};
+use redoubt_version::PostgresVersion;
 use redoubt_wire::{Door, Host, Listeners};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -114,7 +116,7 @@ impl Front {
 
     /// Puts sessions over an engine, whose local files are in `caches`. `written` is there once this is the writer.
     pub(crate) fn assemble(
-        self,
+        mut self,
         start: &Start,
         caches: &Path,
         written: Arc<OnceLock<Volume>>,
@@ -122,6 +124,13 @@ impl Front {
         catalog: Arc<Catalog>,
         durability: Box<dyn Durability>,
     ) -> Result<Server> {
+        if i64::from(adopt_version(start, engine)?.number()) != self.settings.int(Parameter::ServerVersionNum)
+        {
+            // The settings were read before the version was known, and their defaults depend on it.
+            let mut settings = settings::load_settings(start, true)?;
+            settings.set_fact(Parameter::InstanceName, self.settings.text(Parameter::InstanceName));
+            self.settings = settings;
+        }
         engine.pool().check_redo(checks_redo(&self.settings));
         let _caches =
             caches::start(engine.pool(), written, caches, &self.settings).map_err(Error::Threads)?;
@@ -192,12 +201,32 @@ impl Server {
 
 /// Makes the catalogs of a new volume, or brings an old one's up to date.
 pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine: &Engine) -> Result<()> {
+    adopt_version(start, engine)?;
     redoubt_catalog::bootstrap(engine).context("initialisation failed")?;
     if *found == Found::Cluster {
         return Ok(());
     }
     directory::finish(&start.directory, mode)
         .context(format!("could not finish directory \"{}\"", start.directory.display()))
+}
+
+/// Gives the process the volume's PostgreSQL version, or the one that was chosen for a new volume.
+fn adopt_version(start: &Start, engine: &Engine) -> Result<PostgresVersion> {
+    let mut version = redoubt_catalog::postgres_version(engine)?;
+    if version.is_none()
+        && let Some(machine) = Machine::read(&start.directory)?
+    {
+        let chosen = machine.registry(&machine.store()?)?.postgres_version;
+        version = Some(chosen.and_then(PostgresVersion::from_major).unwrap_or_default());
+    }
+    let version = version.or(start.postgres_version).unwrap_or_default();
+    if let Some(wanted) = start.postgres_version.filter(|wanted| *wanted != version) {
+        let remedy =
+            if wanted > version { "see redoubt upgrade-postgres" } else { "leave out --postgres-version" };
+        return Err(format!("the cluster is of PostgreSQL {version}, not {wanted}; {remedy}").into());
+    }
+    version.make_current();
+    Ok(version)
 }
 
 /// SIGHUP means what `pg_reload_conf` means.

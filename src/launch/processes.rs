@@ -348,6 +348,9 @@ fn writer_line(start: &Start) -> Vec<String> {
     for address in &start.listen {
         line.extend(["--listen".into(), address.to_string()]);
     }
+    if let Some(version) = start.postgres_version {
+        line.extend(["--postgres-version".into(), version.to_string()]);
+    }
     if let Some(pages) = start.segment_pages {
         line.extend(["--segment-pages".into(), pages.to_string()]);
     }

@@ -17,12 +17,14 @@ use redoubt_txn::{Isolation, Txn};
 pub const CATALOG_VERSION: u64 = 3;
 
 /// Makes the catalogs if the volume has none yet; otherwise brings them up to the facts, if those have changed.
+/// A new volume gets the process's PostgreSQL version; an old one gives the process its own.
 ///
 /// It is one transaction: after a crash there is all of it or nothing, and nothing of the nothing stays.
 ///
 /// # Errors
 /// `XX001` when the catalogs are of another version; those of reading and writing pages.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
+    crate::version::settle(engine)?;
     match engine.space().register(Register::CatalogVersion) {
         CATALOG_VERSION if engine.space().register(Register::CatalogFacts) == facts::checksum() => {
             return Ok(());
@@ -70,7 +72,7 @@ fn write_catalog(engine: &Engine, txn: &Txn, catalog: &'static SystemCatalog) ->
     let database = if catalog.shared { 0 } else { TEMPLATE1 };
     let table = TableId { database, relation: catalog.oid };
     let heap = engine.create_heap(system_node(database, catalog.oid), table, txn.xid()?)?;
-    let rows = facts::rows(catalog.columns);
+    let rows = facts::rows(&catalog.columns);
     let mut tuples = Vec::with_capacity(rows.len());
     for row in &rows {
         let mut tuple = Vec::new();

@@ -1,60 +1,15 @@
 //! The facts files: the system catalogs' rows as a new PostgreSQL database has them (facts/README.md).
 
+pub(crate) mod files;
+
 use crate::acl::AclItem;
 use crate::rows::{CatalogColumns, CatalogRow, PgProc, PgRewrite, array_datum, element_type};
 use crate::sql_bodies::sql_body;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types as t};
+use redoubt_version::PerVersion;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
-use std::sync::LazyLock;
-
-macro_rules! facts {
-    ($($name:ident),* $(,)?) => {
-        &[$((stringify!($name), include_str!(concat!("../facts/", stringify!($name), ".tsv"))),)*]
-    };
-}
-
-/// Catalogs that are not empty in a new database, with their rows' text.
-static FACTS: &[(&str, &str)] = facts![
-    pg_aggregate,
-    pg_am,
-    pg_amop,
-    pg_amproc,
-    pg_attribute,
-    pg_auth_members,
-    pg_authid,
-    pg_cast,
-    pg_class,
-    pg_collation,
-    pg_constraint,
-    pg_conversion,
-    pg_database,
-    pg_depend,
-    pg_description,
-    pg_extension,
-    pg_index,
-    pg_init_privs,
-    pg_language,
-    pg_namespace,
-    pg_opclass,
-    pg_operator,
-    pg_opfamily,
-    pg_proc,
-    pg_range,
-    pg_rewrite,
-    pg_tablespace,
-    pg_ts_config,
-    pg_ts_config_map,
-    pg_ts_dict,
-    pg_ts_parser,
-    pg_ts_template,
-    pg_type,
-    sql_features,
-    sql_implementation_info,
-    sql_parts,
-    sql_sizing,
-];
 
 /// `pg_language.oid` of `sql`.
 const SQL_LANGUAGE: Oid = 14;
@@ -75,25 +30,27 @@ pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
 /// # Panics
 /// As [`rows`].
 pub fn typed<R: CatalogRow>() -> Vec<R> {
-    let typed: PgResult<Vec<R>> = rows(&R::CATALOG).iter().map(|row| R::from_datums(row)).collect();
+    let typed: PgResult<Vec<R>> =
+        rows(&R::CATALOG.in_current_version()).iter().map(|row| R::from_datums(row)).collect();
     typed.expect("the facts have the row struct's types")
 }
 
 /// A number, never 0, that changes when the facts or the bodies of views and functions do.
 pub(crate) fn checksum() -> u64 {
-    FxBuildHasher.hash_one((FACTS, crate::system_views::SOURCES, crate::sql_bodies::BODIES)).max(1)
+    let (facts, views): (Vec<_>, Vec<_>) =
+        (files::in_use().collect(), crate::system_views::sources().collect());
+    FxBuildHasher.hash_one((facts, views, crate::sql_bodies::BODIES)).max(1)
 }
 
 fn parse(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
-    let Some((_, text)) = FACTS.iter().find(|(name, _)| *name == catalog.name) else {
+    let (header, lines) = files::lines(catalog.name);
+    if lines.is_empty() {
         return Ok(Vec::new());
-    };
-    let mut lines = text.lines();
-    let header = lines.next().unwrap_or_default();
+    }
     if !header.split('\t').eq(catalog.columns.iter().map(|(name, _)| *name)) {
         return Err(PgError::internal("the header does not name the catalog's columns"));
     }
-    let mut rows = Vec::with_capacity(text.len() / 64);
+    let mut rows = Vec::with_capacity(lines.len());
     for line in lines {
         let mut row = Vec::with_capacity(catalog.columns.len());
         for (value, (_, type_oid)) in line.split('\t').zip(catalog.columns) {
@@ -145,14 +102,12 @@ fn add_view(row: &mut [Datum]) -> PgResult<()> {
 
 /// The name of a relation by OID.
 fn relation_name(oid: Oid) -> Option<&'static str> {
-    static NAMES: LazyLock<FxHashMap<Oid, &str>> = LazyLock::new(|| {
-        let classes =
-            FACTS.iter().find(|(catalog, _)| *catalog == "pg_class").expect("there are relations").1;
+    static NAMES: PerVersion<FxHashMap<Oid, &str>> = PerVersion::new(|| {
         let name = |line: &'static str| {
             let mut columns = line.split('\t');
             Some((columns.next()?.parse().ok()?, columns.next()?))
         };
-        classes.lines().skip(1).filter_map(name).collect()
+        files::lines("pg_class").1.into_iter().filter_map(name).collect()
     });
     NAMES.get(&oid).copied()
 }
@@ -231,8 +186,8 @@ fn array_items(text: &str) -> PgResult<Vec<String>> {
 
 /// The OID of a role that every cluster has.
 fn role(name: &str) -> PgResult<Oid> {
-    let roles = FACTS.iter().find(|(catalog, _)| *catalog == "pg_authid").expect("there are roles").1;
-    let found = roles.lines().skip(1).find_map(|line| {
+    static ROLES: PerVersion<Vec<&str>> = PerVersion::new(|| files::lines("pg_authid").1);
+    let found = ROLES.iter().find_map(|line| {
         let mut columns = line.split('\t');
         let oid = columns.next()?;
         (columns.next()? == name).then_some(oid)
@@ -249,13 +204,13 @@ mod tests {
     fn every_file_parses_into_its_catalog() {
         let mut count = 0;
         for catalog in CATALOGS {
-            count += rows(catalog).len();
+            count += rows(&catalog.in_current_version()).len();
         }
         assert!(count > 10_000, "{count}");
         let mut all =
             CATALOGS.iter().chain(&crate::feature_tables::FEATURE_TABLES).map(|catalog| catalog.name);
         assert!(
-            FACTS.iter().all(|(name, _)| all.any(|catalog| catalog == *name)),
+            files::in_use().all(|(name, _)| all.any(|catalog| catalog == *name)),
             "they are in order of name"
         );
     }
@@ -269,7 +224,7 @@ mod tests {
                 .filter(|a| a.attrelid == catalog.oid && a.attnum > 0)
                 .map(|a| (&*a.attname, a.atttypid))
                 .collect();
-            assert_eq!(found, catalog.columns, "{}", catalog.name);
+            assert_eq!(found, catalog.in_current_version().columns, "{}", catalog.name);
         }
         let classes: Vec<PgClass> = typed();
         for class in classes.iter().filter(|class| class.relkind == 'r' && class.relnamespace == 11) {

@@ -60,7 +60,7 @@ pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
             name: columns.name,
             shared: false,
             desc: descriptor(columns.oid, &attributes),
-            columns,
+            columns: *columns,
             indexes: Vec::new(),
         };
         FEATURE_TABLES.iter().map(table).collect()
@@ -78,7 +78,7 @@ mod tests {
             let names: Vec<&str> = table.desc.attrs.iter().map(|column| &*column.name).collect();
             let expected: Vec<&str> = table.columns.columns.iter().map(|(name, _)| *name).collect();
             assert_eq!(names, expected, "{}", table.name);
-            assert!(!facts::rows(table.columns).is_empty(), "{}", table.name);
+            assert!(!facts::rows(&table.columns).is_empty(), "{}", table.name);
         }
     }
 }

@@ -42,6 +42,7 @@ mod system_views;
 mod trigger;
 pub mod type_names;
 mod upgrade;
+mod version;
 mod view;
 
 pub use bootstrap::{CATALOG_VERSION, bootstrap};
@@ -59,6 +60,7 @@ pub use relation::{
 pub use store::{RowId, Store, Visit, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use trigger::{TriggerEvent, TriggerTiming};
+pub use version::postgres_version;
 pub use view::{
     BTREE, Catalog, CatalogState, CatalogView, Dependencies, GIST, HASH, Recording, SPGIST, SessionCatalog,
     SortOperators, Type,

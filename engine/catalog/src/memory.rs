@@ -52,7 +52,7 @@ impl MemoryStore {
     pub fn new() -> MemoryStore {
         let store = MemoryStore { tables: RwLock::default(), next_oid: AtomicU32::new(FIRST_NORMAL_OID) };
         for catalog in system_catalogs() {
-            for row in facts::rows(catalog.columns) {
+            for row in facts::rows(&catalog.columns) {
                 store.add(catalog, &row).expect("the facts violate no unique index");
             }
         }

@@ -6,12 +6,13 @@
 //! and the shared catalogs have their relfilenodes themselves, every other database a block of its own.
 
 use crate::feature_tables::FEATURE_TABLES;
+use crate::index_oids;
 use crate::rows::PgClass;
 use crate::system::system_catalogs;
 use redoubt_buffer::{FIRST_ORDINARY_NODE, RelNode};
 use redoubt_functions::Oid;
+use redoubt_version::PerVersion;
 use std::ops::Range;
-use std::sync::LazyLock;
 
 /// `pg_database.oid` of `template1`.
 pub const TEMPLATE1: Oid = 1;
@@ -24,10 +25,12 @@ pub const POSTGRES: Oid = 5;
 pub(crate) const NODES_PER_DATABASE: u32 = 512;
 /// Where the blocks of the databases made by bootstrap are: between the system relations' OIDs.
 const BOOTSTRAP_BLOCKS: Range<u32> = 8192..8192 + 2 * NODES_PER_DATABASE;
+/// Shared relations that later versions have added. They take no place, so that an upgrade moves nothing.
+const WITHOUT_PLACE: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
 
 /// OIDs of the system catalogs, their indexes and the tables that come filled, sorted: a relation's place here is its
 /// place in a block.
-static SYSTEM_RELATIONS: LazyLock<Vec<Oid>> = LazyLock::new(|| {
+static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
     let mut oids: Vec<Oid> = Vec::new();
     for catalog in system_catalogs() {
         oids.push(catalog.oid);
@@ -48,7 +51,8 @@ static SYSTEM_RELATIONS: LazyLock<Vec<Oid>> = LazyLock::new(|| {
 /// # Panics
 /// If there is no such system relation.
 pub(crate) fn system_node(database: Oid, relation: Oid) -> RelNode {
-    let place = SYSTEM_RELATIONS.binary_search(&relation).expect("a system relation");
+    let at = SYSTEM_RELATIONS.binary_search(&relation).expect("a system relation");
+    let place = at - WITHOUT_PLACE.iter().filter(|oid| **oid < relation && is_system_number(**oid)).count();
     let block = match database {
         0 | TEMPLATE1 => return RelNode(relation),
         TEMPLATE0 => BOOTSTRAP_BLOCKS.start,

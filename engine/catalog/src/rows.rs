@@ -1,11 +1,13 @@
 //! Typed rows of the system catalogs: one struct per catalog, its fields the columns.
 //!
-//! The structs have PostgreSQL's column names, in its order; what a column means is said in
-//! its documentation (chapter "System Catalogs"). A test holds them against the facts.
+//! The structs have PostgreSQL's column names; what a column means is said in its documentation (chapter "System
+//! Catalogs"). A struct has the columns of all versions. One that the cluster's version lacks is not stored, and reads as
+//! NULL or as the value after `or`.
 
 mod cluster;
 mod foreign;
 mod functions;
+pub(crate) mod layout;
 mod objects;
 mod relations;
 mod text_search;
@@ -32,7 +34,7 @@ pub(crate) mod column_types {
     pub(crate) const PG_STATISTIC_ARRAY: u32 = 10028;
 }
 
-/// A catalog's name and columns, as the row structs define them.
+/// A catalog's name and columns: those of its row struct, or those of one version.
 #[derive(Clone, Copy, Debug)]
 pub struct CatalogColumns {
     /// `pg_class.oid` of the catalog.
@@ -41,6 +43,13 @@ pub struct CatalogColumns {
     pub name: &'static str,
     /// Column names and type OIDs.
     pub columns: &'static [(&'static str, Oid)],
+}
+
+impl CatalogColumns {
+    /// With the columns that the cluster's version has, in their order.
+    pub(crate) fn in_current_version(&self) -> Self {
+        Self { columns: &layout::Layout::of(self).columns, ..*self }
+    }
 }
 
 /// Every system catalog, in order of name.
@@ -138,22 +147,9 @@ pub trait Field: Sized {
     fn to_datum(&self, type_oid: Oid) -> Datum;
 }
 
-/// Reads column `index` of a row, naming the column when it cannot be read.
-pub(crate) fn field<T: Field>(row: &[Datum], index: usize, catalog: &CatalogColumns) -> PgResult<T> {
-    let datum = row.get(index).unwrap_or(&Datum::Null);
-    T::from_datum(datum).map_err(|error| {
-        PgError::internal(format!(
-            "column {}.{}: {}",
-            catalog.name,
-            catalog.columns[index].0,
-            error.message()
-        ))
-    })
-}
-
 macro_rules! catalog_row {
     ($(#[$doc:meta])* $row:ident: $oid:literal, $name:literal {
-        $($column:ident: $type:ty = $sql:ident,)*
+        $($column:ident: $type:ty = $sql:ident $(or $default:expr)?,)*
     }) => {
         $(#[$doc])*
         #[allow(missing_docs)] // The columns are PostgreSQL's, see its documentation.
@@ -170,18 +166,17 @@ macro_rules! catalog_row {
             };
 
             fn from_datums(row: &[redoubt_functions::Datum]) -> redoubt_error::PgResult<Self> {
-                let mut index = 0..;
+                let (layout, mut fields) = (crate::rows::layout::Layout::of(&Self::CATALOG), 0..);
                 Ok($row {
-                    $($column: crate::rows::field(
-                        row,
-                        index.next().unwrap_or(usize::MAX),
-                        &<Self as crate::rows::CatalogRow>::CATALOG,
-                    )?,)*
+                    $($column: layout.read(row, fields.next().unwrap_or(0), [$($default)?].into_iter().next())?,)*
                 })
             }
 
             fn to_datums(&self) -> Vec<redoubt_functions::Datum> {
-                vec![$(crate::rows::Field::to_datum(&self.$column, crate::rows::column_types::$sql),)*]
+                let (layout, mut fields) = (crate::rows::layout::Layout::of(&Self::CATALOG), 0..);
+                let mut row = vec![redoubt_functions::Datum::Null; layout.columns.len()];
+                $(layout.write(&mut row, fields.next().unwrap_or(0), &self.$column);)*
+                row
             }
         }
     };
@@ -208,7 +203,6 @@ macro_rules! plain_fields {
 plain_fields! {
     bool: Bool;
     i16: Int2;
-    i32: Int4;
     f32: Float4;
     Oid: Oid;
     u64: Lsn;
@@ -217,6 +211,24 @@ plain_fields! {
 #[cold]
 fn unexpected(datum: &Datum) -> PgError {
     PgError::internal(format!("unexpected value of kind {}", datum.kind()))
+}
+
+/// Counts that were `integer` have become `smallint`.
+impl Field for i32 {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        match datum {
+            Datum::Int4(value) => Ok(*value),
+            Datum::Int2(value) => Ok((*value).into()),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    fn to_datum(&self, type_oid: Oid) -> Datum {
+        match type_oid {
+            t::INT2 => Datum::Int2(i16::try_from(*self).unwrap_or(i16::MAX)),
+            _ => Datum::Int4(*self),
+        }
+    }
 }
 
 impl Field for i64 {
@@ -236,11 +248,15 @@ impl Field for char {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match datum {
             Datum::Char(byte) => Ok(char::from(*byte)),
+            Datum::Bool(value) => Ok(if *value { 't' } else { 'f' }),
             other => Err(unexpected(other)),
         }
     }
 
-    fn to_datum(&self, _type_oid: Oid) -> Datum {
+    fn to_datum(&self, type_oid: Oid) -> Datum {
+        if type_oid == t::BOOL {
+            return Datum::Bool(*self != 'f');
+        }
         Datum::Char(u8::try_from(*self).expect("catalog flags are ASCII letters"))
     }
 }

@@ -5,7 +5,7 @@
 use crate::facts;
 use crate::rows::{CATALOGS, CatalogColumns, PgAttribute, PgClass, PgIndex};
 use redoubt_functions::{Attribute, Oid, TupleDesc};
-use std::sync::LazyLock;
+use redoubt_version::PerVersion;
 
 /// A system catalog.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct SystemCatalog {
     /// Its columns.
     pub desc: TupleDesc,
     /// Names and types of the columns, and what to call the catalog in an error.
-    pub columns: &'static CatalogColumns,
+    pub columns: CatalogColumns,
     /// Its indexes, in order of OID.
     pub indexes: Vec<SystemIndex>,
 }
@@ -39,7 +39,7 @@ pub struct SystemIndex {
     pub unique: bool,
 }
 
-static SYSTEM: LazyLock<Vec<SystemCatalog>> = LazyLock::new(read_facts);
+static SYSTEM: PerVersion<Vec<SystemCatalog>> = PerVersion::new(read_facts);
 
 /// Every system catalog, in order of OID.
 pub fn system_catalogs() -> &'static [SystemCatalog] {
@@ -101,7 +101,7 @@ fn read_facts() -> Vec<SystemCatalog> {
             name: columns.name,
             shared: class(columns.oid).relisshared,
             desc: descriptor(columns.oid, &attributes),
-            columns,
+            columns: columns.in_current_version(),
             indexes: indexes
                 .iter()
                 .filter(|index| index.indrelid == columns.oid)
@@ -120,8 +120,9 @@ fn read_facts() -> Vec<SystemCatalog> {
 }
 
 pub(crate) fn descriptor(relation: Oid, attributes: &[PgAttribute]) -> TupleDesc {
-    let own = attributes.iter().filter(|a| a.attrelid == relation && a.attnum > 0);
-    TupleDesc::new(own.map(attribute).collect::<Vec<Attribute>>())
+    let mut own: Vec<_> = attributes.iter().filter(|a| a.attrelid == relation && a.attnum > 0).collect();
+    own.sort_unstable_by_key(|a| a.attnum);
+    TupleDesc::new(own.into_iter().map(attribute).collect::<Vec<Attribute>>())
 }
 
 /// A column as functions and executors see it.

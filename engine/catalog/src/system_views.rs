@@ -3,14 +3,24 @@
 //! That the views exist, what their columns are called and which types these have are facts
 //! (facts/pg_class.tsv and others); the analyzer's tests hold the bodies against them.
 
+use redoubt_version::{PerVersion, PostgresVersion};
 use rustc_hash::FxHashMap;
-use std::sync::LazyLock;
 
-pub(crate) static SOURCES: &[&str] =
-    &[include_str!("../views/pg_catalog.sql"), include_str!("../views/information_schema.sql")];
+/// A view of a later version replaces the one of the same name.
+static SOURCES: &[(PostgresVersion, &str)] = &[
+    (PostgresVersion::V15, include_str!("../views/pg_catalog.sql")),
+    (PostgresVersion::V15, include_str!("../views/information_schema.sql")),
+    (PostgresVersion::V18, include_str!("../views/18/pg_catalog.sql")),
+    (PostgresVersion::V18, include_str!("../views/18/information_schema.sql")),
+];
 
-static BODIES: LazyLock<FxHashMap<&'static str, &'static str>> =
-    LazyLock::new(|| SOURCES.iter().flat_map(|source| statements(source)).collect());
+static BODIES: PerVersion<FxHashMap<&'static str, &'static str>> =
+    PerVersion::new(|| sources().flat_map(statements).collect());
+
+/// The files that count for the current version, the oldest first.
+pub(crate) fn sources() -> impl Iterator<Item = &'static str> {
+    SOURCES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).map(|(_, source)| *source)
+}
 
 /// The query of the system view of this name.
 pub(crate) fn body(view: &str) -> Option<&'static str> {

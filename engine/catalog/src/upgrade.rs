@@ -54,7 +54,7 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
     let shared = caches.session(TEMPLATE1);
     let databases = PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
-    let rows: Vec<_> = COMPARED.iter().map(|(name, _)| facts::rows(named(name).columns)).collect();
+    let rows: Vec<_> = COMPARED.iter().map(|(name, _)| facts::rows(&named(name).columns)).collect();
     for database in databases {
         let session = caches.session(database.oid);
         let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
@@ -151,7 +151,7 @@ impl Upgrade<'_> {
         for (name, columns) in NOTES {
             let catalog = named(name);
             let [class, object] = columns.map(|name| catalog.column(name));
-            for fact in facts::rows(catalog.columns) {
+            for fact in facts::rows(&catalog.columns) {
                 if self.added.contains(&(fact[class].as_oid()?, fact[object].as_oid()?))
                     && self.can_add(catalog, &fact)?
                 {

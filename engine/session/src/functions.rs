@@ -203,7 +203,7 @@ pub(crate) fn facts<'a>(context: &CallContext<'a>) -> PgResult<&'a SessionFacts>
 }
 
 fn version(_: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let compiler = concat!("PostgreSQL 15.18 (Redoubt ", env!("CARGO_PKG_VERSION"), ")");
+    let compiler = server::product();
     Ok(Datum::text(format!("{compiler} on {}-{}", std::env::consts::ARCH, std::env::consts::OS)))
 }
 

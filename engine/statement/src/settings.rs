@@ -107,13 +107,16 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        let values: Vec<(Value, Source)> = DEFINITIONS
+        let mut values: Vec<(Value, Source)> = DEFINITIONS
             .iter()
             .map(|definition| {
                 let value = value::parse(definition, definition.default).expect("defaults are valid");
                 (value, Source::Default)
             })
             .collect();
+        let version = redoubt_version::PostgresVersion::current();
+        values[Parameter::ServerVersion as usize].0 = Value::Text(format!("{} (Redoubt)", version.release()));
+        values[Parameter::ServerVersionNum as usize].0 = Value::Int(version.number().into());
         let mut settings = Settings {
             reset: values.clone(),
             values,

@@ -5,8 +5,10 @@
 
 mod behavior;
 pub mod keywords;
+mod per_version;
 
 pub use behavior::Behavior;
+pub use per_version::PerVersion;
 
 use std::fmt;
 use std::str::FromStr;
@@ -46,6 +48,24 @@ impl PostgresVersion {
             Self::V15 => 15,
             Self::V18 => 18,
         }
+    }
+
+    /// The minor release that the facts were taken from.
+    pub const fn minor(self) -> u32 {
+        match self {
+            Self::V15 => 18,
+            Self::V18 => 6,
+        }
+    }
+
+    /// Such as `15.18`.
+    pub fn release(self) -> String {
+        format!("{self}.{}", self.minor())
+    }
+
+    /// As in `server_version_num`.
+    pub const fn number(self) -> u32 {
+        self.major() * 10_000 + self.minor()
     }
 
     /// The version with this major number.

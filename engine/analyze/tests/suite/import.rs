@@ -68,6 +68,7 @@ fn date_order(client: &mut Client) -> Option<DateOrder> {
 fn import(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -> Option<()> {
     let columns = CATALOGS.iter().find(|catalog| catalog.name == name).unwrap();
     let system = system_catalog(columns.oid).unwrap();
+    let columns = system.columns;
     let shown: Vec<String> =
         columns.columns.iter().map(|(column, oid)| expression(name, column, *oid)).collect();
     let mut condition = format!("{key} >= {FIRST}");

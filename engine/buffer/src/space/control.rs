@@ -57,6 +57,8 @@ pub enum Register {
     CatalogFacts = 3,
     /// 1 once no database has definitions that are stored as SQL, as they were up to format 3.
     DefinitionsBound = 4,
+    /// The major version of PostgreSQL that the catalogs are of, and an upgrade that is under way.
+    PostgresVersion = 5,
 }
 
 /// The control page's numbers, kept in memory beside the pinned page.

@@ -211,6 +211,8 @@ fn constraint_row(new: &NewConstraint, oid: Oid) -> PgConstraint {
         conislocal: new.is_local,
         coninhcount: new.inherited_count,
         connoinherit: new.no_inherit,
+        conenforced: true,
+        conperiod: false,
         conkey: (!new.columns.is_empty()).then(|| new.columns.clone()),
         confkey: foreign.map(|foreign| foreign.columns.clone()),
         conpfeqop: operators(|foreign| &foreign.pk_fk_operators),

@@ -402,6 +402,7 @@ pub(super) fn class_row(new: &NewRelation, oid: Oid, row_type: Oid) -> PgClass {
         relpages: pages,
         reltuples: tuples,
         relallvisible: 0,
+        relallfrozen: 0,
         reltoastrelid: 0,
         relhasindex: false,
         relisshared: false,

@@ -110,7 +110,20 @@ impl Ddl<'_> {
                 format!("role \"{}\" is a member of role \"{}\"", name(role)?, name(member)?),
             ));
         }
-        let row = PgAuthMembers { roleid: role, member, grantor, admin_option };
+        let oid = if redoubt_version::Behavior::MembershipsByGrantor.is_on() {
+            self.store.allocate_oid()?
+        } else {
+            0
+        };
+        let row = PgAuthMembers {
+            oid,
+            roleid: role,
+            member,
+            grantor,
+            admin_option,
+            inherit_option: true,
+            set_option: true,
+        };
         let key = [Datum::Oid(role), Datum::Oid(member)];
         match self.find::<PgAuthMembers>(index::AUTH_MEMBERS_ROLE, &key)?.pop() {
             Some((id, old)) => self.update(id, &old, &row),

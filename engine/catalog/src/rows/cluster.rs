@@ -26,10 +26,13 @@ catalog_row! {
 catalog_row! {
     /// A row of `pg_auth_members`.
     PgAuthMembers: 1261, "pg_auth_members" {
+        oid: Oid = OID or 0,
         roleid: Oid = OID,
         member: Oid = OID,
         grantor: Oid = OID,
         admin_option: bool = BOOL,
+        inherit_option: bool = BOOL or true,
+        set_option: bool = BOOL or true,
     }
 }
 
@@ -43,13 +46,15 @@ catalog_row! {
         datlocprovider: char = CHAR,
         datistemplate: bool = BOOL,
         datallowconn: bool = BOOL,
+        dathasloginevt: bool = BOOL or false,
         datconnlimit: i32 = INT4,
         datfrozenxid: Oid = XID,
         datminmxid: Oid = XID,
         dattablespace: Oid = OID,
         datcollate: Arc<str> = TEXT,
         datctype: Arc<str> = TEXT,
-        daticulocale: Option<Arc<str>> = TEXT,
+        datlocale: Option<Arc<str>> = TEXT,
+        daticurules: Option<Arc<str>> = TEXT,
         datcollversion: Option<Arc<str>> = TEXT,
         datacl: Option<Acl> = ACLITEM_ARRAY,
     }

@@ -63,6 +63,7 @@ catalog_row! {
         pubdelete: bool = BOOL,
         pubtruncate: bool = BOOL,
         pubviaroot: bool = BOOL,
+        pubgencols: char = CHAR or 'n',
     }
 }
 
@@ -97,13 +98,17 @@ catalog_row! {
         subowner: Oid = OID,
         subenabled: bool = BOOL,
         subbinary: bool = BOOL,
-        substream: bool = BOOL,
+        substream: char = CHAR,
         subtwophasestate: char = CHAR,
         subdisableonerr: bool = BOOL,
+        subpasswordrequired: bool = BOOL or true,
+        subrunasowner: bool = BOOL or true,
+        subfailover: bool = BOOL or false,
         subconninfo: Arc<str> = TEXT,
         subslotname: Option<Arc<str>> = NAME,
         subsynccommit: Arc<str> = TEXT,
         subpublications: Vec<Arc<str>> = TEXT_ARRAY,
+        suborigin: Arc<str> = TEXT or Arc::from("any"),
     }
 }
 

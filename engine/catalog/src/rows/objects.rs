@@ -130,7 +130,7 @@ catalog_row! {
         stxname: Arc<str> = NAME,
         stxnamespace: Oid = OID,
         stxowner: Oid = OID,
-        stxstattarget: i32 = INT4,
+        stxstattarget: i32 = INT4 or -1,
         stxkeys: Vec<i16> = INT2VECTOR,
         stxkind: Vec<char> = CHAR_ARRAY,
         stxexprs: Option<Arc<str>> = PG_NODE_TREE,

@@ -101,7 +101,8 @@ catalog_row! {
         collencoding: i32 = INT4,
         collcollate: Option<Arc<str>> = TEXT,
         collctype: Option<Arc<str>> = TEXT,
-        colliculocale: Option<Arc<str>> = TEXT,
+        colllocale: Option<Arc<str>> = TEXT,
+        collicurules: Option<Arc<str>> = TEXT,
         collversion: Option<Arc<str>> = TEXT,
     }
 }

@@ -12,7 +12,7 @@ impl PgCollation {
     /// # Errors
     /// Those of its locale's name.
     pub fn collation(&self) -> PgResult<Collation> {
-        match &self.colliculocale {
+        match &self.colllocale {
             Some(locale) => Collation::icu(locale, self.collisdeterministic),
             None => Collation::libc(
                 self.collcollate.as_deref().unwrap_or("C"),
@@ -28,7 +28,7 @@ impl PgDatabase {
     /// # Errors
     /// Those of its locale's name.
     pub fn collation(&self) -> PgResult<Collation> {
-        match &self.daticulocale {
+        match &self.datlocale {
             Some(locale) => Collation::icu(locale, true),
             None => Collation::libc(&self.datcollate, &self.datctype),
         }

@@ -164,7 +164,8 @@ fn described(definition: &Definition<'_>) -> PgResult<PgCollation> {
         collencoding: if provider == 'i' { -1 } else { redoubt_functions::Encoding::UTF8.number() },
         collcollate: locale("lc_collate", 'c')?,
         collctype: locale("lc_ctype", 'c')?,
-        colliculocale: locale("locale", 'i')?,
+        colllocale: locale("locale", 'i')?,
+        collicurules: None,
         collversion: None,
     };
     if !row.collisdeterministic && provider != 'i' {

@@ -83,7 +83,7 @@ pub fn create_database(
     })?;
     ddl.change_database(oid, |row| {
         (row.datcollate, row.datctype) = (locale.datcollate, locale.datctype);
-        (row.datlocprovider, row.daticulocale) = (locale.datlocprovider, locale.daticulocale);
+        (row.datlocprovider, row.datlocale) = (locale.datlocprovider, locale.datlocale);
         row.datcollversion = locale.datcollversion;
     })?;
     redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))

@@ -158,7 +158,7 @@ impl NewDatabaseOptions {
             "locale provider",
         )?;
         let invalid = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
-        row.daticulocale = match (row.datlocprovider, &self.icu_locale, &template.daticulocale) {
+        row.datlocale = match (row.datlocprovider, &self.icu_locale, &template.datlocale) {
             ('i', None, None) => return invalid("ICU locale must be specified"),
             ('i', said, own) => Some(choose(said, &own.clone().unwrap_or_default(), "ICU locale")?),
             (_, Some(_), _) => {

@@ -51,6 +51,7 @@ pub(super) fn create(
         pubdelete: true,
         pubtruncate: true,
         pubviaroot: false,
+        pubgencols: 'n',
     };
     take_options(&mut row, options)?;
     ddl.create_object(&row, row.oid, &ObjectTies { owner, ..Default::default() })?;

@@ -151,7 +151,7 @@ fn configuration(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let program = std::env::current_exe().ok();
     let directory = program.as_deref().and_then(|program| program.parent());
     let directory = directory.map(|directory| ("BINDIR", directory.display().to_string()));
-    let version = ("VERSION", format!("PostgreSQL 15.18 (Redoubt {})", env!("CARGO_PKG_VERSION")));
+    let version = ("VERSION", product());
     let rows = directory.into_iter().chain([version]);
     Ok(all_rows(
         rows.map(|(name, setting)| row(&desc, vec![Datum::text(name), Datum::text(setting)])).collect(),
@@ -199,4 +199,10 @@ fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
     let databases = env.catalog.scan::<PgDatabase>()?;
     let inside = databases.into_iter().filter(move |row| row.dattablespace == tablespace);
     Ok(Box::new(inside.map(|row| Ok(Datum::Oid(row.oid)))))
+}
+
+/// How `version()` begins.
+pub(super) fn product() -> String {
+    let release = redoubt_version::PostgresVersion::current().release();
+    format!("PostgreSQL {release} (Redoubt {})", env!("CARGO_PKG_VERSION"))
 }

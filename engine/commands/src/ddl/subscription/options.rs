@@ -46,13 +46,11 @@ impl<'a> Options<'a> {
 
     /// Takes over those that ALTER SUBSCRIPTION can set.
     pub(super) fn store(&self, tx: Transaction<'_>, row: &mut PgSubscription) -> PgResult<()> {
-        for (name, field) in [
-            ("binary", &mut row.subbinary),
-            ("streaming", &mut row.substream),
-            ("disable_on_error", &mut row.subdisableonerr),
-        ] {
+        for (name, field) in [("binary", &mut row.subbinary), ("disable_on_error", &mut row.subdisableonerr)]
+        {
             *field = self.flag(name)?.unwrap_or(*field);
         }
+        row.substream = self.flag("streaming")?.map_or(row.substream, |on| if on { 't' } else { 'f' });
         match self.text("slot_name")?.as_deref() {
             None => {}
             Some("none") if row.subenabled => {

@@ -1,0 +1,73 @@
+//! The text of the facts: the oldest version's files, with those of later versions laid over them.
+
+use redoubt_version::PostgresVersion;
+use rustc_hash::FxHashSet;
+
+/// Catalogs' names, each with the text of its file.
+type Files = &'static [(&'static str, &'static str)];
+
+macro_rules! files {
+    ($folder:literal: $($name:ident)*) => {
+        &[$((stringify!($name), include_str!(concat!("../../facts/", $folder, stringify!($name), ".tsv"))),)*]
+    };
+}
+
+static FILES: &[(PostgresVersion, Files)] = &[
+    (
+        PostgresVersion::V15,
+        files!("":
+            pg_aggregate pg_am pg_amop pg_amproc pg_attribute pg_auth_members pg_authid pg_cast pg_class
+            pg_collation pg_constraint pg_conversion pg_database pg_depend pg_description pg_extension pg_index
+            pg_init_privs pg_language pg_namespace pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_rewrite
+            pg_tablespace pg_ts_config pg_ts_config_map pg_ts_dict pg_ts_parser pg_ts_template pg_type
+            sql_features sql_implementation_info sql_parts sql_sizing
+        ),
+    ),
+    (
+        PostgresVersion::V18,
+        files!("18/":
+            pg_aggregate pg_amproc pg_attribute pg_auth_members pg_authid pg_cast pg_class pg_collation
+            pg_constraint pg_database pg_depend pg_index pg_init_privs pg_proc pg_rewrite pg_ts_config
+            pg_ts_config_map pg_ts_dict pg_type sql_features sql_implementation_info sql_parts
+        ),
+    ),
+];
+
+/// Begins a line that has the key of a row which the version no longer has.
+const REMOVED: &str = "-\t";
+
+/// The files that count for the current version, the oldest first.
+pub(super) fn in_use() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+    FILES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).flat_map(|(_, files)| *files)
+}
+
+/// A catalog's header and rows in the current version. Both are empty if it has no file.
+pub(crate) fn lines(catalog: &str) -> (&'static str, Vec<&'static str>) {
+    let (mut header, mut rows) = ("", Vec::new());
+    let key = |line: &'static str| line.trim_start_matches(REMOVED).split('\t').take(key_columns(catalog));
+    for (_, text) in in_use().filter(|(name, _)| *name == catalog) {
+        let mut lines = text.lines();
+        let columns = lines.next().unwrap_or_default();
+        if columns != header {
+            (header, rows) = (columns, lines.collect());
+            continue;
+        }
+        let replaced: FxHashSet<Vec<&str>> = lines.clone().map(|line| key(line).collect()).collect();
+        rows.retain(|line| !replaced.contains(&key(line).collect::<Vec<_>>()));
+        rows.extend(lines.filter(|line| !line.starts_with(REMOVED)));
+        rows.sort_by_cached_key(|line| {
+            key(line).map(|part| (part.parse::<i64>().ok(), part)).collect::<Vec<_>>()
+        });
+    }
+    (header, rows)
+}
+
+/// How many leading columns tell a catalog's facts apart.
+pub(crate) fn key_columns(catalog: &str) -> usize {
+    match catalog {
+        "pg_attribute" => 2,
+        "pg_init_privs" | "pg_ts_config_map" | "sql_features" => 3,
+        "pg_depend" => 6,
+        _ => 1,
+    }
+}

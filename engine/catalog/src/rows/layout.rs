@@ -1,0 +1,78 @@
+//! Which column holds which field of a row struct. The facts of the cluster's version decide.
+
+use super::{CATALOGS, CatalogColumns, Field};
+use crate::facts::files;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
+use redoubt_version::PerVersion;
+use rustc_hash::FxHashMap;
+
+/// Fields, each with the name that its column has in earlier versions.
+const RENAMED: [(&str, &str); 2] = [("colllocale", "colliculocale"), ("datlocale", "daticulocale")];
+
+/// The columns of a catalog in one version.
+#[derive(Debug, Default)]
+pub(crate) struct Layout {
+    name: &'static str,
+    /// Names and types, in order.
+    pub(crate) columns: Vec<(&'static str, Oid)>,
+    /// For each field, the position of its column.
+    positions: Vec<Option<usize>>,
+}
+
+static LAYOUTS: PerVersion<FxHashMap<Oid, Layout>> = PerVersion::new(read_facts);
+
+impl Layout {
+    pub(crate) fn of(catalog: &CatalogColumns) -> &'static Self {
+        &LAYOUTS[&catalog.oid]
+    }
+
+    /// Reads a field. `default` stands in for NULL, and for a column that the version lacks.
+    pub(crate) fn read<T: Field>(&self, row: &[Datum], field: usize, default: Option<T>) -> PgResult<T> {
+        let position = self.positions[field];
+        match (position.and_then(|at| row.get(at)).unwrap_or(&Datum::Null), default) {
+            (Datum::Null, Some(default)) => Ok(default),
+            (datum, _) => T::from_datum(datum).map_err(|error| {
+                let column = position.map_or("?", |at| self.columns[at].0);
+                PgError::internal(format!("column {}.{column}: {}", self.name, error.message()))
+            }),
+        }
+    }
+
+    /// Writes a field, if the version has its column.
+    pub(crate) fn write<T: Field>(&self, row: &mut [Datum], field: usize, value: &T) {
+        let Some(at) = self.positions[field] else { return };
+        let (name, type_oid) = self.columns[at];
+        row[at] = match value.to_datum(type_oid) {
+            // Since statistics targets are `smallint`, the default is NULL.
+            Datum::Int2(-1) if name.ends_with("stattarget") => Datum::Null,
+            datum => datum,
+        };
+    }
+}
+
+/// Goes by the text: a row of `pg_attribute` cannot be read without its layout.
+fn read_facts() -> FxHashMap<Oid, Layout> {
+    let (header, lines) = files::lines("pg_attribute");
+    let attnum = header.split('\t').position(|name| name == "attnum").expect("columns have numbers");
+    let mut columns: FxHashMap<Oid, Vec<(i16, &'static str, Oid)>> = FxHashMap::default();
+    for line in lines {
+        let values: Vec<&str> = line.split('\t').take(attnum + 1).collect();
+        if let (Ok(relation), Ok(type_oid), Ok(number @ 1..)) =
+            (values[0].parse(), values[2].parse(), values[attnum].parse::<i16>())
+        {
+            columns.entry(relation).or_default().push((number, values[1], type_oid));
+        }
+    }
+    let layout = |catalog: &CatalogColumns| {
+        let mut numbered = columns.remove(&catalog.oid).unwrap_or_default();
+        numbered.sort_unstable();
+        let columns: Vec<_> = numbered.into_iter().map(|(_, name, type_oid)| (name, type_oid)).collect();
+        let position =
+            |field| columns.iter().position(|(name, _)| *name == field || RENAMED.contains(&(field, *name)));
+        let positions: Vec<_> = catalog.columns.iter().map(|(field, _)| position(*field)).collect();
+        assert_eq!(positions.iter().flatten().count(), columns.len(), "{} lacks a field", catalog.name);
+        (catalog.oid, Layout { name: catalog.name, columns, positions })
+    };
+    CATALOGS.iter().map(layout).collect()
+}

@@ -1,0 +1,38 @@
+//! The PostgreSQL version of a volume's catalogs, in [`Register::PostgresVersion`].
+//!
+//! The lowest byte is the major version, or 0 in volumes that are older than the register. During an upgrade the next
+//! byte is the new version and the rest is the upgrading transaction: its commit changes rows and version at once.
+
+use redoubt_access::Engine;
+use redoubt_buffer::Register;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_txn::{Xid, XidState};
+use redoubt_version::PostgresVersion;
+
+/// The version of a volume, or nothing while it has no catalogs.
+///
+/// # Errors
+/// `0A000` for a version that this program does not know; those of reading pages.
+pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
+    let register = engine.space().register(Register::PostgresVersion);
+    if register == 0 {
+        return Ok((engine.space().register(Register::CatalogVersion) != 0).then(PostgresVersion::default));
+    }
+    let [before, after, ..] = register.to_le_bytes();
+    let upgrade = engine.txns().state_blocking(Xid::new(register >> 16))?;
+    let major = if matches!(upgrade, XidState::Committed(_)) { after } else { before };
+    PostgresVersion::from_major(major.into()).map(Some).ok_or_else(|| {
+        let message = format!("the cluster is of PostgreSQL {major}, which this program does not support");
+        PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+    })
+}
+
+/// Makes the volume's version the process's, or the reverse for a new volume, and forgets an upgrade that has ended.
+pub(crate) fn settle(engine: &Engine) -> PgResult<()> {
+    let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);
+    version.make_current();
+    if engine.space().register(Register::PostgresVersion) == u64::from(version.major()) {
+        return Ok(());
+    }
+    engine.space().set_register(Register::PostgresVersion, version.major().into())
+}

@@ -1,0 +1,26 @@
+//! Statics whose value depends on the version.
+
+use crate::PostgresVersion;
+use std::ops::Deref;
+use std::sync::OnceLock;
+
+/// A `LazyLock` for each version. A process learns its version when it opens the volume, and an upgrade changes it.
+pub struct PerVersion<T> {
+    values: [OnceLock<T>; PostgresVersion::ALL.len()],
+    make: fn() -> T,
+}
+
+impl<T> PerVersion<T> {
+    /// `make` gives the value for the version that is current when it is called.
+    pub const fn new(make: fn() -> T) -> Self {
+        Self { values: [const { OnceLock::new() }; PostgresVersion::ALL.len()], make }
+    }
+}
+
+impl<T> Deref for PerVersion<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.values[PostgresVersion::current() as usize].get_or_init(self.make)
+    }
+}
