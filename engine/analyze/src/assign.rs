@@ -1,5 +1,5 @@
-//! What INSERT, UPDATE and DELETE share: the target table, values for its columns, defaults, and
-//! RETURNING (PostgreSQL's setTargetTable, transformAssignedExpr and build_column_default).
+//! What INSERT, UPDATE and DELETE share: the target table, values for its columns, and defaults
+//! (PostgreSQL's setTargetTable, transformAssignedExpr and build_column_default).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::{Coercion, constant};
@@ -201,21 +201,6 @@ impl Analyzer<'_> {
     /// A NULL of a column's type.
     pub(crate) fn null_of(attribute: &Attribute) -> Expr {
         Expr::Const { value: Datum::Null, ty: column_type(attribute) }
-    }
-
-    /// RETURNING (`transformReturningList`).
-    pub(crate) fn returning(&mut self, raw: &[ast::Target]) -> PgResult<Vec<TargetEntry>> {
-        if raw.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut targets = self.target_list(raw, Place::Returning)?;
-        if targets.entries.is_empty() {
-            let message = "RETURNING must have at least one column";
-            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(raw[0].expr.location())));
-        }
-        self.mark_origins(&mut targets);
-        self.resolve_unknown_targets(&mut targets)?;
-        Ok(targets.entries)
     }
 
     /// An analyzer for text from the catalogs: it sees none of the statement's names.

@@ -7,6 +7,7 @@ use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// A WITH query that may refer to itself, while it is analyzed.
@@ -161,6 +162,7 @@ impl Analyzer<'_> {
                 ast::DmlStatement::Update(update) => analyzer.update(update),
                 ast::DmlStatement::Delete(delete) => analyzer.delete(delete),
                 ast::DmlStatement::Stored(_) => unreachable!("the grammar makes no stored statements"),
+                ast::DmlStatement::Merge(merge) if Behavior::ExtendedMerge.is_on() => analyzer.merge(merge),
                 ast::DmlStatement::Merge(_) => {
                     let message = "MERGE not supported in WITH query";
                     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(cte.pos)))

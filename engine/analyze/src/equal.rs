@@ -228,6 +228,7 @@ impl PartialEq for RteKind {
             (Cte { index: a, levels_up: x, outer: p, .. }, Cte { index: b, levels_up: y, outer: q, .. }) => {
                 (a, x, p) == (b, y, q)
             }
+            (Returned(a), Returned(b)) => a == b,
             (Join, Join) | (Excluded, Excluded) => true,
             _ => false,
         }

@@ -359,6 +359,7 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<Expr> {
         let (function, type_oid) = match function {
+            ast::SqlValue::MergeAction => return self.merge_action(position),
             ast::SqlValue::CurrentDate => (SqlValueFunction::CurrentDate, types::DATE),
             ast::SqlValue::CurrentTime => (SqlValueFunction::CurrentTime, types::TIMETZ),
             ast::SqlValue::CurrentTimestamp => (SqlValueFunction::CurrentTimestamp, types::TIMESTAMPTZ),

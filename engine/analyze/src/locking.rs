@@ -35,7 +35,7 @@ impl Analyzer<'_> {
                 RteKind::Function { .. } => return refuse("a function"),
                 RteKind::Values(_) => return refuse("VALUES"),
                 RteKind::Cte { .. } => return refuse("a WITH query"),
-                RteKind::Excluded => return refuse("a table that is not in FROM"),
+                RteKind::Excluded | RteKind::Returned(_) => return refuse("a table that is not in FROM"),
             }
         }
         Ok(())

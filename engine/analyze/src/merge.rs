@@ -3,23 +3,34 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::assign::assignment;
 use crate::query::{
-    CommandType, Expr, FromExpr, FromItem, JoinKind, MergeCommand, MergeStep, Perms, Query, RteKind,
-    TargetEntry,
+    ColumnType, CommandType, Expr, FromExpr, FromItem, JoinKind, MatchKind, MergeCommand, MergeStep, Perms,
+    Position, Query, RteKind, TargetEntry,
 };
+use crate::returning::is_present;
+use crate::scope::var;
 use crate::store::merge as merge_assignments;
 use crate::target::Targets;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types;
 use redoubt_sql::tree as ast;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Query {
-    /// What it returns. MERGE returns nothing: it keeps its clauses' values in the place of RETURNING.
+    /// What it returns.
     pub fn outputs(&self) -> &[TargetEntry] {
         match self.command {
             CommandType::Select => &self.target_list,
-            CommandType::Merge => &[],
             _ => &self.returning,
+        }
+    }
+
+    /// What it may do to its target's rows.
+    pub(crate) fn actions(&self) -> Vec<CommandType> {
+        match self.command {
+            CommandType::Merge => self.merge.iter().filter_map(|step| step.command.as_command()).collect(),
+            command => vec![command],
         }
     }
 }
@@ -35,7 +46,7 @@ impl Analyzer<'_> {
         }
         let perms = permissions(&raw.whens)?;
         let kinds = match self.open_relation(&raw.relation.name)?.kind {
-            'v' => Some("views"),
+            'v' if !Behavior::ExtendedMerge.is_on() => Some("views"),
             'm' => Some("materialized views"),
             'S' => Some("sequences"),
             'f' => Some("foreign tables"),
@@ -57,18 +68,29 @@ impl Analyzer<'_> {
         }
         self.level().scope.items.push(target.clone());
         let quals = self.condition(Some(&raw.condition), Place::JoinOn, "JOIN/ON")?;
-        let mut values = Vec::new();
+        let all = self.level().scope.items.clone();
         let mut steps = Vec::with_capacity(raw.whens.len());
         for when in &raw.whens {
-            // Where nothing has matched there is no row of the target to speak of.
-            let item = self.level().scope.items.last_mut().expect("the target was pushed");
-            (item.rel_visible, item.cols_visible) = (when.matched, when.matched);
-            steps.push(self.merge_step(when, &relation, rt, &mut values)?);
+            // The side that has no row cannot be spoken of.
+            self.level().scope.items.retain(|item| match when.kind {
+                MatchKind::Matched => true,
+                MatchKind::NotMatchedBySource => item.rt == rt,
+                MatchKind::NotMatchedByTarget => item.rt != rt,
+            });
+            steps.push(self.merge_step(when, &relation, rt)?);
+            self.level().scope.items.clone_from(&all);
         }
+        let returning = self.merge_returning(&raw.returning)?;
         let join = self.add_entry(RteKind::Join, &Arc::from("unnamed_join"), Vec::new(), Vec::new(), None)?;
         self.level().rtable[join.rt].in_from_clause = false;
-        // Rows of the source that nothing matches come through only if something is to be done about them.
-        let kind = if steps.iter().any(|step| !step.matched) { JoinKind::Left } else { JoinKind::Inner };
+        // Rows that nothing matches come through only if something is to be done about them.
+        let has = |kind| steps.iter().any(|step| step.kind == kind);
+        let kind = match (has(MatchKind::NotMatchedByTarget), has(MatchKind::NotMatchedBySource)) {
+            (true, true) => JoinKind::Full,
+            (true, false) => JoinKind::Left,
+            (false, true) => JoinKind::Right,
+            (false, false) => JoinKind::Inner,
+        };
         let joined = FromItem::Join {
             kind,
             left: Box::new(source),
@@ -80,26 +102,19 @@ impl Analyzer<'_> {
         let mut query = self.finish_level(CommandType::Merge, Targets::default());
         query.jointree = FromExpr { items: vec![joined], quals: None };
         query.result_relation = Some(rt);
-        query.returning = values;
+        query.returning = returning;
         query.merge = steps;
         Ok(query)
     }
 
-    fn merge_step(
-        &mut self,
-        when: &ast::MergeWhen,
-        relation: &Relation,
-        rt: usize,
-        values: &mut Vec<TargetEntry>,
-    ) -> PgResult<MergeStep> {
+    fn merge_step(&mut self, when: &ast::MergeWhen, relation: &Relation, rt: usize) -> PgResult<MergeStep> {
         let condition = self.condition(when.condition.as_ref(), Place::MergeWhen, "WHEN")?;
-        let condition = condition.map(|condition| keep(values, 0, condition));
+        let mut overriding = None;
         let (command, assigned) = match &when.action {
             ast::MergeAction::Nothing => (MergeCommand::Nothing, Vec::new()),
             ast::MergeAction::Delete => (MergeCommand::Delete, Vec::new()),
             ast::MergeAction::Update { set } => {
-                let written = self.update_targets(set, relation, rt)?;
-                (MergeCommand::Update, self.finish_assignments(written, relation)?)
+                (MergeCommand::Update, self.update_targets(set, relation, rt)?)
             }
             ast::MergeAction::Insert { columns, overriding_system, values: row } => {
                 let named = !columns.is_empty();
@@ -115,30 +130,82 @@ impl Analyzer<'_> {
                 }
                 let written = assigned.iter().map(|entry| entry.target_attno);
                 self.level().rtable[rt].modified_columns.extend(written);
-                let assigned = merge_assignments(assigned, relation)?;
-                (MergeCommand::Insert, self.complete_row(assigned, relation, *overriding_system, None)?)
+                overriding = *overriding_system;
+                (MergeCommand::Insert, assigned)
             }
         };
-        let assigned = assigned
-            .into_iter()
-            .map(|entry| (entry.target_attno, keep(values, entry.target_attno, entry.expr)))
-            .collect();
-        Ok(MergeStep { matched: when.matched, condition, command, assigned })
+        Ok(MergeStep { kind: when.kind, condition, command, assigned, overriding_system: overriding })
+    }
+
+    /// Leaves each clause one assignment for each column, with the relation's defaults.
+    pub(crate) fn complete_steps(&mut self, steps: &mut [MergeStep], relation: &Relation) -> PgResult<()> {
+        for step in steps {
+            let written = merge_assignments(std::mem::take(&mut step.assigned), relation)?;
+            step.assigned = match step.command {
+                MergeCommand::Insert if relation.kind == 'v' => {
+                    self.view_defaults(relation, written, None)?
+                }
+                MergeCommand::Insert => self.complete_row(written, relation, step.overriding_system, None)?,
+                _ => self.finish_assignments(written, relation)?,
+            };
+        }
+        Ok(())
     }
 }
 
-/// Puts an expression among those that the statement computes for a row; says where.
-fn keep(values: &mut Vec<TargetEntry>, target_attno: i16, expr: Expr) -> usize {
-    values.push(TargetEntry { expr, name: "".into(), junk: false, target_attno, origin: (0, 0) });
-    values.len() - 1
+impl MergeCommand {
+    /// The statement that does the same.
+    pub fn as_command(self) -> Option<CommandType> {
+        match self {
+            MergeCommand::Nothing => None,
+            MergeCommand::Insert => Some(CommandType::Insert),
+            MergeCommand::Update => Some(CommandType::Update),
+            MergeCommand::Delete => Some(CommandType::Delete),
+        }
+    }
+}
+
+/// Once the target is final: a DEFAULT that a view has left open is NULL, and with BY SOURCE the first junk column says
+/// whether the source has a row.
+pub(crate) fn finish(query: &mut Query) {
+    for step in &mut query.merge {
+        step.assigned.retain(|entry| !matches!(entry.expr, Expr::SetToDefault(_)));
+    }
+    if let [FromItem::Join { kind: JoinKind::Right | JoinKind::Full, left, .. }] = &query.jointree.items[..] {
+        let expr = has_row(left, query);
+        query.target_list.push(TargetEntry {
+            expr,
+            name: "source".into(),
+            junk: true,
+            target_attno: 0,
+            origin: (0, 0),
+        });
+    }
+}
+
+/// Whether an item of FROM has contributed a row, be it one of NULLs, to an outer join.
+fn has_row(item: &FromItem, query: &Query) -> Expr {
+    match item {
+        FromItem::Join { kind: JoinKind::Full, left, right, .. } => {
+            Expr::Or(vec![has_row(left, query), has_row(right, query)])
+        }
+        FromItem::Join { kind: JoinKind::Right, right, .. } => has_row(right, query),
+        FromItem::Join { left, .. } => has_row(left, query),
+        FromItem::Rte(rt) if matches!(query.rtable[*rt].kind, RteKind::Relation { .. }) => is_present(*rt, 0),
+        FromItem::Rte(rt) => {
+            let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
+            let row = Expr::Var(var(*rt, 0, ty, 0, Position::default()));
+            Expr::IsNull { arg: Box::new(row), negated: true, row: false }
+        }
+    }
 }
 
 /// The privileges that the actions take. Nothing can come after an action that is always taken.
 fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
     let mut perms = Perms::default();
-    let mut ended = [false; 2];
+    let mut ended = [false; 3];
     for when in whens {
-        let ended = &mut ended[usize::from(when.matched)];
+        let ended = &mut ended[when.kind as usize];
         if *ended {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";
             return Err(PgError::new(code::SYNTAX_ERROR, message));

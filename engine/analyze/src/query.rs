@@ -10,9 +10,11 @@ use std::sync::Arc;
 
 pub use crate::conflict::ConflictTarget;
 pub use crate::query_expr::*;
+pub use crate::returning::Returned;
 pub use crate::rewrite::Rewritten;
 pub use crate::row_security::{CheckedRow, PolicyCheck};
 pub use crate::search_cycle::WrittenCte;
+pub use redoubt_sql::tree::MatchKind;
 
 /// What a statement does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +59,7 @@ pub struct Query {
     pub result_relation: Option<usize>,
     /// INSERT's ON CONFLICT clause.
     pub on_conflict: Option<OnConflict>,
-    /// RETURNING columns; empty when there is none. Of MERGE, what its steps compute.
+    /// RETURNING columns; empty when there is none.
     pub returning: Vec<TargetEntry>,
     /// MERGE's WHEN clauses.
     pub merge: Vec<MergeStep>,
@@ -110,17 +112,19 @@ pub struct ViewCheck {
     pub condition: Expr,
 }
 
-/// `WHEN [NOT] MATCHED [AND condition] THEN ...`. Its expressions are entries of [`Query::returning`].
+/// `WHEN [NOT] MATCHED [AND condition] THEN ...`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeStep {
-    /// About rows of the source that match one of the target.
-    pub matched: bool,
-    /// Which entry is the condition.
-    pub condition: Option<usize>,
+    /// Which rows it is about.
+    pub kind: MatchKind,
+    /// What it demands of them.
+    pub condition: Option<Expr>,
     /// What is done.
     pub command: MergeCommand,
-    /// Attributes that are written, with the entries of their values.
-    pub assigned: Vec<(i16, usize)>,
+    /// The values that are written.
+    pub assigned: Vec<TargetEntry>,
+    /// As [`Query::overriding_system`].
+    pub overriding_system: Option<bool>,
 }
 
 /// What MERGE does about a row.
@@ -261,6 +265,8 @@ pub enum RteKind {
     },
     /// The `excluded` row of ON CONFLICT DO UPDATE.
     Excluded,
+    /// What only RETURNING can read.
+    Returned(Returned),
 }
 
 /// One function of a FROM item.

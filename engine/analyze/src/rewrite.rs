@@ -121,7 +121,6 @@ impl Analyzer<'_> {
         let (relation, command) = (self.target_of(&query)?, query.command);
         if command == CommandType::Merge {
             check_merge(&relation)?;
-            return Ok(vec![(query, origin)]);
         }
         self.complete(&mut query, &relation)?;
         if relation.rules.is_empty() {
@@ -129,7 +128,9 @@ impl Analyzer<'_> {
         }
         rounds.enter(&relation, command)?;
         let fired = self.fire_rules(&query, &relation, rounds)?;
-        let passes_down = relation.kind == 'v' && !fired.replaced && !has_instead_trigger(&relation, command);
+        let passes_down = relation.kind == 'v'
+            && !fired.replaced
+            && query.actions().iter().any(|action| !has_instead_trigger(&relation, *action));
         check_fired(&query, &relation, &fired, passes_down)?;
         let mut products = Vec::new();
         for (action, origin) in fired.actions {
@@ -164,6 +165,9 @@ impl Analyzer<'_> {
 
     /// Leaves one assignment for each column, with the relation's defaults.
     pub(crate) fn complete(&mut self, query: &mut Query, relation: &Relation) -> PgResult<()> {
+        if query.command == CommandType::Merge {
+            return self.in_level(|analyzer| analyzer.complete_steps(&mut query.merge, relation));
+        }
         let written = std::mem::take(&mut query.target_list);
         if query.command != CommandType::Insert {
             query.target_list = self.finish_assignments(written, relation)?;
@@ -207,6 +211,10 @@ impl Analyzer<'_> {
         }
         if let Some(conflict) = &mut query.on_conflict {
             self.choose_arbiters(conflict, relation)?;
+        }
+        crate::returning::follow_target(&mut query);
+        if query.command == CommandType::Merge {
+            crate::merge::finish(&mut query);
         }
         if relation.kind == 'v' && query.command != CommandType::Insert {
             self.leave_to_triggers(&mut query, relation)?;
@@ -319,7 +327,11 @@ fn kind_of(products: &Products) -> &'static str {
 }
 
 fn check_merge(relation: &Relation) -> PgResult<()> {
-    if relation.rules.iter().all(|rule| rule.ev_enabled == 'D') {
+    if relation
+        .rules
+        .iter()
+        .all(|rule| rule.ev_enabled == 'D' || rule.ev_type == event_letter(CommandType::Select))
+    {
         return Ok(());
     }
     Err(refusal(format!("cannot execute MERGE on relation \"{}\"", relation.name))
@@ -333,7 +345,7 @@ fn check_fired(query: &Query, relation: &Relation, fired: &Fired, passes_down: b
         return if fired.diverted.is_empty() {
             Ok(())
         } else {
-            Err(cannot(relation, query.command).detail(detail))
+            Err(cannot(relation, query.command, query.command).detail(detail))
         };
     }
     let lists = fired.actions.iter().filter(|(action, _)| !action.returning.is_empty()).count();

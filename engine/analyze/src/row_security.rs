@@ -119,10 +119,9 @@ impl<'a> RowSecurity<'a> {
         self.check_allowed(role, &table)?;
         self.applied = true;
         let command = if is_target { query.command } else { CommandType::Select };
-        let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);
         let policies = Policies { security: self, table: &table, rows: self.policies_for(role, &table)?, rt };
         let mut quals = policies.quals(command, entry.required_perms)?;
-        let mut checks = policies.checks(command, entry.required_perms, upserts)?;
+        let mut checks = policies.checks(command, entry.required_perms, query)?;
         for condition in quals.iter_mut().chain(checks.iter_mut().map(|check| &mut check.condition)) {
             self.expand(condition, &table, check_as_user)?;
         }
@@ -207,8 +206,10 @@ impl Policies<'_> {
     }
 
     /// What is demanded of the rows that a command writes. If it reads them too, they must be visible.
-    fn checks(&self, command: CommandType, perms: Perms, upserts: bool) -> PgResult<Vec<PolicyCheck<Expr>>> {
+    fn checks(&self, command: CommandType, perms: Perms, query: &Query) -> PgResult<Vec<PolicyCheck<Expr>>> {
         use CheckedRow::*;
+        let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);
+        let merged: &[char] = if query.returning.is_empty() { &[INSERT] } else { &[INSERT, SELECT] };
         let wanted: &[(CheckedRow, &[char])] = match command {
             CommandType::Select | CommandType::Delete => &[],
             CommandType::Update => &[(Updated, &[UPDATE, SELECT])],
@@ -222,7 +223,7 @@ impl Policies<'_> {
                 (MatchedForUpdate, &[UPDATE]),
                 (Updated, &[UPDATE, SELECT]),
                 (MatchedForDelete, &[DELETE]),
-                (Inserted, &[INSERT]),
+                (Inserted, merged),
             ],
         };
         let mut checks = Vec::new();

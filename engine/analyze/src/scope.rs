@@ -98,7 +98,7 @@ pub const SYSTEM_COLUMNS: [(&str, i16, Oid); 6] = [
     ("cmax", -5, types::CID),
     ("tableoid", TABLEOID, types::OID),
 ];
-const TABLEOID: i16 = -6;
+pub(crate) const TABLEOID: i16 = -6;
 
 /// The attribute number of a system column, below 0.
 pub(crate) fn system_attno(name: &str) -> Option<i16> {
@@ -248,8 +248,10 @@ impl Analyzer<'_> {
         if let Some((column, _)) = matches.pop() {
             return Ok(Some(Found { up, item: index, column: Column::User(column) }));
         }
+        let table =
+            level.scope.target.filter(|_| entry.is_old_or_new()).map_or(entry, |rt| &level.rtable[rt]);
         let has_system_columns =
-            matches!(entry.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, 'c' | 'v'));
+            matches!(table.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, 'c' | 'v'));
         let Some(attno) = system_attno(name).filter(|_| has_system_columns) else { return Ok(None) };
         if attno != TABLEOID {
             let refuse = |message: String| {
@@ -462,8 +464,8 @@ impl Analyzer<'_> {
     pub(crate) fn mark_selected(&mut self, up: usize, rt: usize, attno: i16) {
         let level = self.level_up_mut(up);
         let rt = match level.rtable[rt].kind {
-            // Reading `excluded` takes the privilege to read the target.
-            RteKind::Excluded => level.scope.target.unwrap_or(rt),
+            // Reading `excluded`, OLD or NEW takes the privilege to read the target.
+            RteKind::Excluded | RteKind::Returned(_) => level.scope.target.unwrap_or(rt),
             _ => rt,
         };
         let entry = &mut level.rtable[rt];
@@ -489,7 +491,7 @@ pub(crate) fn var(rt: usize, attno: i16, ty: ColumnType, levels_up: usize, posit
     Var { rt, attno, type_oid: ty.type_oid, typmod: ty.typmod, collation: ty.collation, levels_up, position }
 }
 
-fn system_type(attno: i16) -> ColumnType {
+pub(crate) fn system_type(attno: i16) -> ColumnType {
     let found = SYSTEM_COLUMNS.iter().find(|(_, known, _)| *known == attno);
     let (_, _, type_oid) = found.expect("a system column's number");
     ColumnType { type_oid: *type_oid, typmod: -1, collation: 0 }

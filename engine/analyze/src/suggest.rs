@@ -30,7 +30,7 @@ impl Analyzer<'_> {
             for entry in &self.level_up(up).rtable {
                 // What is under a view is nobody's business.
                 let is_hidden = matches!(entry.kind, RteKind::Relation { .. }) && !entry.in_from_clause;
-                if is_hidden || matches!(entry.kind, RteKind::Join) {
+                if is_hidden || matches!(entry.kind, RteKind::Join | RteKind::Returned(_)) {
                     continue;
                 }
                 let penalty = relation.map_or(0, |relation| levenshtein(relation, &entry.alias));
@@ -103,6 +103,7 @@ impl Analyzer<'_> {
                     RteKind::Cte { name: cte_name, levels_up, .. } => {
                         cte.is_some_and(|level| level == levels_up + up) && &**cte_name == name
                     }
+                    RteKind::Returned(_) => continue,
                     _ => false,
                 };
                 if same || &*entry.alias == name {

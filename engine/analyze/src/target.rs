@@ -4,6 +4,7 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::from_function::is_in_star;
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
+use crate::returning::Returned;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
@@ -203,6 +204,9 @@ impl Analyzer<'_> {
         };
         match &entry.kind {
             RteKind::Relation { relid, .. } => (*relid, attno),
+            RteKind::Returned(Returned::Old | Returned::New) => {
+                self.level_up(up).scope.target.map_or((0, 0), |target| self.origin_of(target, attno, up))
+            }
             // A view's columns are its own, whatever they come from.
             RteKind::Subquery(_) if entry.perms_relid != 0 => (entry.perms_relid, attno),
             RteKind::Subquery(query) if attno > 0 => of_query(query),
@@ -301,6 +305,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
         ast::Expr::MinMax { greatest: true, .. } => strong("greatest"),
         ast::Expr::MinMax { greatest: false, .. } => strong("least"),
         ast::Expr::SqlValue { function, .. } => strong(match function {
+            ast::SqlValue::MergeAction => "merge_action",
             ast::SqlValue::CurrentDate => "current_date",
             ast::SqlValue::CurrentTime => "current_time",
             ast::SqlValue::CurrentTimestamp => "current_timestamp",

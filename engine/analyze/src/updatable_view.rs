@@ -1,12 +1,13 @@
-//! Changing a view: INSERT, UPDATE and DELETE go to the table under it
+//! Changing a view: INSERT, UPDATE, DELETE and MERGE go to the table under it
 //! (PostgreSQL's rewriteTargetView and view_query_is_auto_updatable).
 
 use crate::analyzer::Analyzer;
 use crate::assign::{Column, assignment};
 use crate::query::{
-    ColumnType, CommandType, Expr, FromItem, Perms, Position, Query, RangeTblEntry, RteKind, TargetEntry,
-    ViewCheck,
+    ColumnType, CommandType, Expr, FromItem, JoinKind, Perms, Position, Query, RangeTblEntry, RteKind,
+    TargetEntry, ViewCheck,
 };
+use crate::returning::Redirection;
 use crate::rewrite::{event_letter, restrict};
 use crate::rule::NO_CONDITION;
 use crate::scope::var;
@@ -38,13 +39,17 @@ impl Analyzer<'_> {
         view: &Relation,
         cascades: bool,
     ) -> PgResult<bool> {
-        let command = query.command;
-        let step = self.with_ranges(query, |analyzer| analyzer.view_step(view, command))?;
+        let (command, actions) = (query.command, query.actions());
+        let step = self.with_ranges(query, |analyzer| analyzer.view_step(view, command, &actions))?;
         let rt = query
             .result_relation
             .replace(step.rt)
             .ok_or_else(|| PgError::internal("DML without a target"))?;
         step.move_assignments(query, view)?;
+        if actions.iter().any(|action| has_instead_trigger(view, *action)) {
+            return Err(partial_triggers(view));
+        }
+        step.move_old_and_new(query, view);
         visit::rewrite_query(query, 0, &mut |node, depth| {
             put(node, depth, rt, &step.columns, row_type(view))
         });
@@ -53,6 +58,10 @@ impl Analyzer<'_> {
         query.rtable[step.rt].security_quals = std::mem::take(&mut query.rtable[rt].security_quals);
         for item in query.jointree.items.iter_mut().filter(|item| **item == FromItem::Rte(rt)) {
             *item = FromItem::Rte(step.rt);
+        }
+        if let (CommandType::Merge, [FromItem::Join { right, .. }]) = (command, &mut query.jointree.items[..])
+        {
+            **right = FromItem::Rte(step.rt);
         }
         let option = view.option("check_option");
         let cascades = cascades || option == Some("cascaded");
@@ -64,16 +73,30 @@ impl Analyzer<'_> {
         match command {
             CommandType::Insert => {}
             _ if is_barrier(view) => query.rtable[step.rt].security_quals.insert(0, quals),
+            CommandType::Merge => match &mut query.jointree.items[..] {
+                [FromItem::Join { kind: JoinKind::Inner | JoinKind::Left, quals: Some(on), .. }] => {
+                    *on = Expr::And(vec![on.clone(), quals]);
+                }
+                // The join keeps the target's rows, so its scan has to leave out those that are not the view's.
+                _ => query.rtable[step.rt].security_quals.insert(0, quals),
+            },
             _ => restrict(query, quals),
         }
         Ok(cascades)
     }
 
     /// Adds the relation under a view to the range table.
-    fn view_step(&mut self, view: &Relation, command: CommandType) -> PgResult<Step> {
+    fn view_step(
+        &mut self,
+        view: &Relation,
+        command: CommandType,
+        actions: &[CommandType],
+    ) -> PgResult<Step> {
+        let action =
+            actions.iter().copied().find(|action| !has_instead_trigger(view, *action)).unwrap_or(command);
         let mut query = *self.view_query(view)?;
         if let Some(reason) = not_updatable(&query) {
-            return Err(cannot(view, command).detail(reason));
+            return Err(cannot(view, command, action).detail(reason));
         }
         read_as_owner(view, &mut query);
         let [FromItem::Rte(from)] = query.jointree.items.as_slice() else {
@@ -95,11 +118,11 @@ impl Analyzer<'_> {
         let columns = shown.map(|entry| over(entry.expr.clone())).collect();
         let (quals, read) = (query.jointree.quals.clone().map(over), entry.selected_columns.clone());
         let step = Step { base, rt, columns, quals, read };
-        if command != CommandType::Delete
+        if actions.iter().any(|action| *action != CommandType::Delete)
             && (1..=step.columns.len() as i16).all(|attno| step.below(attno).is_err())
         {
             let detail = "Views that have no updatable columns are not automatically updatable.";
-            return Err(cannot(view, command).detail(detail));
+            return Err(cannot(view, command, action).detail(detail));
         }
         Ok(step)
     }
@@ -134,7 +157,7 @@ impl Analyzer<'_> {
         Ok(assignments)
     }
 
-    /// UPDATE or DELETE for INSTEAD OF triggers: the view's query gives the rows, each whole in a last junk column, and
+    /// A change for INSTEAD OF triggers: the view's query gives the rows, each whole in a last junk column, and
     /// a new entry stands for what the triggers return.
     pub(crate) fn leave_to_triggers(&mut self, query: &mut Query, view: &Relation) -> PgResult<()> {
         let result = query.rtable.len();
@@ -147,7 +170,11 @@ impl Analyzer<'_> {
         let columns = query.rtable[rt].columns.iter().zip(1..);
         let fields =
             columns.map(|(ty, attno)| Expr::Var(var(rt, attno, *ty, 0, Position::default()))).collect();
-        let expr = Expr::Row { fields, ty: row_type(view), names: Vec::new() };
+        let expr = match query.command {
+            // NULL where nothing has matched.
+            CommandType::Merge => Expr::Var(var(rt, 0, row_type(view), 0, Position::default())),
+            _ => Expr::Row { fields, ty: row_type(view), names: Vec::new() },
+        };
         query.target_list.push(TargetEntry {
             expr,
             name: "wholerow".into(),
@@ -193,8 +220,8 @@ impl Analyzer<'_> {
         {
             return true;
         }
-        let step =
-            (relation.kind == 'v').then(|| self.in_level(|analyzer| analyzer.view_step(relation, command)));
+        let step = (relation.kind == 'v')
+            .then(|| self.in_level(|analyzer| analyzer.view_step(relation, command, &[command])));
         let Some(Ok(step)) = step else { return false };
         let known = columns.into_iter().filter(|attno| *attno as usize <= step.columns.len());
         let below: Vec<i16> = known.filter_map(|attno| step.below(attno).ok()).collect();
@@ -205,9 +232,10 @@ impl Analyzer<'_> {
 
 impl Step {
     fn move_assignments(&self, query: &mut Query, view: &Relation) -> PgResult<()> {
-        let action = if query.command == CommandType::Insert { "insert into" } else { "update" };
+        let action = query.command.verb();
+        let merged = query.merge.iter_mut().flat_map(|step| &mut step.assigned);
         let on_conflict = query.on_conflict.iter_mut().flat_map(|conflict| &mut conflict.set);
-        for entry in query.target_list.iter_mut().chain(on_conflict) {
+        for entry in query.target_list.iter_mut().chain(on_conflict).chain(merged) {
             entry.target_attno = self.below(entry.target_attno).map_err(|why| {
                 let message = format!("cannot {action} column \"{}\" of view \"{}\"", entry.name, view.name);
                 PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(why)
@@ -215,6 +243,19 @@ impl Step {
             entry.name = self.base.desc.attrs[entry.target_attno as usize - 1].name.clone();
         }
         Ok(())
+    }
+
+    fn move_old_and_new(&self, query: &mut Query, view: &Relation) {
+        let redirection = Redirection { columns: &self.columns, row_type: row_type(view), target: self.rt };
+        for entry in &mut query.returning {
+            visit::rewrite(&mut entry.expr, 0, &mut |node, depth| {
+                let Expr::Var(var) = *node else { return true };
+                if var.levels_up == depth && query.rtable[var.rt].is_old_or_new() {
+                    redirection.put(node, depth, var.rt);
+                }
+                false
+            });
+        }
     }
 
     fn move_conflict(&self, query: &mut Query, view: &Relation) {
@@ -373,14 +414,29 @@ pub fn not_updatable(query: &Query) -> Option<&'static str> {
     }
 }
 
-pub(crate) fn cannot(view: &Relation, command: CommandType) -> PgError {
-    let (doing, enabling, event) = match command {
+fn partial_triggers(view: &Relation) -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot merge into view \"{}\"", view.name))
+        .detail("MERGE is not supported for views with INSTEAD OF triggers for some actions but not all.")
+        .hint(
+            "To enable merging into the view, either provide a full set of INSTEAD OF triggers or drop the existing \
+             INSTEAD OF triggers.",
+        )
+}
+
+pub(crate) fn cannot(view: &Relation, command: CommandType, action: CommandType) -> PgError {
+    let (doing, enabling, event) = match action {
         CommandType::Insert => ("insert into", "inserting into", "INSERT"),
         CommandType::Update => ("update", "updating", "UPDATE"),
         _ => ("delete from", "deleting from", "DELETE"),
     };
     let message = format!("cannot {doing} view \"{}\"", view.name);
-    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(format!(
+    let error = PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    if command == CommandType::Merge {
+        return error.hint(format!(
+            "To enable {enabling} the view using MERGE, provide an INSTEAD OF {event} trigger."
+        ));
+    }
+    error.hint(format!(
         "To enable {enabling} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO \
          INSTEAD rule."
     ))

@@ -14,6 +14,7 @@ use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, types};
 use redoubt_sql::tree as ast;
+use redoubt_version::Behavior;
 
 impl Analyzer<'_> {
     pub(crate) fn update(&mut self, raw: &ast::Update) -> PgResult<Query> {
@@ -71,7 +72,14 @@ impl Analyzer<'_> {
         }
         let mut assignments: Vec<TargetEntry> = Vec::with_capacity(sources.len());
         for (target, value, position) in sources {
-            let mut column = self.target_column(relation, &target.column)?;
+            let mut column = self.target_column(relation, &target.column).map_err(|error| {
+                let is_qualified =
+                    !target.path.is_empty() && target.column.name == self.level_up(0).rtable[rt].alias;
+                match is_qualified && Behavior::RevisedMessages.is_on() {
+                    true => error.hint("SET target columns cannot be qualified with the relation name."),
+                    false => error,
+                }
+            })?;
             let attribute = &relation.desc.attrs[column.attno as usize - 1];
             column.path = self.target_path(attribute, target, Place::UpdateSource)?;
             let value = self.assign(value, relation, &column, position)?;

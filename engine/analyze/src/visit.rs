@@ -128,7 +128,7 @@ macro_rules! walkers {
                         rows.$iter().for_each(|row| row.$iter().for_each(|value| $expr(value, depth, f)))
                     }
                     RteKind::Cte { outer, .. } => outer.$iter().for_each(|column| $expr(column, depth, f)),
-                    RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded => {}
+                    RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {}
                 }
                 entry.security_quals.$iter().for_each(|qual| $expr(qual, depth, f));
                 if let Some(sample) = entry.sample.$as_option() {
@@ -143,6 +143,10 @@ macro_rules! walkers {
             }
             query.target_list.$iter().for_each(|entry| $expr($($r)+ entry.expr, depth, f));
             query.returning.$iter().for_each(|entry| $expr($($r)+ entry.expr, depth, f));
+            for step in query.merge.$iter() {
+                step.condition.$iter().for_each(|condition| $expr(condition, depth, f));
+                step.assigned.$iter().for_each(|entry| $expr($($r)+ entry.expr, depth, f));
+            }
             query.view_checks.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
             query.policy_checks.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
             query.jointree.items.$iter().for_each(|item| $from_item(item, depth, f));

@@ -81,6 +81,25 @@ impl<'a> Exec<'a> {
         Ok(true)
     }
 
+    /// Puts another version of one table's row into the current row of `input`, whatever the conditions say.
+    pub(crate) fn replace_version(
+        &mut self,
+        input: NodeId,
+        recheck: &Recheck,
+        range: usize,
+        (tid, version): (Tid, &FetchBuf),
+    ) -> PgResult<()> {
+        let scan = recheck
+            .scan_of(self.plan, input, range)
+            .ok_or_else(|| PgError::internal("a row without a scan"))?;
+        let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
+        deliver_row(self, scan, tid, version.bytes())?;
+        let row = self.read_live(input);
+        saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
+        self.write_live(input, row);
+        Ok(())
+    }
+
     /// Takes the states that depend on these slots: they hold results for the row as it was.
     fn set_aside(&mut self, slots: &SlotSet) -> KeptStates {
         let plan = self.plan;

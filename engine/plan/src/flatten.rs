@@ -239,7 +239,7 @@ impl Builder<'_> {
                 let sample = entry.sample.iter_mut().flat_map(|sample| &mut sample.args);
                 sample.chain(&mut entry.security_quals).try_for_each(|expr| self.flatten_expr(expr, outer))
             }
-            RteKind::Join | RteKind::Excluded => Ok(()),
+            RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => Ok(()),
         }
     }
 
@@ -289,7 +289,7 @@ impl Builder<'_> {
             RteKind::Function { .. } => RangeKind::Function,
             RteKind::Values(_) => RangeKind::Values,
             RteKind::Cte { .. } => RangeKind::Cte(usize::MAX),
-            RteKind::Excluded => RangeKind::NewRow,
+            RteKind::Excluded | RteKind::Returned(_) => RangeKind::NewRow,
         };
         self.ranges.push(PlanRange {
             alias: entry.alias.clone(),

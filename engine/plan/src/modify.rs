@@ -5,7 +5,7 @@ use crate::node::{Filter, NodeId, NodeKind, Plan};
 use crate::partition::PartitionTable;
 use crate::program::{Program, SiteId, Value};
 use crate::slot::{Slot, SlotSet};
-use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MergeCommand, PolicyCheck};
+use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MatchKind, MergeCommand, PolicyCheck};
 use redoubt_functions::{Oid, ScalarFn};
 use std::sync::Arc;
 
@@ -57,6 +57,10 @@ pub struct ModifyTable {
     pub conflict: Option<Conflict>,
     /// MERGE: its WHEN clauses.
     pub merge: Vec<MergeWhen>,
+    /// MERGE with NOT MATCHED BY SOURCE: whether the child's row has one of the source.
+    pub has_source: Option<Value>,
+    /// What RETURNING reads of OLD, NEW and `merge_action()`.
+    pub returned: ReturnedSlots,
     /// RETURNING is present: the node delivers a row per changed row, computed by its projection.
     pub returning: bool,
     /// System columns of the changed row that RETURNING reads.
@@ -85,6 +89,17 @@ impl ModifyTable {
         let named = self.named.as_ref().is_some_and(|rules| !rules.triggers.is_empty());
         named || !self.rules.triggers.is_empty()
     }
+}
+
+/// Where RETURNING finds what is not a column of the statement's tables.
+#[derive(Debug, Default)]
+pub struct ReturnedSlots {
+    /// OLD, by the attribute numbers of the node's own table.
+    pub old: Vec<(i16, Slot)>,
+    /// NEW: from the changed row's slots to its own.
+    pub new: Vec<(Slot, Slot)>,
+    /// `merge_action()`.
+    pub action: Option<Slot>,
 }
 
 /// The way of a partitioned table's new rows.
@@ -178,8 +193,8 @@ pub struct TreeMembers {
 /// One WHEN clause of MERGE.
 #[derive(Debug)]
 pub struct MergeWhen {
-    /// About rows that match one of the target.
-    pub matched: bool,
+    /// Which rows it is about.
+    pub kind: MatchKind,
     /// Its condition.
     pub condition: Option<Value>,
     /// What is done.
@@ -264,6 +279,15 @@ impl Recheck {
         let range = plan.nodes[id.index()].kind.scanned_range()?;
         let item = plan.ranges[range].parent.unwrap_or(range);
         self.marks.iter().any(|mark| mark.range == item).then_some(range)
+    }
+
+    /// The node at or below `id` that scans a marked range-table entry.
+    pub fn scan_of(&self, plan: &Plan, id: NodeId, range: usize) -> Option<NodeId> {
+        if self.marked_range(plan, id) == Some(range) {
+            return Some(id);
+        }
+        let children = crate::planner::children(&plan.nodes[id.index()].kind);
+        children.into_iter().find_map(|child| self.scan_of(plan, child, range))
     }
 
     /// The slots that the marks read.

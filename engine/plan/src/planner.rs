@@ -54,6 +54,7 @@ mod pruning;
 mod pullup;
 mod pushdown;
 pub(crate) mod relset;
+mod returned;
 mod routing;
 mod row_bounds;
 mod row_lists;

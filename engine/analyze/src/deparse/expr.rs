@@ -130,6 +130,10 @@ impl Printer<'_> {
         }
         let unknown = || PgError::internal("variable refers to no relation in scope");
         let scope = self.scopes.len().checked_sub(1 + var.levels_up).ok_or_else(unknown)?;
+        if self.scopes[scope].merge_action == Some(var.rt) {
+            self.text("MERGE_ACTION()");
+            return Ok(None);
+        }
         let (relation, columns) = self.scopes[scope].entries.get(var.rt).ok_or_else(unknown)?;
         let column = match var.attno {
             0 => None,

@@ -35,7 +35,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn print_item(&mut self, item: &FromItem, query: &Query) -> PgResult<()> {
+    pub(super) fn print_item(&mut self, item: &FromItem, query: &Query) -> PgResult<()> {
         match item {
             FromItem::Rte(rt) => self.print_entry(*rt, query),
             FromItem::Join { kind, left, right, quals, rt, using } => {
@@ -180,7 +180,9 @@ impl Printer<'_> {
                 }
                 self.column_aliases(&columns, &own)
             }
-            RteKind::Join | RteKind::Excluded => Err(PgError::internal("not an item of FROM")),
+            RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
+                Err(PgError::internal("not an item of FROM"))
+            }
         }
     }
 

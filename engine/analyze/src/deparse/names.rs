@@ -4,6 +4,7 @@ use super::joins::visible;
 use super::{DeparseContext, Printer};
 use crate::default_expr::TableShape;
 use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
+use crate::returning::{self, Returned};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};
@@ -29,6 +30,8 @@ pub(super) struct Scope {
     pub sources: Vec<(usize, Query)>,
     /// The same for the WITH queries.
     pub cte_sources: Vec<(usize, Query)>,
+    /// The entry that stands for `MERGE_ACTION()`.
+    pub merge_action: Option<usize>,
 }
 
 /// A column of a join that hides what it is made of: the join has an alias, or the column is both
@@ -54,6 +57,7 @@ impl Scope {
             join_columns: Vec::new(),
             sources: Vec::new(),
             cte_sources: Vec::new(),
+            merge_action: None,
         }
     }
 }
@@ -72,6 +76,7 @@ impl Printer<'_> {
                 && !(matches!(entry.kind, RteKind::Join) && &*entry.alias == "unnamed_join");
             let name = named.then(|| unique_name(&entry.alias, &taken));
             taken.extend(name.clone());
+            let name = name.or_else(|| entry.is_old_or_new().then(|| entry.alias.to_string()));
             entries.push((name, column_names(query, rt)));
         }
         let join_columns =
@@ -106,6 +111,7 @@ impl Printer<'_> {
                 .filter_map(|(rt, entry)| Some((rt, source(&entry.kind)?)))
                 .collect(),
             cte_sources,
+            merge_action: returning::find(&query.rtable, Returned::MergeAction),
             entries,
             ctes: query.ctes.iter().map(|cte| (cte.name.clone(), cte.column_names.clone())).collect(),
             windows: query.windows.clone(),

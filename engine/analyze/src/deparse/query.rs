@@ -21,7 +21,7 @@ impl Printer<'_> {
         self.scopes.push(scope);
         let result = match query.result_relation {
             None => self.select(query, columns, names_matter),
-            Some(rt) => self.change(query, rt),
+            Some(rt) => self.change(query, rt, names_matter),
         };
         self.scopes.pop();
         (self.indent, self.prefix, self.in_group_by) = (indent, prefix, in_group_by);

@@ -79,7 +79,7 @@ impl DeparseContext<'_> {
 }
 
 impl Printer<'_> {
-    pub(super) fn change(&mut self, query: &Query, rt: usize) -> PgResult<()> {
+    pub(super) fn change(&mut self, query: &Query, rt: usize, names_matter: bool) -> PgResult<()> {
         self.with_clause(query)?;
         self.indent += INDENT;
         let (entry, inserts) = (&query.rtable[rt], query.command == CommandType::Insert);
@@ -87,7 +87,7 @@ impl Printer<'_> {
             CommandType::Insert => " INSERT INTO ",
             CommandType::Update => " UPDATE ",
             CommandType::Delete => " DELETE FROM ",
-            _ => return Err(PgError::unsupported("printing MERGE")),
+            _ => " MERGE INTO ",
         });
         if entry.only && !inserts {
             self.text("ONLY ");
@@ -106,6 +106,7 @@ impl Printer<'_> {
                 self.assignments(&query.target_list, entry)?;
                 self.print_from(query, " FROM ")?;
             }
+            CommandType::Merge => self.merge(query, entry)?,
             _ => self.print_from(query, " USING ")?,
         }
         self.where_clause(query.jointree.quals.as_ref())?;
@@ -113,22 +114,82 @@ impl Printer<'_> {
             return Ok(());
         }
         self.keyword(" RETURNING", -INDENT, INDENT, 1);
-        self.target_list(&query.returning, None, true)
+        let aliases = Vec::from_iter([Returned::Old, Returned::New].into_iter().filter_map(|row| {
+            let alias = &query.rtable[crate::returning::find(&query.rtable, row)?].alias;
+            (&**alias != row.name())
+                .then(|| format!("{} AS {}", row.name().to_uppercase(), quote_identifier(alias)))
+        }));
+        if !aliases.is_empty() {
+            self.text(&format!(" WITH ({})", aliases.join(", ")));
+        }
+        self.target_list(&query.returning, None, names_matter)
     }
 
-    fn insert(&mut self, query: &Query, rt: usize) -> PgResult<()> {
-        let (table, targets) = (&query.rtable[rt], &query.target_list);
+    fn merge(&mut self, query: &Query, table: &RangeTblEntry) -> PgResult<()> {
+        let [FromItem::Join { left, quals: Some(on), .. }] = &query.jointree.items[..] else {
+            return Err(PgError::internal("MERGE joins its source and its target"));
+        };
+        self.keyword(" USING ", -INDENT, INDENT, 2);
+        self.print_item(left, query)?;
+        self.keyword(" ON ", -INDENT, INDENT, 2);
+        self.expr(on, false)?;
+        let has_by_source = query.merge.iter().any(|step| step.kind == MatchKind::NotMatchedBySource);
+        for step in &query.merge {
+            self.keyword(" WHEN ", -INDENT, INDENT, 2);
+            self.text(match step.kind {
+                MatchKind::Matched => "MATCHED",
+                MatchKind::NotMatchedBySource => "NOT MATCHED BY SOURCE",
+                MatchKind::NotMatchedByTarget if has_by_source => "NOT MATCHED BY TARGET",
+                MatchKind::NotMatchedByTarget => "NOT MATCHED",
+            });
+            if let Some(condition) = &step.condition {
+                self.keyword(" AND ", -INDENT, INDENT, 3);
+                self.expr(condition, false)?;
+            }
+            self.keyword(" THEN ", -INDENT, INDENT, 3);
+            match step.command {
+                MergeCommand::Nothing => self.text("DO NOTHING"),
+                MergeCommand::Delete => self.text("DELETE"),
+                MergeCommand::Update => {
+                    self.text("UPDATE");
+                    self.assignments(&step.assigned, table)?;
+                }
+                MergeCommand::Insert if step.assigned.is_empty() => self.text("INSERT DEFAULT VALUES"),
+                MergeCommand::Insert => {
+                    self.text("INSERT");
+                    self.inserted_columns(&step.assigned, step.overriding_system, table)?;
+                    self.keyword(" VALUES (", -INDENT, INDENT, 4);
+                    self.list(&step.assigned, |p, target| p.top_level(assigned_value(&target.expr), false))?;
+                    self.text(")");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn inserted_columns(
+        &mut self,
+        targets: &[TargetEntry],
+        overriding_system: Option<bool>,
+        table: &RangeTblEntry,
+    ) -> PgResult<()> {
         self.text(" ");
         if !targets.is_empty() {
             self.text("(");
             self.list(targets, |p, target| p.assigned_column(target, table))?;
             self.text(") ");
         }
-        self.text(match query.overriding_system {
+        self.text(match overriding_system {
             None => "",
             Some(true) => "OVERRIDING SYSTEM VALUE ",
             Some(false) => "OVERRIDING USER VALUE ",
         });
+        Ok(())
+    }
+
+    fn insert(&mut self, query: &Query, rt: usize) -> PgResult<()> {
+        let (table, targets) = (&query.rtable[rt], &query.target_list);
+        self.inserted_columns(targets, query.overriding_system, table)?;
         match query.rtable.get(rt + 1).map(|source| &source.kind) {
             Some(RteKind::Subquery(select)) => self.query(select, None, false)?,
             Some(RteKind::Values(rows)) => self.values(rows)?,

@@ -5,14 +5,18 @@ use super::{refusal, restrict};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
 use crate::coerce::constant;
-use crate::query::{ColumnType, CommandType, Expr, FromItem, Position, Query, RteKind, TargetEntry};
+use crate::query::{
+    ColumnType, CommandType, Expr, FromItem, Position, Query, RangeTblEntry, RteKind, TargetEntry,
+};
+use crate::returning::Redirection;
 use crate::rule::{NEW, mentioned_rows};
-use crate::scope::var;
+use crate::scope::{TABLEOID, var};
 use crate::updatable_view::{put, row_type};
 use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
+use redoubt_version::Behavior;
 
 /// What OLD and NEW stand for in one statement.
 pub(super) struct Rows {
@@ -106,13 +110,18 @@ impl Analyzer<'_> {
         check_assignments(host, &rows, depth + 1)?;
         visit::rewrite_query(host, 0, &mut |node, inner| rows.replace(node, inner, depth + 1));
         mark_lateral(host);
+        let entries = (host.rtable.len()..).zip(&statement.rtable);
+        let versions = entries
+            .filter(|(_, entry)| entry.is_old_or_new())
+            .map(|(rt, entry)| (rt, entry.clone()))
+            .collect();
         host.rtable.append(&mut statement.rtable);
         host.ctes.append(&mut statement.ctes);
         host.jointree.items.splice(..0, statement.jointree.items);
         host.has_target_srfs |= statement.has_target_srfs;
         let condition = condition.map(|condition| rows.put_in_condition(condition));
         condition.into_iter().chain(statement.jointree.quals).for_each(|qual| restrict(host, qual));
-        action.returning = returned(returning, &action.returning, &rows, depth)?;
+        action.returning = returned(returning, versions, &mut action, &rows, depth)?;
         Ok(action)
     }
 
@@ -223,9 +232,10 @@ fn check_join(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
             )));
         }
         if depth > 0 && cte.query.command != CommandType::Select {
-            return Err(refusal(
-                "INSERT...SELECT rule actions are not supported for queries having data-modifying statements in WITH",
-            ));
+            let kind = Behavior::RevisedMessages.choose("INSERT ... SELECT", "INSERT...SELECT");
+            return Err(refusal(format!(
+                "{kind} rule actions are not supported for queries having data-modifying statements in WITH"
+            )));
         }
     }
     Ok(())
@@ -259,18 +269,27 @@ fn mark_lateral(host: &mut Query) {
 }
 
 /// The statement's RETURNING over the action's, which has a value for each column of the rule's relation.
+/// `versions` are the entries of its OLD and NEW, which become those of the action's target.
 fn returned(
     mut wanted: Vec<TargetEntry>,
-    offered: &[TargetEntry],
+    versions: Vec<(usize, RangeTblEntry)>,
+    action: &mut Query,
     rows: &Rows,
     depth: usize,
 ) -> PgResult<Vec<TargetEntry>> {
-    if offered.is_empty() {
+    let Some(target) = action.result_relation.filter(|_| !action.returning.is_empty()) else {
         return Ok(Vec::new());
-    }
-    let columns: Vec<Expr> = offered.iter().map(|entry| entry.expr.clone()).collect();
+    };
+    let columns: Vec<Expr> = action.returning.iter().map(|entry| entry.expr.clone()).collect();
+    let redirection = Redirection { columns: &columns, row_type: rows.row_type, target };
+    let first = action.rtable.len();
+    action.rtable.extend(versions.iter().map(|(_, entry)| entry.clone()));
+    let moved = |rt| versions.iter().position(|(of, _)| *of == rt).map(|at| first + at);
     let mut is_lost = |node: &Expr, inner: usize| match node {
-        Expr::Var(var) if var.levels_up == inner && var.rt == rows.target => {
+        Expr::Var(var) if var.levels_up == inner && moved(var.rt).is_some() && var.attno < 0 => {
+            var.attno != TABLEOID
+        }
+        Expr::Var(var) if var.levels_up == inner && (var.rt == rows.target || moved(var.rt).is_some()) => {
             var.attno < 0
                 || var.attno as usize > columns.len()
                 || var.attno == 0 && columns.len() < rows.new.len()
@@ -283,6 +302,12 @@ fn returned(
             return Err(PgError::unsupported("RETURNING a column that the rule does not return"));
         }
         visit::rewrite(&mut entry.expr, 0, &mut |node, inner| {
+            if let Expr::Var(var) = *node
+                && let Some(row) = moved(var.rt).filter(|_| var.levels_up == inner)
+            {
+                redirection.put(node, inner, row);
+                return false;
+            }
             put(node, inner, rows.target, &columns, rows.row_type)
         });
     }

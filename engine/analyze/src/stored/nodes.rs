@@ -84,7 +84,7 @@ structs! { Node for
         source, alias, column_names, columns, lateral, in_from_clause, required_perms, selected_columns,
         modified_columns, also_updated, sample, only
     }
-    MergeStep { matched, condition, command, assigned }
+    MergeStep { kind, condition, command, assigned, overriding_system }
     TableSample { method, args }
     ColumnType { type_oid, typmod, collation }
     RangeFunction { call, columns }
@@ -156,8 +156,11 @@ enums! { Node for
         Values(rows),
         Cte { name, levels_up, index, self_reference },
         Excluded,
+        Returned(row),
     }
     CommandType { Select, Insert, Update, Delete, Merge }
+    Returned { Old, New, MergeAction }
+    MatchKind { Matched, NotMatchedBySource, NotMatchedByTarget }
     MergeCommand { Nothing, Insert, Update, Delete }
     SampleMethod { Bernoulli, System, SystemRows(handler) }
     FromItem { Rte(rt), Join { kind, left, right, quals, rt, using } }

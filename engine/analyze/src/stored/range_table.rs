@@ -53,6 +53,7 @@ pub(super) enum Source {
         self_reference: bool,
     },
     Excluded,
+    Returned(Returned),
 }
 
 type Origin = (usize, i16);
@@ -199,6 +200,12 @@ impl Entry {
             &RteKind::Cte { ref name, levels_up, index, self_reference, .. } => {
                 Source::Cte { name: name.clone(), levels_up, index, self_reference }
             }
+            RteKind::Returned(row) => {
+                if entry.is_old_or_new() {
+                    (column_names, columns) = Default::default();
+                }
+                Source::Returned(*row)
+            }
             RteKind::Excluded => {
                 (column_names, columns) = Default::default();
                 Source::Excluded
@@ -261,6 +268,7 @@ impl Analyzer<'_> {
             }
         }
         restore_joins(query, &origins);
+        crate::returning::follow_target(query);
         crate::stored_place::rename_columns(query);
         if let Some(conflict) = &mut query.on_conflict
             && let Some(target) = &conflict.target
@@ -314,6 +322,7 @@ impl Analyzer<'_> {
                 self.depth.reach(levels.copied().unwrap_or(0))?;
                 Some(RteKind::Cte { name, levels_up, index, self_reference, outer: Vec::new() })
             }
+            Source::Returned(row) => Some(RteKind::Returned(row)),
             Source::Excluded => {
                 let rtable = &self.level().rtable;
                 if let Some(table) = target.and_then(|rt| rtable.get(rt)) {

@@ -137,6 +137,7 @@ fn write_entry(out: &mut String, index: usize, entry: &RangeTblEntry, depth: usi
             let own = if *self_reference { " itself" } else { "" };
             line(out, depth, &format!("{text} cte {index} up {levels_up}{own}"));
         }
+        RteKind::Returned(row) => line(out, depth, &format!("{text} {row:?}")),
         RteKind::Excluded => line(out, depth, &format!("{text} excluded")),
     }
 }

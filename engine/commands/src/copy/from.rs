@@ -169,7 +169,7 @@ fn insert_of_parameters(target: &Target) -> ast::Insert {
         source,
         overriding_system: Some(true),
         on_conflict: None,
-        returning: Vec::new(),
+        returning: ast::Returning::default(),
         pos: 0,
     }
 }

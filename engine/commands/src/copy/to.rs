@@ -14,6 +14,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::Param;
+use redoubt_version::Behavior;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 
@@ -183,7 +184,11 @@ fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
     {
         return refuse("COPY (SELECT INTO) is not supported");
     }
-    if matches!(dml, DmlStatement::Merge(_)) { refuse("MERGE not supported in COPY") } else { Ok(dml) }
+    if matches!(dml, DmlStatement::Merge(_)) && !Behavior::ExtendedMerge.is_on() {
+        refuse("MERGE not supported in COPY")
+    } else {
+        Ok(dml)
+    }
 }
 
 /// After rules there has to be one statement, with rows.

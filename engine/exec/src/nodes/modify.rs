@@ -9,6 +9,7 @@ mod formed;
 mod index_entries;
 mod insert;
 mod merge;
+mod returned;
 mod routing;
 mod tree;
 mod view;
@@ -18,7 +19,7 @@ use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use redoubt_access::{FetchBuf, InsertOptions, Tid, TupleRef};
-use redoubt_analyze::query::CommandType;
+use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
@@ -43,6 +44,10 @@ pub(crate) struct ModifyTableState {
     original: Option<Vec<Datum>>,
     /// MERGE: why the last row could not be changed.
     missed: Option<merge::Missed>,
+    /// MERGE: which clauses the child's row is for.
+    match_kind: MatchKind,
+    /// MERGE: the source's row has lost its match, and is still to be handled.
+    has_lone_source: bool,
 }
 
 /// The target, open for writing.
@@ -98,6 +103,8 @@ impl ModifyTableState {
             done: false,
             original: None,
             missed: None,
+            match_kind: MatchKind::Matched,
+            has_lone_source: false,
         }
     }
 
@@ -154,8 +161,16 @@ fn modify_table<'a>(x: &Exec<'a>, id: NodeId) -> &'a ModifyTable {
 
 /// A row has been changed: counts it, and lets views check it. Says whether RETURNING delivers it.
 fn finish_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+    finish_action(x, node, node.operation)
+}
+
+/// The same for one of several things that a statement does.
+fn finish_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
     x.processed += u64::from(node.sets_tag);
-    x.check_views(node)?;
+    if action != CommandType::Delete {
+        x.check_views(node)?;
+    }
+    returned::deliver_new(x, node, action);
     Ok(node.returning)
 }
 
@@ -207,11 +222,11 @@ impl Node for ModifyTableState {
 impl ModifyTableState {
     /// Changes rows until one is to be returned; false at the end.
     fn next_changed<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+        if node.operation == CommandType::Merge {
+            return self.next_merged(x, node);
+        }
         if node.rules.relation.kind == 'v' {
             return self.next_in_view(x, node);
-        }
-        if node.operation == CommandType::Merge {
-            return self.merge_all(x, node).map(|()| false);
         }
         if let Some(tree) = &node.tree {
             return self.next_in_tree(x, node, tree);

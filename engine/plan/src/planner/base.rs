@@ -89,7 +89,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 BaseKind::Cte { number, work_table }
             }
-            RteKind::Join | RteKind::Excluded => {
+            RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 return Err(PgError::internal("a join or EXCLUDED is no base relation"));
             }
         })

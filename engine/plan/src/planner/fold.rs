@@ -29,6 +29,10 @@ impl Builder<'_> {
         for entry in query.target_list.iter_mut().chain(&mut query.returning) {
             self.fold(&mut entry.expr)?;
         }
+        for step in &mut query.merge {
+            self.fold_option(&mut step.condition)?;
+            step.assigned.iter_mut().try_for_each(|entry| self.fold(&mut entry.expr))?;
+        }
         query.view_checks.iter_mut().try_for_each(|check| self.fold(&mut check.condition))?;
         for item in &mut query.jointree.items {
             self.fold_from_item(item)?;

@@ -29,6 +29,8 @@ pub(crate) struct Level {
     pub targets: Vec<TargetEntry>,
     /// RETURNING's columns, in the same terms.
     pub returning: Vec<TargetEntry>,
+    /// MERGE's clauses, too.
+    pub merge: Vec<redoubt_analyze::query::MergeStep>,
     /// Equivalence classes, for finding a sort key's expression.
     pub classes: Vec<EquivalenceClass>,
     /// Rows to lock.

@@ -520,6 +520,7 @@ impl Pass<'_> {
         }
         let attributes = node.rules.desc.len();
         effect.reads.extend(node.ctid);
+        node.has_source.iter().for_each(|value| self.value(value, effect));
         for when in &node.merge {
             when.condition.iter().for_each(|condition| self.value(condition, effect));
             self.program(&when.set, effect);
@@ -530,7 +531,9 @@ impl Pass<'_> {
         if let Some(old) = node.old_row {
             effect.writes.extend((0..attributes).map(|at| old.plus(at)));
         }
-        effect.writes.extend(node.returning_system.iter().map(|(_, slot)| *slot));
+        effect
+            .writes
+            .extend(node.returning_system.iter().map(|(_, slot)| *slot).chain(node.returned.written()));
         self.program(&node.generated, effect);
         node.condition.iter().chain(&node.partition).for_each(|value| self.value(value, effect));
         node.policy_checks.iter().for_each(|check| self.value(&check.condition, effect));

@@ -40,7 +40,7 @@ impl Builder<'_> {
         let conflict = query.on_conflict.take();
         let view_checks = std::mem::take(&mut query.view_checks);
         let policy_checks = std::mem::take(&mut query.policy_checks);
-        let merge = std::mem::take(&mut query.merge);
+        let returned = self.returned_ranges(&query, &target);
         query.command = CommandType::Select;
         query.result_relation = None;
         let outer_ctes = std::mem::take(&mut query.ctes);
@@ -51,37 +51,8 @@ impl Builder<'_> {
             .ok_or_else(|| PgError::internal("failed to find a path for the statement"))?;
         let child = self.create(&planned.level, &path)?;
         let estimate = self.nodes[child.index()].estimate;
-        let mut node = ModifyTable {
-            child,
-            operation,
-            relid: target.relid,
-            range: target.range,
-            ctid: None,
-            new_row: target.new_row,
-            old_row: None,
-            assigned: Vec::new(),
-            rules: target.rules.clone(),
-            named: None,
-            generated: Program::default(),
-            condition: None,
-            reads_earlier_rows: false,
-            partition: None,
-            checks: Vec::new(),
-            view_checks: Vec::new(),
-            policy_checks: Vec::new(),
-            indexes: Vec::new(),
-            indexed: vec![false; target.desc.len()],
-            referable: vec![false; target.desc.len()],
-            conflict: None,
-            merge: Vec::new(),
-            returning: operation != CommandType::Merge && !planned.level.returning.is_empty(),
-            returning_system: Vec::new(),
-            sets_tag,
-            recheck: Recheck::default(),
-            tree: None,
-            shown: Vec::new(),
-            routing: None,
-        };
+        let returning = !planned.level.returning.is_empty();
+        let mut node = ModifyTable { returning, sets_tag, ..ModifyTable::new(&target, child, operation) };
         self.connect_source(&mut node, &target, &planned.level)?;
         for ViewCheck { view, mut condition } in view_checks {
             self.replace_row(&mut condition, target.range, target.new_range);
@@ -89,7 +60,7 @@ impl Builder<'_> {
         }
         let is_tree = self.is_partitioned(target.range) || self.tree_members(target.range).is_some();
         if operation == CommandType::Merge {
-            self.merge_whens(&mut node, &target, &merge, &planned.level.returning)?;
+            self.merge_whens(&mut node, &target, &planned.level)?;
         }
         if operation != CommandType::Insert && is_tree {
             node.tree = Some(Box::new(self.target_tree(&node, &target)?));
@@ -117,42 +88,42 @@ impl Builder<'_> {
             }
         }
         self.add_policy_checks(&mut node, &target, &policy_checks)?;
-        if operation == CommandType::Merge {
-            return self.returning(node, Vec::new(), &target, estimate);
-        }
-        self.returning(node, planned.level.returning.clone(), &target, estimate)
+        self.returning(node, planned.level.returning.clone(), &returned, &target, estimate)
     }
 
     /// Compiles MERGE's clauses over the rows that the join delivers. What any UPDATE assigns, all assign: the column's
     /// own value, where a clause does not speak of it.
-    fn merge_whens(
-        &mut self,
-        node: &mut ModifyTable,
-        target: &Target,
-        steps: &[MergeStep],
-        values: &[TargetEntry],
-    ) -> PgResult<()> {
+    fn merge_whens(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
+        let steps = &level.merge;
+        if steps.iter().any(|step| step.kind == MatchKind::NotMatchedBySource) {
+            node.has_source = Some(self.compile(&level.targets[0].expr)?);
+        }
+        // A view's rows come from its query.
+        let scanned = match level.targets.last().map(|row| &row.expr) {
+            Some(Expr::Var(row)) if target.rules.relation.kind == 'v' => row.rt,
+            _ => target.range,
+        };
         let updates = steps.iter().filter(|step| step.command == MergeCommand::Update);
         let mut written: Vec<i16> =
-            updates.flat_map(|step| &step.assigned).map(|(attno, _)| *attno).collect();
+            updates.flat_map(|step| &step.assigned).map(|entry| entry.target_attno).collect();
         written.sort_unstable();
         written.dedup();
         node.assigned = written.into_iter().map(|attno| (attno, self.new_slot())).collect();
         for step in steps {
-            let condition = step.condition.map(|at| self.compile(&values[at].expr)).transpose()?;
+            let condition = step.condition.as_ref().map(|condition| self.compile(condition)).transpose()?;
             let is_update = step.command == MergeCommand::Update;
             let mut assigned = match is_update {
                 true => node.assigned.clone(),
-                false => step.assigned.iter().map(|(attno, _)| (*attno, self.new_slot())).collect(),
+                false => step.assigned.iter().map(|entry| (entry.target_attno, self.new_slot())).collect(),
             };
             let mut pairs = Vec::with_capacity(assigned.len());
             for (attno, slot) in &assigned {
-                let value = step.assigned.iter().find(|(of, _)| of == attno);
+                let value = step.assigned.iter().find(|entry| entry.target_attno == *attno);
                 let expr = match value {
-                    Some((_, at)) => values[*at].expr.clone(),
+                    Some(entry) => entry.expr.clone(),
                     None => {
                         let ty = column_type(&target.desc, *attno);
-                        crate::builder::column_var(target.range, *attno, ty)
+                        crate::builder::column_var(scanned, *attno, ty)
                     }
                 };
                 pairs.push((expr, *slot));
@@ -161,8 +132,8 @@ impl Builder<'_> {
             if is_update {
                 assigned.clear();
             }
-            let (matched, command) = (step.matched, step.command);
-            node.merge.push(MergeWhen { matched, condition, command, set, assigned });
+            let (kind, command) = (step.kind, step.command);
+            node.merge.push(MergeWhen { kind, condition, command, set, assigned });
         }
         Ok(())
     }
@@ -420,6 +391,7 @@ impl Builder<'_> {
         &mut self,
         mut node: ModifyTable,
         returning: Vec<TargetEntry>,
+        returned: &[(usize, Returned)],
         target: &Target,
         estimate: Estimate,
     ) -> PgResult<TopPlan> {
@@ -432,18 +404,22 @@ impl Builder<'_> {
             let ty = entry.expr.ty();
             let mut expr = entry.expr;
             self.replace_row(&mut expr, target.range, target.new_range);
+            self.expand_returned_rows(&mut expr, returned);
             let step = self.compile_into(&expr, first_column.plus(at))?;
             program.append(step);
             columns.push(OutputColumn { name: entry.name, ty, origin: entry.origin });
             output.push(expr);
         }
         self.name_subplans(&mut output, mark);
+        node.returned = self.returned_slots(returned, target);
         node.returning_system = self.system_columns(target.new_range);
         for table in node.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
             table.node.returning_system = node.returning_system.clone();
+            table.node.returned = node.returned.for_table(&target.desc, &table.node.rules.desc);
         }
         for leaf in node.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
             leaf.node.returning_system = node.returning_system.clone();
+            leaf.node.returned = node.returned.for_table(&target.desc, &leaf.node.rules.desc);
         }
         let id = self.node(NodeKind::ModifyTable(Box::new(node)));
         let slot = self.node_mut(id);

@@ -283,16 +283,28 @@ impl ModifyTable {
     /// What is done in one table of several: as in the tree's `root`, but for the table's own.
     pub(super) fn for_table(own: &Target, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
-            child: root.child,
-            operation: root.operation,
+            ctid: root.ctid,
+            old_row: Some(own.new_row),
+            named: Some(root.rules.clone()),
+            returning: root.returning,
+            sets_tag: root.sets_tag,
+            ..ModifyTable::new(own, root.child, root.operation)
+        }
+    }
+
+    /// A node with nothing compiled yet.
+    pub(super) fn new(own: &Target, child: crate::node::NodeId, operation: CommandType) -> ModifyTable {
+        ModifyTable {
+            child,
+            operation,
             relid: own.relid,
             range: own.range,
-            ctid: root.ctid,
+            ctid: None,
             new_row: own.new_row,
-            old_row: Some(own.new_row),
+            old_row: None,
             assigned: Vec::new(),
             rules: own.rules.clone(),
-            named: Some(root.rules.clone()),
+            named: None,
             generated: Program::default(),
             condition: None,
             reads_earlier_rows: false,
@@ -305,9 +317,11 @@ impl ModifyTable {
             referable: vec![false; own.desc.len()],
             conflict: None,
             merge: Vec::new(),
-            returning: root.returning,
+            has_source: None,
+            returned: Default::default(),
+            returning: false,
             returning_system: Vec::new(),
-            sets_tag: root.sets_tag,
+            sets_tag: false,
             recheck: Default::default(),
             tree: None,
             shown: Vec::new(),

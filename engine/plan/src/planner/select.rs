@@ -174,6 +174,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             rtable: query.rtable,
             targets: query.target_list,
             returning: query.returning,
+            merge: query.merge,
             classes: std::mem::take(&mut self.classes),
             row_marks: query.row_marks,
             from: self.from.clone(),

@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -22,7 +23,7 @@ impl Cursor<'_> {
             source: None,
             overriding_system: None,
             on_conflict: None,
-            returning: Vec::new(),
+            returning: Returning::default(),
             pos,
         };
         self.insert_source(&mut insert)?;
@@ -60,8 +61,24 @@ impl Cursor<'_> {
     }
 
     /// RETURNING, if present.
-    pub(super) fn returning(&mut self) -> PgResult<Vec<Target>> {
-        if self.eat("returning") { self.target_list() } else { Ok(Vec::new()) }
+    pub(super) fn returning(&mut self) -> PgResult<Returning> {
+        if !self.eat("returning") {
+            return Ok(Returning::default());
+        }
+        let mut aliases = Vec::new();
+        if Behavior::ReturningOldAndNew.is_on() && self.eat("with") {
+            self.expect_lparen()?;
+            aliases = self.comma_list(Self::returning_alias)?;
+            self.expect_rparen()?;
+        }
+        Ok(Returning { aliases, targets: self.target_list()? })
+    }
+
+    fn returning_alias(&mut self) -> PgResult<ReturningAlias> {
+        let pos = self.pos();
+        let is_old = self.expect_one(&["old", "new"])? == "old";
+        self.expect("as")?;
+        Ok(ReturningAlias { is_old, name: self.col_id()?, pos })
     }
 
     fn on_conflict(&mut self) -> PgResult<OnConflict> {

@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 
 impl Cursor<'_> {
     pub(super) fn merge(&mut self, with: Option<With>) -> PgResult<Merge> {
@@ -20,7 +21,9 @@ impl Cursor<'_> {
         while whens.is_empty() || self.at("when") {
             whens.push(self.merge_when()?);
         }
-        Ok(Merge { with, relation, source, condition, whens, pos })
+        let returning =
+            if Behavior::ExtendedMerge.is_on() { self.returning()? } else { Returning::default() };
+        Ok(Merge { with, relation, source, condition, whens, returning, pos })
     }
 
     fn merge_when(&mut self) -> PgResult<MergeWhen> {
@@ -28,12 +31,22 @@ impl Cursor<'_> {
         self.expect("when")?;
         let matched = !self.eat("not");
         self.expect("matched")?;
+        let kind = if matched {
+            MatchKind::Matched
+        } else if Behavior::ExtendedMerge.is_on()
+            && self.eat("by")
+            && self.expect_one(&["source", "target"])? == "source"
+        {
+            MatchKind::NotMatchedBySource
+        } else {
+            MatchKind::NotMatchedByTarget
+        };
         let condition = if self.eat("and") { Some(self.expr()?) } else { None };
         self.expect("then")?;
         let action = if self.eat("do") {
             self.expect("nothing")?;
             MergeAction::Nothing
-        } else if matched {
+        } else if kind != MatchKind::NotMatchedByTarget {
             match self.expect_one(&["update", "delete"])? {
                 "update" => {
                     self.expect("set")?;
@@ -45,7 +58,7 @@ impl Cursor<'_> {
             self.expect("insert")?;
             self.merge_insert()?
         };
-        Ok(MergeWhen { matched, condition, action, pos })
+        Ok(MergeWhen { kind, condition, action, pos })
     }
 
     fn merge_insert(&mut self) -> PgResult<MergeAction> {

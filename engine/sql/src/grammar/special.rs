@@ -59,6 +59,9 @@ impl Cursor<'_> {
             "greatest" => |c, pos| Ok(Expr::MinMax { greatest: true, args: c.expr_list()?, pos }),
             "least" => |c, pos| Ok(Expr::MinMax { greatest: false, args: c.expr_list()?, pos }),
             "grouping" => |c, pos| Ok(Expr::Grouping { args: c.expr_list()?, pos }),
+            "merge_action" => {
+                |_, pos| Ok(Expr::SqlValue { function: SqlValue::MergeAction, precision: None, pos })
+            }
             "nullif" => Self::nullif,
             "extract" => Self::extract,
             "normalize" => Self::normalize,

@@ -383,6 +383,8 @@ pub enum Indirection {
 /// Functions that are called without parentheses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SqlValue {
+    /// `MERGE_ACTION()`, the one that has them.
+    MergeAction,
     CurrentDate,
     CurrentTime,
     CurrentTimestamp,

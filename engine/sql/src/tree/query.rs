@@ -307,7 +307,7 @@ pub struct Insert {
     /// OVERRIDING SYSTEM VALUE (`Some(true)`) or USER VALUE.
     pub overriding_system: Option<bool>,
     pub on_conflict: Option<OnConflict>,
-    pub returning: Vec<Target>,
+    pub returning: Returning,
     pub pos: usize,
 }
 
@@ -370,7 +370,7 @@ pub struct Update {
     pub set: Vec<Assignment>,
     pub from: Vec<TableRef>,
     pub where_clause: Option<Expr>,
-    pub returning: Vec<Target>,
+    pub returning: Returning,
     pub pos: usize,
 }
 
@@ -383,13 +383,40 @@ pub struct Merge {
     /// ON.
     pub condition: Expr,
     pub whens: Vec<MergeWhen>,
+    pub returning: Returning,
     pub pos: usize,
+}
+
+/// `RETURNING [WITH (OLD AS o, NEW AS n)] targets`. Without targets, there is no such clause.
+#[derive(Clone, Debug, Default)]
+pub struct Returning {
+    pub aliases: Vec<ReturningAlias>,
+    pub targets: Vec<Target>,
+}
+
+/// `OLD AS name` or `NEW AS name`.
+#[derive(Clone, Debug)]
+pub struct ReturningAlias {
+    pub is_old: bool,
+    pub name: Ident,
+    pub pos: usize,
+}
+
+/// Which rows a WHEN clause of MERGE is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MatchKind {
+    /// A row of the source with one of the target.
+    Matched,
+    /// A row of the target alone.
+    NotMatchedBySource,
+    /// A row of the source alone.
+    NotMatchedByTarget,
 }
 
 /// `WHEN [NOT] MATCHED [AND condition] THEN action`.
 #[derive(Clone, Debug)]
 pub struct MergeWhen {
-    pub matched: bool,
+    pub kind: MatchKind,
     pub condition: Option<Expr>,
     pub action: MergeAction,
     pub pos: usize,
@@ -420,7 +447,7 @@ pub struct Delete {
     pub relation: RelationName,
     pub using: Vec<TableRef>,
     pub where_clause: Option<Expr>,
-    pub returning: Vec<Target>,
+    pub returning: Returning,
     pub pos: usize,
 }
 

@@ -356,7 +356,7 @@ fn assignment(a: &Assignment) -> String {
     }
 }
 
-fn tail(from: &[TableRef], filter: &Option<Expr>, returning: &[Target]) -> String {
+fn tail(from: &[TableRef], filter: &Option<Expr>, returning: &Returning) -> String {
     let mut text = String::new();
     if !from.is_empty() {
         text += &format!(" from {}", list(from, table));
@@ -364,8 +364,8 @@ fn tail(from: &[TableRef], filter: &Option<Expr>, returning: &[Target]) -> Strin
     if let Some(e) = filter {
         text += &format!(" where {}", expr(e));
     }
-    if !returning.is_empty() {
-        text += &format!(" returning [{}]", list(returning, target));
+    if !returning.targets.is_empty() {
+        text += &format!(" returning [{}]", list(&returning.targets, target));
     }
     text
 }

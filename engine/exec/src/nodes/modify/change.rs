@@ -144,6 +144,10 @@ impl ModifyTableState {
                     self.fetch_old(x, node, target, tid)?;
                 }
                 row_changed(x, node, Change::Deleted(tid))?;
+                // MERGE has slots for both rows, and returns this one.
+                if let Some(old) = node.old_row.filter(|old| node.returning && *old != node.new_row) {
+                    copy_row(x, old, node.new_row, target.table.desc.len());
+                }
                 let bytes =
                     if node.returning_system.is_empty() { Vec::new() } else { target.old.bytes().to_vec() };
                 deliver_system(x, node, tid, &bytes)?;
@@ -190,7 +194,9 @@ impl ModifyTableState {
         let first = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
         let desc = &target.table.desc;
         let columns: Vec<(i16, Slot)> = (0..desc.len()).map(|at| (at as i16 + 1, first.plus(at))).collect();
-        deform_into(target.old.tuple(), desc, &columns, &mut x.frame)
+        deform_into(target.old.tuple(), desc, &columns, &mut x.frame)?;
+        super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
+        Ok(())
     }
 
     /// Makes the new row: the old one with the assigned columns. False if a trigger will not have it.
@@ -299,8 +305,12 @@ impl ModifyTableState {
         newest: &FetchBuf,
     ) -> PgResult<Next> {
         let root = modify_table(x, self.id);
-        let newer = vec![Candidate::version(root.range, node.relid, tid, newest)];
-        let holds = x.recheck(root.child, &root.recheck, newer, &mut self.original)?;
+        let holds = if root.operation == CommandType::Merge {
+            self.match_again(x, node, tid, newest)?
+        } else {
+            let newer = vec![Candidate::version(root.range, node.relid, tid, newest)];
+            x.recheck(root.child, &root.recheck, newer, &mut self.original)?
+        };
         Ok(if holds { Next::Retry(tid) } else { Next::Skip })
     }
 }

@@ -165,6 +165,7 @@ fn update_existing<'a>(
     let old = node.old_row.ok_or_else(|| PgError::internal("ON CONFLICT DO UPDATE keeps the old row"))?;
     let columns: Vec<(i16, Slot)> = (0..count).map(|at| (at as i16 + 1, old.plus(at))).collect();
     deform_into(target.old.tuple(), &target.table.desc, &columns, &mut x.frame)?;
+    super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
     for &(attno, slot) in &update.system {
         let value = system_column(attno, node.relid, tid, target.old.tuple());
         x.set(slot, value);

@@ -352,7 +352,7 @@ fn run_singly<'a>(
             Some(routing) => place_row(x, node, routing, &mut leaves)?,
             None if node.rules.relation.kind == 'f' => super::foreign::change_row(x, node, node.operation)?,
             // COPY counts a row whatever the trigger returns.
-            None => super::view::instead_of_row(x, node).map(|_| true)?,
+            None => super::view::instead_of_row(x, node, node.operation).map(|_| true)?,
         };
         if counts && node.sets_tag {
             x.processed += 1;

@@ -1,5 +1,6 @@
 //! Changing a foreign table's rows, one at a time. Its constraints are for the other side to check.
 
+use super::returned;
 use crate::exec::Exec;
 use crate::foreign::{ForeignChange, permission_for};
 use crate::referential::{Change, row_changed};
@@ -18,7 +19,6 @@ pub(super) fn change_row<'a>(
     node: &'a ModifyTable,
     operation: CommandType,
 ) -> PgResult<bool> {
-    const TABLEOID: i16 = -6;
     if node.operation == CommandType::Merge
         || node.conflict.as_ref().is_some_and(|conflict| conflict.update.is_some())
     {
@@ -35,6 +35,7 @@ pub(super) fn change_row<'a>(
         ),
         _ => (TriggerEvent::Delete, Change::Deleted(Tid::INVALID), None),
     };
+    returned::clear_old(x, node);
     let place = if event == TriggerEvent::Insert { Datum::Null } else { unpack(x, node)? };
     if !x.before_row(node, event, Tid::INVALID)? {
         return Ok(false);
@@ -67,9 +68,7 @@ pub(super) fn change_row<'a>(
     if returns {
         x.frame[slots].clone_from_slice(&stored);
     }
-    for &(attno, slot) in &node.returning_system {
-        x.set(slot, if attno == TABLEOID { Datum::Oid(node.relid) } else { Datum::Null });
-    }
+    returned::deliver_unstored(x, node);
     row_changed(x, node, change).map(|()| true)
 }
 
@@ -87,5 +86,6 @@ fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<Datum> {
         let value = x.get(slot).clone();
         x.set(node.new_row.plus(attno as usize - 1), value);
     }
+    returned::deliver_old(x, node, None);
     values.read()
 }

@@ -15,6 +15,7 @@ pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut T
     if !x.before_row(node, TriggerEvent::Insert, redoubt_access::Tid::INVALID)? {
         return Ok(false);
     }
+    super::returned::clear_old(x, node);
     x.run(&node.generated)?;
     x.check_policies(node, if x.is_moving { CheckedRow::Updated } else { CheckedRow::Inserted })?;
     x.check_row(node, &target.table.table)?;

@@ -1,9 +1,11 @@
-//! MERGE: for each row of the source, with or without a match in the target, the first clause that applies.
+//! MERGE: for each row of the join of source and target, the first clause that applies.
 
-use super::{ModifyTableState, Target, finish_row};
+use super::{ModifyTableState, Target, finish_action, modify_table};
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use redoubt_analyze::query::{CheckedRow, CommandType, MergeCommand};
+use crate::recheck::Candidate;
+use redoubt_access::{FetchBuf, Tid};
+use redoubt_analyze::query::{CheckedRow, CommandType, MatchKind, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{MergeWhen, ModifyTable};
@@ -11,26 +13,62 @@ use redoubt_plan::modify::{MergeWhen, ModifyTable};
 /// Why a row could not be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missed {
-    /// Its newest version is in the slots now, if that matches still.
+    /// Its newest version is in the slots now.
     Changed,
     /// There is no row any more that matches.
     Gone,
 }
 
 impl ModifyTableState {
-    /// Handles all rows of the source: MERGE returns none.
-    pub(super) fn merge_all<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
-        while self.next_source_row(x)? {
-            if self.merge(x, node)? {
-                finish_row(x, node)?;
+    /// Handles the child's rows up to the next one that RETURNING delivers; false at the end.
+    pub(super) fn next_merged<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+        loop {
+            self.match_kind = if std::mem::take(&mut self.has_lone_source) {
+                MatchKind::NotMatchedByTarget
+            } else if self.next_source_row(x)? {
+                match_kind(x, node)?
+            } else {
+                return Ok(false);
+            };
+            if let Some(action) = self.merge(x, node)?
+                && finish_action(x, node, action)?
+            {
+                return Ok(true);
             }
         }
-        Ok(())
+    }
+
+    /// Takes the newest version of a row of `table`, and says whether some clause may be about it. If it has ceased to
+    /// match, it and the source's row are each handled alone. A row that had no match does not get one.
+    pub(super) fn match_again<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        table: &'a ModifyTable,
+        tid: Tid,
+        newest: &FetchBuf,
+    ) -> PgResult<bool> {
+        let node = modify_table(x, self.id);
+        let joined = x.read_live(node.child);
+        self.original.get_or_insert_with(|| joined.clone());
+        if self.match_kind == MatchKind::Matched {
+            let newer = vec![Candidate::version(node.range, table.relid, tid, newest)];
+            if !x.recheck(node.child, &node.recheck, newer, &mut self.original)? {
+                return Ok(false);
+            }
+            if match_kind(x, node)? == MatchKind::Matched {
+                return Ok(true);
+            }
+            x.write_live(node.child, joined);
+            (self.match_kind, self.has_lone_source) = (MatchKind::NotMatchedBySource, true);
+        }
+        x.replace_version(node.child, &node.recheck, table.range, (tid, newest)).map(|()| true)
     }
 
     /// Carries out a clause's action in the table that the row is in or belongs to.
     fn act<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
         match (&node.routing, &node.tree) {
+            _ if node.rules.relation.kind == 'v' => super::view::instead_of_row(x, node, action),
+            _ if node.rules.relation.kind == 'f' => super::foreign::change_row(x, node, action),
             (Some(routing), _) if action == CommandType::Insert => self.place_row(x, node, routing),
             (_, Some(tree)) if action != CommandType::Insert => self.change_in_tree(x, node, tree, action),
             _ => {
@@ -42,11 +80,10 @@ impl ModifyTableState {
         }
     }
 
-    /// Does what the statement says about the child's current row; says whether a row was changed.
-    fn merge<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
-        let mut matches = is_matched(x, node)?;
+    /// Does what the statement says about the child's current row; says what, if a row was changed.
+    fn merge<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<Option<CommandType>> {
         loop {
-            let Some(when) = clause_for(x, node, matches)? else { return Ok(false) };
+            let Some(when) = clause_for(x, node, self.match_kind)? else { return Ok(None) };
             self.missed = None;
             let changed = match when.command {
                 MergeCommand::Nothing => false,
@@ -64,11 +101,14 @@ impl ModifyTableState {
                     self.act(x, node, CommandType::Delete)?
                 }
             };
-            matches = match self.missed {
-                None => return Ok(changed),
-                Some(Missed::Changed) => is_matched(x, node)?,
-                Some(Missed::Gone) => false,
-            };
+            match self.missed {
+                None => return Ok(when.command.as_command().filter(|_| changed)),
+                Some(Missed::Changed) => {}
+                Some(Missed::Gone) => {
+                    self.has_lone_source |= self.match_kind == MatchKind::Matched;
+                    return Ok(None);
+                }
+            }
         }
     }
 }
@@ -79,15 +119,23 @@ pub(super) fn twice() -> PgError {
         .hint("Ensure that not more than one source row matches any one target row.")
 }
 
-/// Whether the source's row has one of the target beside it.
-fn is_matched(x: &Exec<'_>, node: &ModifyTable) -> PgResult<bool> {
+/// Which sides of the join the child's row has.
+fn match_kind<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<MatchKind> {
     let slot = node.ctid.ok_or_else(|| PgError::internal("MERGE knows its rows by ctid"))?;
-    Ok(!x.get(slot).is_null())
+    Ok(match &node.has_source {
+        _ if x.get(slot).is_null() => MatchKind::NotMatchedByTarget,
+        Some(has_source) if !is_true(x.value(has_source)?) => MatchKind::NotMatchedBySource,
+        _ => MatchKind::Matched,
+    })
 }
 
 /// The first clause for such rows whose condition holds.
-fn clause_for<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, matched: bool) -> PgResult<Option<&'a MergeWhen>> {
-    for when in node.merge.iter().filter(|when| when.matched == matched) {
+fn clause_for<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    kind: MatchKind,
+) -> PgResult<Option<&'a MergeWhen>> {
+    for when in node.merge.iter().filter(|when| when.kind == kind) {
         let holds = match &when.condition {
             Some(condition) => is_true(x.value(condition)?),
             None => true,

@@ -1,6 +1,6 @@
 //! Changing a view by its INSTEAD OF triggers.
 
-use super::{ModifyTableState, finish_row};
+use super::{ModifyTableState, finish_row, returned};
 use crate::exec::Exec;
 use crate::triggers::Fired;
 use redoubt_analyze::query::CommandType;
@@ -13,7 +13,7 @@ impl ModifyTableState {
     pub(super) fn next_in_view<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         while self.child.next(x)? {
             x.ctx.check_for_interrupts()?;
-            if instead_of_row(x, node)? && finish_row(x, node)? {
+            if instead_of_row(x, node, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }
         }
@@ -23,8 +23,8 @@ impl ModifyTableState {
 }
 
 /// Hands the row at hand from one trigger to the next, and says whether it counts: none has returned NULL.
-pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<bool> {
-    let event = match node.operation {
+pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: CommandType) -> PgResult<bool> {
+    let event = match action {
         CommandType::Insert => TriggerEvent::Insert,
         CommandType::Update => TriggerEvent::Update,
         _ => TriggerEvent::Delete,
@@ -35,7 +35,7 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<b
         _ => None,
     };
     let mut row = old.unwrap_or(&x.frame[slots.clone()]).to_vec();
-    for &(attno, slot) in &node.assigned {
+    for &(attno, slot) in node.assigned.iter().filter(|_| action == CommandType::Update) {
         row[attno as usize - 1] = x.get(slot).clone();
     }
     let (relations, has_new) = (x.ctx.storage.relations, event != TriggerEvent::Delete);
@@ -53,6 +53,14 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<b
             Some(_) => {}
         }
     }
+    match old.map(<[_]>::to_vec).zip(node.old_row) {
+        Some((old, first)) => {
+            x.frame[first.index()..][..old.len()].clone_from_slice(&old);
+            returned::deliver_old(x, node, None);
+        }
+        None => returned::clear_old(x, node),
+    }
+    returned::deliver_unstored(x, node);
     x.frame[slots].clone_from_slice(&row);
     Ok(true)
 }

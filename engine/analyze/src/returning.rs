@@ -1,0 +1,173 @@
+//! RETURNING. OLD, NEW and `merge_action()` are entries of the range table that are in no FROM.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::query::{ColumnType, Expr, Position, Query, RangeTblEntry, RteKind, TargetEntry};
+use crate::scope::{TABLEOID, system_type, var};
+use crate::updatable_view::{put, renumber};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, types};
+use redoubt_sql::tree as ast;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// What RETURNING can read beside the statement's tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Returned {
+    /// The target's row before the change. All NULL, `tableoid` too, for a row that is inserted.
+    Old,
+    /// The row after the change. All NULL for one that is deleted.
+    New,
+    /// One column, the value of `merge_action()`.
+    MergeAction,
+}
+
+/// A value that is NULL where an entry, so many levels up, has no row.
+pub fn if_present(rt: usize, levels_up: usize, value: Expr) -> Expr {
+    let ty = value.ty();
+    let otherwise = Box::new(Expr::Const { value: Datum::Null, ty });
+    Expr::Case { arg: None, whens: vec![(is_present(rt, levels_up), value)], otherwise, ty }
+}
+
+/// Whether a table's entry has a row. One of NULLs still has its `tableoid`.
+pub(crate) fn is_present(rt: usize, levels_up: usize) -> Expr {
+    let table = var(rt, TABLEOID, system_type(TABLEOID), levels_up, Position::default());
+    Expr::IsNull { arg: Box::new(Expr::Var(table)), negated: true, row: false }
+}
+
+impl Returned {
+    /// Its name unless the statement gives another.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Returned::Old => "old",
+            Returned::New => "new",
+            Returned::MergeAction => "merge_action",
+        }
+    }
+}
+
+impl RangeTblEntry {
+    /// Whether it is RETURNING's OLD or NEW.
+    pub fn is_old_or_new(&self) -> bool {
+        matches!(self.kind, RteKind::Returned(Returned::Old | Returned::New))
+    }
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn returning(&mut self, raw: &ast::Returning) -> PgResult<Vec<TargetEntry>> {
+        let Some(first) = raw.targets.first() else { return Ok(Vec::new()) };
+        let visible = self.level().scope.items.len();
+        if Behavior::ReturningOldAndNew.is_on() {
+            self.add_old_and_new(&raw.aliases)?;
+        }
+        let mut targets = self.target_list(&raw.targets, Place::Returning)?;
+        if targets.entries.is_empty() {
+            let message = "RETURNING must have at least one column";
+            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(first.expr.location())));
+        }
+        self.mark_origins(&mut targets);
+        self.resolve_unknown_targets(&mut targets)?;
+        self.level().scope.items.truncate(visible);
+        Ok(targets.entries)
+    }
+
+    /// The RETURNING of MERGE, which is its last clause.
+    pub(crate) fn merge_returning(&mut self, raw: &ast::Returning) -> PgResult<Vec<TargetEntry>> {
+        if !raw.targets.is_empty() {
+            let (name, ty) = (Arc::from(Returned::MergeAction.name()), self.plain_type(types::TEXT)?);
+            let kind = RteKind::Returned(Returned::MergeAction);
+            let rt = self.add_entry(kind, &name, vec![name.clone()], vec![ty], None)?.rt;
+            self.level().rtable[rt].in_from_clause = false;
+        }
+        self.returning(raw)
+    }
+
+    pub(crate) fn merge_action(&self, position: usize) -> PgResult<Expr> {
+        for (up, level) in self.levels.iter().rev().enumerate() {
+            if let Some(rt) = find(&level.rtable, Returned::MergeAction) {
+                return Ok(Expr::Var(var(rt, 1, level.rtable[rt].columns[0], up, Position::at(position))));
+            }
+        }
+        let message = "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command";
+        Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)))
+    }
+
+    /// A table that is called `old` or `new` keeps the name.
+    fn add_old_and_new(&mut self, aliases: &[ast::ReturningAlias]) -> PgResult<()> {
+        for ast::ReturningAlias { is_old, name: ast::Ident { name, .. }, pos } in aliases {
+            let row = if *is_old { Returned::Old } else { Returned::New };
+            if find(&self.level().rtable, row).is_some() {
+                let message = format!("{} cannot be specified multiple times", row.name().to_uppercase());
+                return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(*pos)));
+            }
+            if self.has_item_named(name) {
+                let message = format!("table name \"{name}\" specified more than once");
+                return Err(PgError::new(code::DUPLICATE_ALIAS, message).at(Some(*pos)));
+            }
+            self.add_returned_row(row, name)?;
+        }
+        for row in [Returned::Old, Returned::New] {
+            let is_rules =
+                self.levels[0].scope.is_rule && self.is_top_level() && !self.levels[0].scope.items.is_empty();
+            if find(&self.level().rtable, row).is_none() && !is_rules && !self.has_item_named(row.name()) {
+                self.add_returned_row(row, &row.name().into())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn has_item_named(&self, name: &str) -> bool {
+        self.level_up(0).scope.items.iter().any(|item| item.rel_visible && &*item.name == name)
+    }
+
+    fn add_returned_row(&mut self, row: Returned, name: &Arc<str>) -> PgResult<()> {
+        let level = self.level_up(0);
+        let target = level.scope.items.iter().find(|item| level.scope.target == Some(item.rt));
+        let target = target.ok_or_else(|| PgError::internal("RETURNING without a target"))?;
+        let (row_type, entry) = (target.row_type, &level.rtable[target.rt]);
+        let (names, columns) = (entry.column_names.clone(), entry.columns.clone());
+        let mut item = self.add_entry(RteKind::Returned(row), name, names, columns, None)?;
+        (item.row_type, item.cols_visible) = (row_type, false);
+        self.level().rtable[item.rt].in_from_clause = false;
+        self.level().scope.items.push(item);
+        Ok(())
+    }
+}
+
+pub(crate) fn find(rtable: &[RangeTblEntry], what: Returned) -> Option<usize> {
+    rtable.iter().position(|entry| entry.kind == RteKind::Returned(what))
+}
+
+/// Makes OLD and NEW rows of the query's present target.
+pub(crate) fn follow_target(query: &mut Query) {
+    let Some(target) = query.result_relation else { return };
+    for rt in 0..query.rtable.len() {
+        if query.rtable[rt].is_old_or_new() {
+            query.rtable[rt].column_names = query.rtable[target].column_names.clone();
+            query.rtable[rt].columns = query.rtable[target].columns.clone();
+        }
+    }
+}
+
+/// A relation's columns in terms of the target that a view or a rule has put in its place.
+pub(crate) struct Redirection<'a> {
+    pub columns: &'a [Expr],
+    pub row_type: ColumnType,
+    pub target: usize,
+}
+
+impl Redirection<'_> {
+    /// Makes a column of the relation's OLD or NEW an expression over the target's, which is the entry `row`.
+    pub(crate) fn put(&self, node: &mut Expr, depth: usize, row: usize) {
+        let Expr::Var(var) = node else { return };
+        var.rt = row;
+        if var.attno < 0 {
+            return;
+        }
+        let mut columns = self.columns.to_vec();
+        columns.iter_mut().for_each(|column| renumber(column, self.target, row));
+        put(node, depth, row, &columns, self.row_type);
+        if !matches!(node, Expr::Var(var) if var.rt == row) {
+            *node = if_present(row, depth, node.clone());
+        }
+    }
+}

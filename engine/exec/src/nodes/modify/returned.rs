@@ -1,0 +1,55 @@
+//! RETURNING's OLD, NEW and `merge_action()`.
+
+use crate::exec::Exec;
+use crate::table::system_column;
+use redoubt_access::{Tid, TupleRef};
+use redoubt_analyze::query::CommandType;
+use redoubt_functions::Datum;
+use redoubt_plan::modify::ModifyTable;
+
+/// A row is about to be inserted. One that comes from another partition has its old values there.
+pub(super) fn clear_old(x: &mut Exec<'_>, node: &ModifyTable) {
+    if !x.is_moving {
+        node.returned.old.iter().for_each(|(_, slot)| x.set(*slot, Datum::Null));
+    }
+}
+
+/// The existing row is in the node's slots. Those of views and foreign tables have no `version`.
+pub(super) fn deliver_old(x: &mut Exec<'_>, node: &ModifyTable, version: Option<(Tid, TupleRef<'_>)>) {
+    let Some(first) = node.old_row else { return };
+    for &(attno, slot) in &node.returned.old {
+        let value = match (usize::try_from(attno - 1), version) {
+            (Ok(at), _) => x.get(first.plus(at)).clone(),
+            (_, Some((tid, tuple))) => system_column(attno, node.relid, tid, tuple),
+            (_, None) => unstored_system_column(node, attno),
+        };
+        x.set(slot, value);
+    }
+}
+
+pub(super) fn deliver_new(x: &mut Exec<'_>, node: &ModifyTable, action: CommandType) {
+    for &(from, to) in &node.returned.new {
+        let value = if action == CommandType::Delete { Datum::Null } else { x.get(from).clone() };
+        x.set(to, value);
+    }
+    if let Some(slot) = node.returned.action {
+        let word = match action {
+            CommandType::Insert => "INSERT",
+            CommandType::Update => "UPDATE",
+            _ => "DELETE",
+        };
+        x.set(slot, Datum::text(word));
+    }
+}
+
+/// The system columns of a changed row of a view or a foreign table.
+pub(super) fn deliver_unstored(x: &mut Exec<'_>, node: &ModifyTable) {
+    for &(attno, slot) in &node.returning_system {
+        x.set(slot, unstored_system_column(node, attno));
+    }
+}
+
+fn unstored_system_column(node: &ModifyTable, attno: i16) -> Datum {
+    const TABLEOID: i16 = -6;
+    if attno == TABLEOID { Datum::Oid(node.relid) } else { Datum::Null }
+}
