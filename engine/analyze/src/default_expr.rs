@@ -221,6 +221,9 @@ pub fn analyze_generated(
         let message = "generation expression is not immutable";
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
+    if column.is_virtual() {
+        crate::virtual_columns::check_built_in(column, &expr, raw.location(), analyzer.catalog)?;
+    }
     Ok(expr)
 }
 

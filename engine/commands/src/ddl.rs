@@ -42,6 +42,7 @@ mod foreign_key;
 mod foreign_table;
 mod function_options;
 mod function_parameters;
+mod generated;
 mod grant;
 mod handler;
 mod identity;

@@ -20,8 +20,13 @@ impl<'a> Exec<'a> {
         let first = node.new_row.index();
         for (at, attr) in node.rules.desc.attrs.iter().enumerate() {
             self.frame[first + at].conform(self.ctx.env)?;
-            if attr.not_null && !attr.dropped && self.frame[first + at].is_null() {
+            if attr.not_null && !attr.dropped && self.frame[first + at].is_null() && !attr.is_virtual() {
                 return Err(self.not_null_violation(node, table, at));
+            }
+        }
+        for (attno, value) in &node.required {
+            if self.value(value)?.is_null() {
+                return Err(self.not_null_violation(node, table, *attno as usize - 1));
             }
         }
         for (name, check) in &node.checks {
@@ -128,7 +133,11 @@ impl<'a> Exec<'a> {
             }
             let slot = node.shown.get(live).map_or_else(|| node.new_row.plus(at), |(slot, _)| *slot);
             names.push(&column.name);
-            values.push(value_text(self.ctx, column.type_oid, self.get(slot)));
+            values.push(if column.is_virtual() {
+                "virtual".into()
+            } else {
+                value_text(self.ctx, column.type_oid, self.get(slot))
+            });
         }
         Ok(match (may_read_all, values.join(", ")) {
             (true, values) => Some(format!("({values})")),

@@ -280,7 +280,14 @@ impl<'a> Exec<'a> {
             }
             match self.ctx.storage.relations.fire(&fired)? {
                 None => return Ok(false),
-                Some(row) if new.is_some() => new = Some(row),
+                Some(mut row) if new.is_some() => {
+                    let virtuals = row
+                        .iter_mut()
+                        .zip(node.rules.desc.attrs.iter())
+                        .filter(|(_, column)| column.is_virtual());
+                    virtuals.for_each(|(value, _)| *value = Datum::Null);
+                    new = Some(row);
+                }
                 Some(_) => {}
             }
             if let Some(row) = &new {

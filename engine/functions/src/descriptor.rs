@@ -23,7 +23,7 @@ pub struct Attribute {
     pub has_default: bool,
     /// `attidentity`: `a`lways, by `d`efault, or a zero byte.
     pub identity: u8,
-    /// `attgenerated`: `s`tored, or a zero byte.
+    /// `attgenerated`: `s`tored, `v`irtual, or a zero byte.
     pub generated: u8,
     /// The value that rows older than the column's addition show.
     pub missing: Option<Datum>,
@@ -47,6 +47,11 @@ impl Attribute {
             missing: None,
             read_as: None,
         }
+    }
+
+    /// Whether it is computed when it is read. Stored rows have NULL in its place.
+    pub fn is_virtual(&self) -> bool {
+        self.generated == b'v'
     }
 
     /// Gives a value that was read from a row the column's present type.

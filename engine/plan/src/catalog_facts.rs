@@ -526,6 +526,10 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         Ok(Arc::new(self.rules_of(&relation)?))
     }
 
+    fn virtual_columns(&self, relid: Oid) -> PgResult<redoubt_analyze::VirtualColumns> {
+        redoubt_analyze::VirtualColumns::of(&*self.relation(relid)?, self.analysis())
+    }
+
     fn column_default(&self, relid: Oid, attno: i16) -> PgResult<Option<Expr>> {
         let relation = self.relation(relid)?;
         let Some(default) = relation.default_of(attno) else { return Ok(None) };

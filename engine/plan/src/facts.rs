@@ -515,6 +515,8 @@ pub trait PlanCatalog {
     fn aggregate(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateFacts>>>;
     /// What a change of the table's rows must obey.
     fn table_rules(&self, relid: Oid) -> PgResult<Arc<TableRules>>;
+    /// The expressions of a table's virtual columns.
+    fn virtual_columns(&self, relid: Oid) -> PgResult<redoubt_analyze::VirtualColumns>;
     /// The default of a column, coerced to its type; `None` is NULL.
     fn column_default(&self, relid: Oid, attno: i16) -> PgResult<Option<Expr>>;
     /// Statistics of a column over a whole inheritance tree, if ANALYZE has gathered any.

@@ -34,6 +34,8 @@ pub struct ModifyTable {
     pub named: Option<Arc<TableRules>>,
     /// Computes stored generated columns in the new row.
     pub generated: Program,
+    /// The values of virtual columns that are NOT NULL, by attribute number.
+    pub required: Vec<(i16, Value)>,
     /// COPY FROM ... WHERE over the new row: rows that do not satisfy it are left out.
     pub condition: Option<Value>,
     /// COPY FROM: a default or the condition may read the rows that came before.

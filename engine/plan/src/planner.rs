@@ -66,6 +66,7 @@ pub(crate) mod selectivity;
 mod setop;
 pub(crate) mod sublink;
 mod tid_paths;
+mod virtual_columns;
 mod windows;
 
 use crate::builder::Builder;
@@ -90,6 +91,7 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
         return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
     }
     expand::expand_sql_calls(&mut query, ctx)?;
+    virtual_columns::expand(&mut query, ctx)?;
     if ctx.settings.joins_row_lists {
         row_lists::make_subqueries(&mut query);
     }

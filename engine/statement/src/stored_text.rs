@@ -3,6 +3,7 @@
 
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
+use redoubt_analyze::VirtualColumns;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
     AnalyzeContext, DeparseContext, Params, Place, TableShape, analyze_expression, analyze_for_names,
@@ -131,6 +132,11 @@ pub fn read_generated(
     let raw = redoubt_sql::parse_expression(text)?;
     let path = [PG_CATALOG, table.namespace];
     analysis_under(scope, &path, |context| analyze_generated(&raw, column, &shape_of(table), context))
+}
+
+/// The expressions of a table's virtual columns.
+pub fn virtual_columns(scope: &StatementScope<'_>, table: &Relation) -> PgResult<VirtualColumns> {
+    with_analysis(scope, |context| VirtualColumns::of(table, context))
 }
 
 /// Reads the query that a view is kept as.

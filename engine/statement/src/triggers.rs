@@ -142,6 +142,7 @@ impl Transaction<'_> {
         table: &Relation,
     ) -> PgResult<Condition> {
         let mut expr = read_condition(&scope.env(), table, trigger.tgqual.as_deref().unwrap_or("true"))?;
+        expand_virtual_columns(scope, &mut expr, table)?;
         let reads_system_columns =
             visit::any(&expr, &mut |node, _| matches!(node, Expr::Param { number: 3.., .. }));
         visit::params_to_columns(&mut expr);
@@ -150,6 +151,31 @@ impl Transaction<'_> {
         let evaluator = scope.compile(&expr, &TupleDesc::new(Vec::from_iter(columns)))?;
         Ok(Condition { evaluator, reads_system_columns })
     }
+}
+
+/// A condition sees the values of virtual columns, though a trigger's function does not.
+fn expand_virtual_columns(
+    scope: &StatementScope<'_>,
+    condition: &mut Expr,
+    table: &Relation,
+) -> PgResult<()> {
+    let columns = crate::stored_text::virtual_columns(scope, table)?;
+    visit::rewrite(condition, 0, &mut |node, _| {
+        let (row, attno) = match &*node {
+            Expr::FieldSelect { arg, field, .. } => (&**arg, *field),
+            whole => (whole, 0),
+        };
+        let Expr::Param { number: ..=2, .. } = row else { return true };
+        let stored = |field, ty| match field {
+            1.. => Expr::FieldSelect { name: Default::default(), arg: Box::new(row.clone()), field, ty },
+            _ => Expr::Const { value: Datum::Oid(table.oid), ty },
+        };
+        if let Some(value) = columns.value(attno, node.ty(), &stored) {
+            *node = value;
+        }
+        false
+    });
+    Ok(())
 }
 
 /// A row of a table as one value.

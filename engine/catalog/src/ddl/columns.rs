@@ -45,7 +45,7 @@ pub struct NewColumn {
     pub not_null: bool,
     /// `attidentity`: `a`, `d` or NUL.
     pub identity: char,
-    /// `attgenerated`: `s` or NUL.
+    /// `attgenerated`: `s`, `v` or NUL.
     pub generated: char,
     /// STORAGE, if not the type's own.
     pub storage: Option<char>,

@@ -14,6 +14,7 @@ pub(crate) enum Pass {
     Drop,
     AlterType,
     AddColumn,
+    SetExpression,
     ColumnAttributes,
     AddKey,
     AddOther,
@@ -31,6 +32,7 @@ pub(crate) fn pass_of(command: &C) -> Pass {
         | C::DropExpression { .. } => Pass::Drop,
         C::AlterType { .. } => Pass::AlterType,
         C::AddColumn { .. } => Pass::AddColumn,
+        C::SetExpression { .. } => Pass::SetExpression,
         C::SetNotNull { .. } => Pass::ColumnAttributes,
         C::AddConstraint(constraint) => match constraint.kind {
             TableConstraintKind::Unique { .. }
@@ -121,6 +123,7 @@ pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
         C::DropDefault { .. } => ("ALTER COLUMN ... DROP DEFAULT", "rpvf"),
         C::SetNotNull { .. } => ("ALTER COLUMN ... SET NOT NULL", "rpf"),
         C::DropNotNull { .. } => ("ALTER COLUMN ... DROP NOT NULL", "rpf"),
+        C::SetExpression { .. } => ("ALTER COLUMN ... SET EXPRESSION", "rpf"),
         C::DropExpression { .. } => ("ALTER COLUMN ... DROP EXPRESSION", "rpf"),
         C::SetStatistics { .. } => ("ALTER COLUMN ... SET STATISTICS", "rpmiIf"),
         C::SetStorage { .. } => ("ALTER COLUMN ... SET STORAGE", "rpmf"),

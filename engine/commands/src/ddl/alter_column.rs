@@ -47,6 +47,8 @@ pub(crate) fn add_table_column(
     let mut new = new_column(&scope, column, at, &relation.name, &mut constraints)?;
     scope.check_type_usage([new.type_oid])?;
     let has_rows = relation.has_storage() && scope.open(table)?.heap.nblocks() > 0;
+    // Rows have nothing of a virtual column.
+    let has_rows = has_rows && new.generated != 'v';
     let mut computed =
         new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
     if has_rows
@@ -83,8 +85,8 @@ pub(crate) fn add_table_column(
     if may_need_toast { super::toast::settle(tx, table, &[], false) } else { Ok(()) }
 }
 
-/// Gives a new column its values in the rows that are there, each row its own.
-fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
+/// Gives a column its values in the rows that are there, each row its own.
+pub(super) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let attribute = &relation.desc.attrs[attnum as usize - 1];
@@ -174,7 +176,10 @@ pub(crate) fn set_column_default(
     if let Some((what, word)) = instead {
         let message = format!("column \"{}\" of relation \"{}\" is {what}", name.name, relation.name);
         let error = PgError::new(code::SYNTAX_ERROR, message);
-        if expr.is_some() {
+        if expr.is_some() && attribute.generated != 0 && redoubt_version::Behavior::VirtualColumns.is_on() {
+            return Err(error.hint("Use ALTER TABLE ... ALTER COLUMN ... SET EXPRESSION instead."));
+        }
+        if expr.is_some() || attribute.is_virtual() {
             return Err(error);
         }
         return Err(error.hint(format!("Use ALTER TABLE ... ALTER COLUMN ... DROP {word} instead.")));

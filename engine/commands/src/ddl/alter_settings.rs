@@ -4,12 +4,13 @@
 use super::alter_column::column_number;
 use super::alter_table::current;
 use super::foreign_key::check_references;
+use super::generated::{not_for_virtual, not_generated, remove_expression};
 use super::move_object::owned_sequences;
 use super::row_check::{check_rows_satisfy, schema_of};
 use super::storage_options::{column_options, index_options, table_options, without};
 use super::view::view_options;
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, Ident};
@@ -61,25 +62,21 @@ pub(super) fn drop_expression(
 ) -> PgResult<()> {
     let relation = current(tx, table)?;
     let attnum = column_number(&relation, name)?;
-    if relation.attributes[attnum as usize - 1].attgenerated == '\0' {
-        let message = format!(
-            "column \"{}\" of relation \"{}\" is not a stored generated column",
-            name.name, relation.name
-        );
-        if !if_exists {
-            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    match relation.attributes[attnum as usize - 1].attgenerated {
+        's' => {}
+        'v' => return Err(not_for_virtual("DROP", "", &relation, name)),
+        _ if if_exists => {
+            tx.note(
+                code::SUCCESSFUL_COMPLETION,
+                format!("{}, skipping", not_generated(&relation, name).message()),
+            );
+            return Ok(());
         }
-        tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
-        return Ok(());
+        _ => return Err(not_generated(&relation, name)),
     }
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    if let Some(expression) = relation.default_of(attnum) {
-        let expression = ObjectAddress::new(class::ATTRDEF, expression.oid);
-        // The expression is a part of its column until now, and could not be dropped alone.
-        ddl.forget_dependencies(expression, Some(DependencyKind::Internal), None)?;
-        ddl.drop_objects(&[expression], Behavior::Restrict)?;
-    }
+    remove_expression(&ddl, &relation, attnum)?;
     ddl.change_column(table, attnum, |row| row.attgenerated = '\0')
 }
 

@@ -136,6 +136,7 @@ fn alter_one(
         C::SetNotNull { name } => set_not_null_in_tree(tx, oid, name, only),
         C::DropNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, false)),
         C::DropExpression { name, if_exists } => {
+            super::generated::check_may_drop_expression(tx, oid, name, only)?;
             in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
         }
         C::SetStatistics { name, number, target } => tree_locked_in(tx, oid, only, lock_of(command))?
@@ -176,6 +177,7 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
             foreign_table::set_options(tx, oid, column.as_ref(), options)
         }
         C::OfType(name) => typed_table::set_type(tx, oid, Some(name)),
+        C::SetExpression { name, expr } => super::generated::set_expression(tx, oid, name, expr, only),
         C::NotOf => typed_table::set_type(tx, oid, None),
         C::Rule { name, state } => super::rule::enable(tx, &*current(tx, oid)?, name.as_str(), *state),
         C::SetAccessMethod(name) => super::access_method::set(tx, oid, name),

@@ -13,7 +13,7 @@ use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{
     analyze_default_as, analyze_generated, analyze_transform, references_of, resolve_type_name,
 };
-use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, NewColumn, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgAttrdef;
 use redoubt_catalog::{Index, Relation, index_oids};
@@ -22,7 +22,7 @@ use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, virtual_columns, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -107,13 +107,14 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         let value = cast
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
-        if !keeps_values(&scope, &value, attnum)? {
+        let is_stored = !desc.attrs[attnum as usize - 1].is_virtual();
+        if is_stored && !keeps_values(&scope, &value, attnum)? {
             rewrites = true;
         } else if let Some(missing) = &desc.attrs[attnum as usize - 1].missing {
             new.missing = Some(evaluate(&scope, &applied_to(value.clone(), missing))?);
         }
         // If one column needs a rewrite, all are computed: a new row holds no value of an old type.
-        values.push((attnum, value));
+        values.extend(is_stored.then_some((attnum, value)));
         desc = with_type(&desc, attnum, &new);
         adopted.push((attnum, new, default));
     }
@@ -166,7 +167,8 @@ fn prepare(
         false => {
             let cast =
                 with_analysis(&scope, |context| analyze_transform(using, attnum, target, &shape, context))?;
-            Some(cast.ok_or_else(|| no_cast(name, using.is_some(), &shown))?)
+            let cast = cast.ok_or_else(|| no_cast(name, using.is_some(), &shown))?;
+            Some(virtual_columns(&scope, &relation)?.expand(cast))
         }
     };
     check_rows_stored_nowhere_else(&scope, &relation)?;
@@ -293,11 +295,7 @@ fn adopt_type(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    if let Some(old) = relation.default_of(attnum) {
-        let old = ObjectAddress::new(class::ATTRDEF, old.oid);
-        ddl.forget_dependencies(old, Some(DependencyKind::Internal), None)?;
-        ddl.drop_objects(&[old], Behavior::Restrict)?;
-    }
+    super::generated::remove_expression(&ddl, relation, attnum)?;
     ddl.change_column_type(relation.oid, attnum, new)?;
     let old_type = relation.desc.attrs[attnum as usize - 1].type_oid;
     for index in scope.catalog().indexes_of(relation)? {

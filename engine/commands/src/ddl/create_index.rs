@@ -55,6 +55,7 @@ fn define_index(
     check_column_count(create.columns.len() + create.include.len())?;
     let method = &method_of(&scope, create)?;
     let columns = IndexColumns::resolve(&scope, &table, method, create)?;
+    columns.refuse_virtual(&table, "indexes")?;
     let name = match &create.name {
         Some(name) => name.name.to_string(),
         None => {

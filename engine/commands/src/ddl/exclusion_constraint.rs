@@ -45,6 +45,7 @@ pub(crate) fn add_exclusion(
     }
     let method = &method_of(&scope, &create)?;
     let columns = IndexColumns::resolve(&scope, &relation, method, &create)?;
+    columns.refuse_virtual(&relation, "unique constraints")?;
     let mut operators = Vec::with_capacity(elements.len());
     for ((_, operator), column) in elements.iter().zip(&columns.columns) {
         operators.push(operator_of(&scope, &relation, operator, column)?);

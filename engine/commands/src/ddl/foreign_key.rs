@@ -433,7 +433,7 @@ fn check_generated(table: &Relation, columns: &[i16], references: &References) -
     let event = match (references.on_update, references.on_delete) {
         (update, _) if sets(update) || update == ReferentialAction::Cascade => "UPDATE",
         (_, delete) if sets(delete) => "DELETE",
-        _ => return Ok(()),
+        _ => return super::generated::refuse_virtual(table, columns, "foreign key constraints"),
     };
     let message = format!("invalid ON {event} action for foreign key constraint containing generated column");
     Err(PgError::new(code::SYNTAX_ERROR, message))

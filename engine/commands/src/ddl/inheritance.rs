@@ -133,9 +133,7 @@ pub(super) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
         if row.attnotnull && !own.attnotnull {
             return mismatch(format!("column \"{name}\" in child table must be marked NOT NULL"));
         }
-        if row.attgenerated != '\0' && own.attgenerated == '\0' {
-            return mismatch(format!("column \"{name}\" in child table must be a generated column"));
-        }
+        super::generated::check_adopted_column(row, own)?;
         ddl.change_column(child.oid, own.attnum, |own| own.attinhcount += 1)?;
     }
     Ok(())

@@ -128,7 +128,7 @@ pub(super) fn definition_of_column(
         let expr = copied(&default.expression, table.oid)?;
         kinds.push(match row.attgenerated {
             '\0' => ColumnConstraintKind::Default(expr),
-            _ => ColumnConstraintKind::Generated { expr },
+            kind => ColumnConstraintKind::Generated { expr, stored: kind == 's' },
         });
     }
     let constraint =

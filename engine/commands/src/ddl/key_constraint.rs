@@ -199,6 +199,7 @@ fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> Pg
     let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
     let columns =
         IndexColumns::of_constraint(scope, table, &names(&spec.columns), &names(&spec.index.include))?;
+    columns.refuse_virtual(table, if spec.primary { "primary keys" } else { "unique constraints" })?;
     let catalog = scope.catalog();
     let name = match (&spec.name, spec.primary) {
         (Some(name), _) => name.to_string(),

@@ -205,22 +205,7 @@ fn merge_own(
     if let Some(storage) = own.storage {
         check_same_storage(column, storage, "column")?;
     }
-    let wrong = |message: String| Err(PgError::new(code::INVALID_COLUMN_DEFINITION, message));
-    if column.generated != '\0' {
-        if has_default && own.generated == '\0' {
-            return wrong(format!("column \"{name}\" inherits from generated column but specifies default"));
-        }
-        if own.identity != '\0' {
-            return wrong(format!("column \"{name}\" inherits from generated column but specifies identity"));
-        }
-        if own.generated != '\0' {
-            let message = format!("child column \"{name}\" specifies generation expression");
-            return Err(PgError::new(code::INVALID_COLUMN_DEFINITION, message).hint(
-                "Omit the generation expression in the definition of the child table column to inherit the \
-                 generation expression from the parent table.",
-            ));
-        }
-    }
+    super::generated::check_own_column(column, &own, has_default)?;
     super::column_storage::merge_compression(column, own.compression)?;
     column.is_local = true;
     column.not_null |= own.not_null;

@@ -152,11 +152,11 @@ impl Said {
                 self.default = Some(constraint.pos);
                 constraints.defaults.push((at, expr.clone()));
             }
-            ColumnConstraintKind::Generated { expr } => {
+            ColumnConstraintKind::Generated { expr, stored } => {
                 if new.generated != '\0' {
                     return again("generation clauses specified");
                 }
-                new.generated = 's';
+                new.generated = if *stored { 's' } else { 'v' };
                 constraints.defaults.push((at, expr.clone()));
             }
             ColumnConstraintKind::Identity { always, options } => {

@@ -99,6 +99,9 @@ pub(super) fn columns_of_partition(
             let message = "identity columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
+        if redoubt_version::Behavior::VirtualColumns.is_on() {
+            super::generated::check_own_column(&columns[at], &new, !own.defaults.is_empty())?;
+        }
         if own.defaults.iter().any(|(of, _)| *of == at) {
             constraints.defaults.retain(|(of, _)| *of != at);
         }

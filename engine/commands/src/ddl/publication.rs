@@ -369,6 +369,7 @@ fn table_row(
         let filter = with_analysis(scope, |context| {
             analyze_condition(raw, Place::Where, "PUBLICATION WHERE", &shape, context)
         })?;
+        let filter = redoubt_statement::stored_text::virtual_columns(scope, table)?.expand(filter);
         check_filter(&filter, raw)?;
         (row.prqual, needs) =
             (Some(store_expression(scope, &filter)?), references_of_policy(&filter, table.oid));

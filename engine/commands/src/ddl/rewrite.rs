@@ -134,7 +134,7 @@ fn move_rows(
 }
 
 fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row: &[Datum]) -> PgResult<()> {
-    let mut columns = desc.attrs.iter().zip(row);
+    let mut columns = desc.attrs.iter().zip(row).filter(|(column, _)| !column.is_virtual());
     let lacking = columns.find(|(column, value)| column.not_null && !column.dropped && value.is_null());
     let Some((column, _)) = lacking else { return Ok(()) };
     let message =

@@ -181,6 +181,10 @@ fn analyzed_key(
             "statistics creation on system columns is not supported",
         ));
     }
+    if super::generated::has_virtual(table, &redoubt_analyze::references_of(&key).columns) {
+        let message = "statistics creation on virtual generated columns is not supported";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
     if !is_sorted || scope.catalog().default_opclass(BTREE, key.ty().type_oid)?.is_some() {
         return Ok(key);
     }

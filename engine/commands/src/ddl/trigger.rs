@@ -422,6 +422,10 @@ fn condition(
     if let Some(error) = error {
         return Err(error);
     }
+    if create.timing == TriggerTiming::Before {
+        let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
+        super::generated::check_before_condition(&expr, table).map_err(|error| error.at(written))?;
+    }
     Ok((store_expression(scope, &expr)?, condition_references(&expr, table.oid)))
 }
 

@@ -100,6 +100,7 @@ fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -
     };
     (1..=relation.desc.len() as i16)
         .filter(|attno| !relation.desc.attrs[*attno as usize - 1].dropped)
+        .filter(|attno| !relation.desc.attrs[*attno as usize - 1].is_virtual())
         .filter(|attno| asked.is_empty() || asked.contains(attno))
         .map(column)
         .filter(|column| column.target > 0)

@@ -2,7 +2,7 @@
 
 use super::CatalogFacts;
 use crate::facts::TableRules;
-use redoubt_analyze::{analyze_check, analyze_generated};
+use redoubt_analyze::{VirtualColumns, analyze_check, analyze_generated};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
@@ -31,6 +31,8 @@ impl CatalogFacts<'_> {
             let raw = redoubt_sql::parse_expression(text)?;
             rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analysis())?));
         }
+        let virtuals = VirtualColumns::of(relation, self.analysis())?;
+        rules.checks = rules.checks.into_iter().map(|(name, check)| (name, virtuals.expand(check))).collect();
         for (at, attribute) in relation.desc.attrs.iter().enumerate() {
             if attribute.generated == 0 || attribute.dropped {
                 continue;

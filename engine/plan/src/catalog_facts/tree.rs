@@ -58,7 +58,11 @@ impl CatalogFacts<'_> {
             let conditions = self.partition_conditions(table)?.into_iter();
             constraints.extend(conditions.map(|expr| TableConstraint { expr, never_null: true }));
         }
-        Ok(constraints)
+        let virtuals = redoubt_analyze::VirtualColumns::of(table, self.analysis())?;
+        Ok(constraints
+            .into_iter()
+            .map(|own| TableConstraint { expr: virtuals.expand(own.expr), ..own })
+            .collect())
     }
 }
 

@@ -520,7 +520,8 @@ impl Pass<'_> {
         }
         let attributes = node.rules.desc.len();
         effect.reads.extend(node.ctid);
-        node.has_source.iter().for_each(|value| self.value(value, effect));
+        let required = node.required.iter().map(|(_, value)| value);
+        required.chain(&node.has_source).for_each(|value| self.value(value, effect));
         for when in &node.merge {
             when.condition.iter().for_each(|condition| self.value(condition, effect));
             self.program(&when.set, effect);

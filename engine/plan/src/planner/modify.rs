@@ -228,7 +228,16 @@ impl Builder<'_> {
         node.condition = self.copy_filter(target.new_range)?;
         node.partition = self.partition_filter(target)?;
         for (attno, expr) in &rules.generated {
-            let expr = self.over_own_row(expr, target)?;
+            let column = &target.desc.attrs[*attno as usize - 1];
+            if column.is_virtual() && column.not_null {
+                let value = self.over_own_row(expr, target)?;
+                node.required.push((*attno, self.compile(&value)?));
+            }
+            let expr = match column.is_virtual() {
+                // Whatever a trigger has put there.
+                true => Expr::Const { value: Datum::Null, ty: expr.ty() },
+                false => self.over_own_row(expr, target)?,
+            };
             let slot = target.new_row.plus(*attno as usize - 1);
             let program = self.compile_into(&expr, slot)?;
             node.generated.append(program);

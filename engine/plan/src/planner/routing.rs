@@ -306,6 +306,7 @@ impl ModifyTable {
             rules: own.rules.clone(),
             named: None,
             generated: Program::default(),
+            required: Vec::new(),
             condition: None,
             reads_earlier_rows: false,
             partition: None,

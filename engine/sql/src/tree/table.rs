@@ -115,9 +115,10 @@ pub enum ColumnConstraintKind {
         expr: Expr,
         no_inherit: bool,
     },
-    /// GENERATED ALWAYS AS (expr) STORED.
+    /// GENERATED ALWAYS AS (expr) [STORED|VIRTUAL].
     Generated {
         expr: Expr,
+        stored: bool,
     },
     /// GENERATED {ALWAYS|BY DEFAULT} AS IDENTITY.
     Identity {
@@ -283,6 +284,10 @@ pub enum AlterTableCommand {
     },
     DropNotNull {
         name: Ident,
+    },
+    SetExpression {
+        name: Ident,
+        expr: Expr,
     },
     DropExpression {
         name: Ident,

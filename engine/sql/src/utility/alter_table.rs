@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -180,6 +181,12 @@ impl Cursor<'_> {
         use AlterTableCommand as C;
         if *self.peek() == Token::LParen {
             return Ok(C::SetColumnOptions { name, options: self.reloptions()? });
+        }
+        if Behavior::VirtualColumns.is_on() && self.eat("expression") {
+            self.expect("as")?;
+            self.expect_lparen()?;
+            let expr = self.expr()?;
+            return self.expect_rparen().map(|()| C::SetExpression { name, expr });
         }
         let is_identity = self.at_any(&[
             "generated",

@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -130,12 +131,15 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let expr = self.expr()?;
         self.expect_rparen()?;
-        self.expect("stored")?;
+        let stored = match Behavior::VirtualColumns.is_on() {
+            true => !self.eat("virtual") && self.eat("stored"),
+            false => self.expect("stored").map(|()| true)?,
+        };
         if !always {
             let message = "for a generated column, GENERATED ALWAYS must be specified";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)));
         }
-        Ok(ColumnConstraintKind::Generated { expr })
+        Ok(ColumnConstraintKind::Generated { expr, stored })
     }
 
     /// ALWAYS or BY DEFAULT.

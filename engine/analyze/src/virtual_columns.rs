@@ -1,0 +1,113 @@
+//! Virtual generated columns. Rows hold NULL for them, so whatever reads one reads its expression instead.
+
+use crate::analyzer::Analyzer;
+use crate::assign::column_type;
+use crate::query::{ColumnType, Expr, Position};
+use crate::scope::var;
+use crate::statement::AnalyzeContext;
+use crate::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::{CatalogView, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Attribute, Oid, TupleDesc};
+
+/// The expressions of one table's virtual columns.
+pub struct VirtualColumns {
+    desc: TupleDesc,
+    exprs: Vec<(i16, Expr)>,
+}
+
+impl VirtualColumns {
+    /// Reads them from the catalogs.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn of(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
+        let (mut analyzer, mut exprs) = (context.analyzer(), Vec::new());
+        for default in &table.defaults {
+            let column = &table.desc.attrs[default.attnum as usize - 1];
+            if column.is_virtual() {
+                let expr = analyzer.index_expression(&default.expression, table)?;
+                exprs.push((default.attnum, expr.labelled(column_type(column))));
+            }
+        }
+        Ok(VirtualColumns { desc: table.desc.clone(), exprs })
+    }
+
+    /// What to read for a column, or with `attno` 0 for the whole row, if not what is stored. `stored` reads any other column.
+    pub fn value(
+        &self,
+        attno: i16,
+        ty: ColumnType,
+        stored: &dyn Fn(i16, ColumnType) -> Expr,
+    ) -> Option<Expr> {
+        if attno == 0 && !self.exprs.is_empty() {
+            let fields = self.desc.attrs.iter().zip(1..).map(|(column, attno)| match column_type(column) {
+                _ if column.dropped => Analyzer::null_of(column),
+                ty => self.value(attno, ty, stored).unwrap_or_else(|| stored(attno, ty)),
+            });
+            return Some(Expr::Row { fields: fields.collect(), ty, names: Vec::new() });
+        }
+        let mut value = self.exprs.iter().find(|(of, _)| *of == attno)?.1.clone();
+        replace_columns(&mut value, &|attno, ty| Some(stored(attno, ty)));
+        Some(value)
+    }
+
+    /// Rewrites an expression over the table's row, which is range-table entry 0.
+    pub fn expand(&self, mut expr: Expr) -> Expr {
+        let stored = |attno, ty| Expr::Var(var(0, attno, ty, 0, Position::default()));
+        replace_columns(&mut expr, &|attno, ty| self.value(attno, ty, &stored));
+        expr
+    }
+}
+
+fn replace_columns(expr: &mut Expr, value: &dyn Fn(i16, ColumnType) -> Option<Expr>) {
+    visit::rewrite(expr, 0, &mut |node, _| {
+        let Expr::Var(var) = *node else { return true };
+        if let Some(value) = value(var.attno, node.ty()) {
+            *node = value;
+        }
+        false
+    });
+}
+
+/// The expression runs as whoever reads the table, so it must not reach code that the table's owner controls.
+pub(crate) fn check_built_in(
+    column: &Attribute,
+    expr: &Expr,
+    position: usize,
+    catalog: CatalogView<'_>,
+) -> PgResult<()> {
+    let refuse = |message: String, what: &str| {
+        PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
+            "Virtual generated columns that make use of user-defined {what}s are not yet supported."
+        ))
+    };
+    let of_type = |kind| format!("virtual generated column \"{}\" cannot have a {kind} type", column.name);
+    if has_domain(column.type_oid, catalog)? {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, of_type("domain")));
+    }
+    if column.type_oid >= FIRST_NORMAL_OID {
+        return Err(refuse(of_type("user-defined"), "type"));
+    }
+    let mut what = "type";
+    let is_users = visit::any(expr, &mut |node, _| {
+        if visit::own_calls(node).any(|call| call.proc_oid >= FIRST_NORMAL_OID) {
+            what = "function";
+            return true;
+        }
+        node.ty().type_oid >= FIRST_NORMAL_OID
+    });
+    if is_users {
+        return Err(
+            refuse(format!("generation expression uses user-defined {what}"), what).at(Some(position))
+        );
+    }
+    Ok(())
+}
+
+fn has_domain(type_oid: Oid, catalog: CatalogView<'_>) -> PgResult<bool> {
+    let info = catalog.type_info_must(type_oid)?;
+    let inner = catalog.range_type(type_oid)?.map_or(info.elem, |range| range.subtype);
+    Ok(info.typtype == 'd' || inner != 0 && has_domain(inner, catalog)?)
+}
