@@ -76,6 +76,15 @@ pub trait Relations {
         Ok(false)
     }
 
+    /// The current user.
+    fn user(&self) -> Oid;
+
+    /// Does something as another user.
+    ///
+    /// # Errors
+    /// Those of what is done, and of reading the catalogs.
+    fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
+
     /// Does something as the owner of a table.
     ///
     /// # Errors

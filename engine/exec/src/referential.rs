@@ -37,6 +37,8 @@ pub struct Event {
     /// The changed table's.
     pub(crate) rules: Arc<TableRules>,
     pub(crate) source: Source,
+    /// Who made the change.
+    pub(crate) user: Oid,
     pub(crate) places: RowPlaces,
     /// The values before, where they matter.
     pub(crate) old: Option<Vec<Datum>>,
@@ -96,7 +98,7 @@ impl Firing<'_> {
         };
         let Some(trigger) = trigger else { return Ok(()) };
         match (key_of(rules, trigger), old) {
-            (None, _) => self.fire_after_row(trigger, old, new, event.places),
+            (None, _) => self.fire_after_row(trigger, old, new, event.places, event.user),
             (Some(key), None) => self.check_referencing(key, event.places.new, new.unwrap_or_default()),
             (Some(key), Some(old)) => self.act_on_referenced(key, old, new),
         }

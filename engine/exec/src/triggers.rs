@@ -11,6 +11,7 @@ use redoubt_functions::{Attribute, Datum, Oid, TupleDesc};
 use redoubt_plan::Slot;
 use redoubt_plan::facts::{PgTrigger, TableRules, TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// A trigger that fires.
@@ -64,6 +65,12 @@ impl<'a> Fired<'a> {
         Fired { trigger, event, assigned: &[], old: None, new: None, changed: None, places: RowPlaces::NONE }
     }
 
+    /// Runs an AFTER trigger for a change that `user` has made.
+    fn fire_queued(&self, relations: &dyn Relations, user: Oid) -> PgResult<()> {
+        let user = Behavior::TriggersKeepRole.choose(user, relations.user());
+        relations.as_user(user, &mut || relations.fire(self).map(drop))
+    }
+
     /// Whether the trigger is enabled and its condition holds.
     ///
     /// # Errors
@@ -93,6 +100,8 @@ pub(crate) struct Touched {
     ended_at: u64,
     /// Those have fired. It stays so that a later action does not repeat the BEFORE STATEMENT triggers.
     has_fired: bool,
+    /// Who makes the changes.
+    user: Oid,
 }
 
 /// One event of a statement in a table.
@@ -216,7 +225,7 @@ impl<'a> Exec<'a> {
         if node.rules.triggers.is_empty() {
             return Ok(());
         }
-        let touched = Touched::new(node, true);
+        let touched = Touched::new(node, true, self.ctx.storage.relations.user());
         for Done { event, assigned, .. } in &touched.done {
             let mut earlier =
                 self.touched.iter().filter(|part| part.is_named && part.rules.relid == node.rules.relid);
@@ -239,7 +248,7 @@ impl<'a> Exec<'a> {
     /// A row of one table of several is to be changed, the first one there.
     pub(crate) fn enter_table(&mut self, node: &ModifyTable) {
         if !node.rules.triggers.is_empty() {
-            self.touched.push(Touched::new(node, false));
+            self.touched.push(Touched::new(node, false, self.ctx.storage.relations.user()));
         }
     }
 
@@ -406,6 +415,7 @@ impl Firing<'_> {
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
         places: RowPlaces,
+        user: Oid,
     ) -> PgResult<()> {
         let event = match (old, new) {
             (None, _) => TriggerEvent::Insert,
@@ -414,7 +424,7 @@ impl Firing<'_> {
         };
         let relations = self.ctx.storage.relations;
         let changed = self.done_in(trigger.tgrelid, event).map(|done| &done.changed);
-        relations.fire(&Fired { trigger, event, old, new, changed, assigned: &[], places }).map(drop)
+        Fired { trigger, event, old, new, changed, assigned: &[], places }.fire_queued(relations, user)
     }
 
     /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
@@ -434,7 +444,7 @@ impl Firing<'_> {
                     }
                     let fired = Fired { changed: Some(changed), ..Fired::new(trigger, *event) };
                     if fired.applies(self.ctx.storage.relations)? {
-                        self.ctx.storage.relations.fire(&fired)?;
+                        fired.fire_queued(self.ctx.storage.relations, touched.user)?;
                     }
                 }
             }
@@ -451,13 +461,14 @@ impl Firing<'_> {
 }
 
 impl Touched {
-    fn new(node: &ModifyTable, is_named: bool) -> Touched {
+    fn new(node: &ModifyTable, is_named: bool, user: Oid) -> Touched {
         let done = |event| Done { event, assigned: assigned(node, event), changed: ChangedRows::default() };
         Touched {
             rules: node.rules.clone(),
             is_named,
             ended_at: u64::MAX,
             has_fired: false,
+            user,
             done: events_of(node).into_iter().map(done).collect(),
         }
     }

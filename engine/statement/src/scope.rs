@@ -441,6 +441,14 @@ impl Relations for StatementScope<'_> {
         redoubt_analyze::is_under_policies(&self.catalog(), self.facts().user_oid(), &*self.relation(relid)?)
     }
 
+    fn user(&self) -> Oid {
+        self.facts().user_oid()
+    }
+
+    fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
+        self.tx.as_user(user, run)
+    }
+
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
         self.tx.as_owner(self.relation(relid)?.owner, run)
     }

@@ -31,6 +31,10 @@ behaviors! {
         ReturningOldAndNew,
         /// Generated columns may be virtual, which is the default.
         VirtualColumns,
+        /// AFTER triggers run as the role that queued them.
+        TriggersKeepRole,
+        /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
+        UnnamedCursors,
         /// NOT NULL is a constraint with a name and a row in `pg_constraint`.
         NamedNotNull,
         /// Checks and foreign keys may be NOT ENFORCED.

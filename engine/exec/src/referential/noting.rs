@@ -121,7 +121,8 @@ fn note(
     values: Option<Values>,
 ) -> PgResult<()> {
     let Some((old, new)) = values else { return Ok(()) };
-    x.note_event(Event { rules: rules.clone(), source: Source::Trigger(trigger.oid), places, old, new })
+    let (source, user) = (Source::Trigger(trigger.oid), x.ctx.storage.relations.user());
+    x.note_event(Event { rules: rules.clone(), source, user, places, old, new })
 }
 
 /// The key that a referencing row has to find, unless it had it before or is exempt by its NULLs.

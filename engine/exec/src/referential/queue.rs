@@ -7,7 +7,7 @@ use crate::spill::{Reservation, Work, row_bytes};
 use crate::triggers::RowPlaces;
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::TableRules;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ struct Spilled {
     cursor: (Cursor, u64),
     format: RowFormat,
     /// What the events are about, which the records name by number.
-    subjects: Vec<(Source, Arc<TableRules>)>,
+    subjects: Vec<((Source, Oid), Arc<TableRules>)>,
     /// Bytes that were taken back: from, to.
     gaps: BTreeMap<u64, u64>,
     /// The end of the last record that was written whole.
@@ -132,10 +132,12 @@ impl Spilled {
     fn put(&mut self, event: &Event) -> PgResult<()> {
         self.check_whole()?;
         let number =
-            self.subjects.iter().position(|(known, _)| *known == event.source).unwrap_or_else(|| {
-                self.subjects.push((event.source, event.rules.clone()));
-                self.subjects.len() - 1
-            });
+            self.subjects.iter().position(|(known, _)| *known == (event.source, event.user)).unwrap_or_else(
+                || {
+                    self.subjects.push(((event.source, event.user), event.rules.clone()));
+                    self.subjects.len() - 1
+                },
+            );
         self.scratch.clear();
         self.scratch.extend((number as u32).to_le_bytes());
         for tid in [event.places.old, event.places.new] {
@@ -165,7 +167,7 @@ impl Spilled {
         let (header, values) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
         let [n0, n1, n2, n3, tids @ .., b0, b1, a0, a1] = *header;
         let subject = self.subjects.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize);
-        let (source, rules) = subject.ok_or_else(damaged)?.clone();
+        let ((source, user), rules) = subject.ok_or_else(damaged)?.clone();
         let tid = |t: &[u8]| {
             Tid::new(u32::from_le_bytes([t[0], t[1], t[2], t[3]]), u16::from_le_bytes([t[4], t[5]]))
         };
@@ -175,7 +177,7 @@ impl Spilled {
         let mut old: Vec<Datum> = Vec::new();
         self.format.read(values, before.unwrap_or(0) + after.unwrap_or(0), &mut old)?;
         let new = after.map(|_| old.split_off(before.unwrap_or(0)));
-        Ok(Some(Event { rules, source, places, old: before.map(|_| old), new }))
+        Ok(Some(Event { rules, source, user, places, old: before.map(|_| old), new }))
     }
 }
 

@@ -10,6 +10,7 @@ use crate::caller::CursorQuery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
+use redoubt_version::Behavior;
 
 impl Machine<'_> {
     /// The name of the cursor that a variable stands for.
@@ -62,8 +63,10 @@ impl Machine<'_> {
         let values = query.values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];
-        let has_first_name =
-            variable.cursor.is_some() && *variable.name == *name && !self.open_cursors.contains(&slot);
+        let has_first_name = !Behavior::UnnamedCursors.is_on()
+            && variable.cursor.is_some()
+            && *variable.name == *name
+            && !self.open_cursors.contains(&slot);
         match host.open_cursor(&name, planned.clone(), values.clone(), scroll, &query.origin.text) {
             // Another call has a cursor of this name. Released versions allow that, as PostgreSQL 16 does.
             Err(error) if has_first_name && error.code() == code::DUPLICATE_CURSOR => {

@@ -8,6 +8,7 @@ use crate::routine::Shape;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::memory::keep_value;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Machine<'_> {
@@ -205,6 +206,8 @@ fn check_columns(
     let live = |desc: &TupleDesc| {
         desc.attrs.iter().filter(|attribute| !attribute.dropped).map(column_type).collect::<Vec<_>>()
     };
+    let mut names =
+        wanted.attrs.iter().filter(|attribute| !attribute.dropped).map(|attribute| &attribute.name);
     let (given, wanted) = (live(given), live(wanted));
     for (at, (given, wanted)) in given.iter().zip(&wanted).enumerate() {
         let typmod_fits = wanted.typmod < 0 || given.typmod == wanted.typmod;
@@ -213,11 +216,14 @@ fn check_columns(
             let shown = |ty: &redoubt_analyze::query::ColumnType| {
                 scope.catalog().format_type(ty.type_oid, Some(ty.typmod), &scope.path)
             };
+            let column = match names.nth(at).filter(|_| Behavior::RevisedMessages.is_on()) {
+                Some(name) => format!("\"{name}\" (position {})", at + 1),
+                None => (at + 1).to_string(),
+            };
             return wrong(format!(
-                "Returned type {} does not match expected type {} in column {}.",
+                "Returned type {} does not match expected type {} in column {column}.",
                 shown(given)?,
                 shown(wanted)?,
-                at + 1
             ));
         }
     }

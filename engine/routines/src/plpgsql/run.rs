@@ -7,6 +7,7 @@ use redoubt_analyze::query::ColumnType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::plpgsql::tree::DiagnosticsItem;
+use redoubt_version::Behavior;
 
 /// Where to go on.
 #[derive(Clone, Debug)]
@@ -189,7 +190,9 @@ impl Machine<'_> {
             let ty = self.type_of(*slot);
             let value = match default {
                 Some(default) => self.value(default)?,
-                None if self.function.variables[*slot].cursor.is_some() => {
+                None if self.function.variables[*slot].cursor.is_some()
+                    && !Behavior::UnnamedCursors.is_on() =>
+                {
                     self.open_cursors.retain(|open| open != slot);
                     Value { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
                 }
@@ -414,6 +417,9 @@ impl Machine<'_> {
         let text = |text: &str| value(Datum::text(text), types::TEXT);
         match item {
             I::RowCount => return value(Datum::Int8(self.row_count as i64), types::INT8),
+            I::RoutineOid => {
+                return value(Datum::Oid(self.function.row.as_ref().map_or(0, |row| row.oid)), types::OID);
+            }
             I::Context => return text(&self.with_callers(self.place())),
             _ => {}
         }

@@ -5,6 +5,7 @@ use super::tree::*;
 use crate::cursor::Cursor;
 use crate::tree::{Ident, ObjectName};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -195,7 +196,17 @@ impl Cursor<'_> {
         self.advance();
         self.advance();
         let name = ObjectName { parts };
-        Ok(if of_row { DeclaredType::RowType(name) } else { DeclaredType::TypeOf(name) })
+        let named = if of_row { DeclaredType::RowType(name) } else { DeclaredType::TypeOf(name) };
+        if !Behavior::AddedClauses.is_on() || !self.eat("array") && *self.peek() != Token::LBracket {
+            return Ok(named);
+        }
+        while self.eat_token(&Token::LBracket) {
+            if *self.peek() != Token::RBracket {
+                self.integer()?;
+            }
+            self.expect_token(&Token::RBracket)?;
+        }
+        Ok(DeclaredType::ArrayOf(Box::new(named)))
     }
 
     fn handlers(&mut self) -> PgResult<Vec<Handler>> {

@@ -4,6 +4,7 @@ use super::fragment::End;
 use super::tree::*;
 use crate::cursor::Cursor;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 /// Words that end a list of statements.
@@ -359,6 +360,7 @@ fn diagnostics_item(word: &str) -> Option<(DiagnosticsItem, Option<bool>)> {
     use DiagnosticsItem as I;
     Some(match word {
         "row_count" => (I::RowCount, Some(false)),
+        "pg_routine_oid" if Behavior::AddedClauses.is_on() => (I::RoutineOid, Some(false)),
         "pg_context" => (I::Context, None),
         "pg_exception_context" => (I::ErrorContext, Some(true)),
         "pg_exception_detail" => (I::ErrorDetail, Some(true)),

@@ -98,6 +98,8 @@ pub enum DeclaredType {
     RowType(crate::tree::ObjectName),
     /// `variable%TYPE`, `table.column%TYPE`.
     TypeOf(crate::tree::ObjectName),
+    /// One of those two with `[]` or ARRAY behind it.
+    ArrayOf(Box<DeclaredType>),
 }
 
 /// A variable: `name`, `block.name`, `record.field`, `$1`.
@@ -367,6 +369,7 @@ impl RaiseOption {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiagnosticsItem {
     RowCount,
+    RoutineOid,
     Context,
     ErrorContext,
     ErrorDetail,

@@ -116,7 +116,8 @@ pub(super) fn check_later(
 ) -> PgResult<()> {
     let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
     let places = crate::RowPlaces { old: Tid::INVALID, new: tid };
-    x.note_event(Event { rules: node.rules.clone(), source, places, old: None, new })
+    let user = x.ctx.storage.relations.user();
+    x.note_event(Event { rules: node.rules.clone(), source, user, places, old: None, new })
 }
 
 /// Makes the new row's key for an index; nothing if the index has no entry for the row: it is partial, or knows no

@@ -148,6 +148,27 @@ impl Compiler<'_> {
                 type_of_value(&catalog, relation.class.reltype, -1)
             }
             DeclaredType::TypeOf(name) => self.type_like(name),
+            DeclaredType::ArrayOf(element) => self.array_of(self.declared_type(element, variable)?, variable),
+        }
+    }
+
+    /// An array of arrays is the same type.
+    fn array_of(&self, element: VariableType, variable: &str) -> PgResult<VariableType> {
+        let (VariableType::Value(ty) | VariableType::Row(ty, _)) = element else {
+            let message = format!("variable \"{variable}\" has pseudo-type record[]");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        };
+        let catalog = self.scope.catalog();
+        match catalog.array_type(ty.type_oid)? {
+            Some(type_oid) => Ok(VariableType::Value(redoubt_analyze::query::ColumnType { type_oid, ..ty })),
+            None if catalog.type_info_must(ty.type_oid)?.elem != 0 => Ok(element),
+            None => {
+                let shown = catalog.format_type(ty.type_oid, None, &self.scope.path)?;
+                Err(PgError::new(
+                    code::UNDEFINED_OBJECT,
+                    format!("could not find array type for data type {shown}"),
+                ))
+            }
         }
     }
 
