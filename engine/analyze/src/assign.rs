@@ -181,6 +181,13 @@ impl Analyzer<'_> {
             self.catalog.probe_part_of(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
         let sequence = dependents.iter().find(|row| row.classid == PG_CLASS && row.deptype == 'i');
         let Some(sequence) = sequence else {
+            // A partition draws from its table's.
+            if let Some(parent) = relation.parents.first()
+                && let Some(parent) = self.catalog.relation_by_oid(*parent)?
+                && let Some(at) = parent.desc.position(&attribute.name)
+            {
+                return self.next_identity(&parent, at as i16 + 1, attribute);
+            }
             return Err(PgError::internal("no owned sequence found"));
         };
         let proc = self.proc_must(NEXTVAL)?;

@@ -129,7 +129,7 @@ impl Analyzer<'_> {
                 let message = "constraint in ON CONFLICT clause has no associated index";
                 Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
             }
-            Some(index) if !index.row.indisunique && do_update => {
+            Some(index) if index.row.indisexclusion && do_update => {
                 let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
                 Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
             }
@@ -167,6 +167,7 @@ impl Analyzer<'_> {
         for index in self.catalog.indexes_of(relation)? {
             if index.row.indisvalid
                 && index.row.indisunique
+                && !index.row.indisexclusion
                 && self.index_matches(&index, wanted, relation)?
             {
                 check_immediate(&index)?;

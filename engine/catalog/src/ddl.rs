@@ -20,6 +20,7 @@ mod identity;
 mod indexes;
 mod journal;
 mod large_objects;
+mod not_null;
 mod objects;
 mod operators;
 mod ranges;

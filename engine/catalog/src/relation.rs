@@ -178,14 +178,59 @@ impl Relation {
         self.constraints.iter().filter(|row| row.contype == 'c')
     }
 
-    /// Foreign keys of this table, without the parts that they have for each partition of a referenced table.
-    pub fn foreign_keys(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
-        let is_checked = |oid| {
-            self.triggers.iter().any(|trigger| trigger.tgconstraint == oid && trigger.checks_foreign_key())
-        };
+    /// CHECK and NOT NULL constraints that children have too.
+    pub fn inheritable_constraints(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
+        self.constraints.iter().filter(|row| row.is_inheritable())
+    }
+
+    /// This table's constraint that matches an ancestor's: a CHECK by its name, a NOT NULL by its column.
+    pub fn matching_constraint(&self, ancestor: &Relation, row: &PgConstraint) -> Option<&Arc<PgConstraint>> {
+        match ancestor.not_null_column(row) {
+            Some(column) => self.not_null_constraint(&column.attname),
+            None => self.checks().find(|own| own.conname == row.conname),
+        }
+    }
+
+    /// A column's NOT NULL constraint, in clusters where those have rows.
+    pub fn not_null_constraint(&self, column: &str) -> Option<&Arc<PgConstraint>> {
         self.constraints
             .iter()
-            .filter(move |row| row.contype == 'f' && (row.conparentid == 0 || is_checked(row.oid)))
+            .find(|row| self.not_null_column(row).is_some_and(|own| *own.attname == *column))
+    }
+
+    /// The column of one of this table's constraints, if that is a NOT NULL.
+    pub fn not_null_column(&self, row: &PgConstraint) -> Option<&PgAttribute> {
+        let attnum = row.conkey.as_ref().filter(|_| row.contype == 'n')?.first()?;
+        self.attributes.get(*attnum as usize - 1)
+    }
+
+    /// Whether no row of this table itself has NULL in a column. `attnotnull` only says that new rows are checked:
+    /// the constraint may be NOT VALID. Children have to be asked themselves.
+    pub fn is_never_null(&self, attnum: i16) -> bool {
+        self.has_not_null_unless(attnum, |row| !row.convalidated)
+    }
+
+    /// Whether children inherit NOT NULL for a column.
+    pub fn has_inheritable_not_null(&self, attnum: i16) -> bool {
+        self.has_not_null_unless(attnum, |row| row.connoinherit)
+    }
+
+    fn has_not_null_unless(&self, attnum: i16, is_weak: impl Fn(&PgConstraint) -> bool) -> bool {
+        let mut weak =
+            self.constraints.iter().filter(|row| is_weak(row)).filter_map(|row| self.not_null_column(row));
+        self.attributes.get((attnum as usize).wrapping_sub(1)).is_some_and(|column| column.attnotnull)
+            && !weak.any(|column| column.attnum == attnum)
+    }
+
+    /// The operators of the exclusion constraint or temporal key that one of its indexes enforces.
+    pub fn exclusion_operators(&self, index: Oid) -> Option<&[Oid]> {
+        self.constraints.iter().filter(|row| row.conindid == index).find_map(|row| row.conexclop.as_deref())
+    }
+
+    /// Foreign keys of this table, without the parts that they have for each partition of a referenced table.
+    pub fn foreign_keys(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
+        let is_own = |oid| oid != 0 && self.constraints.iter().any(|row| row.oid == oid);
+        self.constraints.iter().filter(move |row| row.contype == 'f' && !is_own(row.conparentid))
     }
 
     /// A view's query, in its stored form.
@@ -203,6 +248,13 @@ impl Relation {
     /// A Boolean storage parameter in any of the spellings that were taken; `None` if it was not given.
     pub fn boolean_option(&self, name: &str) -> Option<bool> {
         redoubt_functions::parse_bool(self.option(name)?)
+    }
+}
+
+impl PgConstraint {
+    /// Whether it is a CHECK or NOT NULL without NO INHERIT.
+    pub fn is_inheritable(&self) -> bool {
+        matches!(self.contype, 'c' | 'n') && !self.connoinherit
     }
 }
 

@@ -7,6 +7,7 @@ mod add_constraint;
 mod aggregate;
 mod alter_actions;
 mod alter_column;
+mod alter_constraint;
 mod alter_function;
 mod alter_settings;
 mod alter_table;
@@ -65,6 +66,7 @@ mod merge_parents;
 mod move_object;
 mod named_object;
 mod new_column;
+mod not_null;
 mod object_address;
 mod operator;
 mod operator_class;
@@ -100,6 +102,7 @@ mod storage_options;
 pub mod subscription;
 pub mod summarize;
 mod tablespace;
+mod temporal_key;
 mod temporary;
 mod text_search;
 mod toast;
@@ -158,6 +161,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectName, Persistence};
 use redoubt_statement::scope::{PG_TEMP, StatementScope};
+use redoubt_version::Behavior;
 
 /// The schema of an object to be made.
 pub(crate) struct Place {
@@ -214,4 +218,9 @@ pub(crate) fn place_for(
 /// Whether a type is a domain.
 pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
     Ok(scope.catalog().type_info_must(type_oid)?.typtype == 'd')
+}
+
+/// An error whose position only the revised messages show.
+fn revised_position(error: PgError) -> PgError {
+    if Behavior::RevisedMessages.is_on() { error } else { redoubt_analyze::without_position(error) }
 }

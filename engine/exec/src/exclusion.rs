@@ -10,7 +10,7 @@ use redoubt_access::{
     BTreeScan, Direction, FetchBuf, GistCondition, GistSearch, GistTest, Heap, KeyRange, Liveness, Tid,
     TupleRef,
 };
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, TupleDesc, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
 use redoubt_txn::Xid;
@@ -39,6 +39,15 @@ pub fn find_rival(
     read: &mut dyn FnMut(TupleRef<'_>) -> PgResult<Vec<Datum>>,
 ) -> PgResult<Option<Rival>> {
     let keys = &values[..index.key_columns];
+    // An empty period overlaps nothing, so it would let duplicates in.
+    if let Some((column, table)) = &index.period
+        && let Some(Datum::Range(period) | Datum::Multirange(period)) = keys.last()
+        && period.spans.is_empty()
+    {
+        let message =
+            format!("empty WITHOUT OVERLAPS value found in column \"{column}\" in relation \"{table}\"");
+        return Err(PgError::new(code::CHECK_VIOLATION, message));
+    }
     // Operators know nothing of NULLs: such rows exclude none.
     if keys.iter().any(Datum::is_null) {
         return Ok(None);

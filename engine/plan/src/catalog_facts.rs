@@ -209,8 +209,7 @@ impl<'a> CatalogFacts<'a> {
         if !index.row.indisexclusion {
             return Ok(Vec::new());
         }
-        let constraint = relation.constraints.iter().find(|row| row.conindid == index.oid);
-        let operators = constraint.and_then(|row| row.conexclop.as_deref()).unwrap_or_default();
+        let operators = relation.exclusion_operators(index.oid).unwrap_or_default();
         if operators.len() != index.key_columns {
             let message = format!("index \"{}\" lacks the operators of its constraint", index.name);
             return Err(PgError::internal(message));
@@ -291,7 +290,11 @@ impl<'a> CatalogFacts<'a> {
             columns,
             key_columns: index.key_columns,
             deduplicates: deduplicates.and_then(redoubt_functions::parse_bool).unwrap_or(true),
-            unique: index.row.indisunique,
+            unique: index.row.indisunique && !index.row.indisexclusion,
+            period: (index.row.indisunique && index.row.indisexclusion).then(|| {
+                let attnum = index.columns[index.key_columns - 1].attnum;
+                (relation.desc.attrs[attnum as usize - 1].name.clone(), relation.name.clone())
+            }),
             nulls_not_distinct: index.row.indnullsnotdistinct,
             exclusion: self.exclusion_operators(relation, index)?,
             primary: index.row.indisprimary,

@@ -119,6 +119,8 @@ pub struct IndexFacts {
     pub nulls_not_distinct: bool,
     /// An exclusion constraint's operators, one for each key column; none for other indexes.
     pub exclusion: Vec<ExclusionOperator>,
+    /// For a key WITHOUT OVERLAPS, the names of that column and its table. It is enforced by `exclusion`, not as `unique`.
+    pub period: Option<(Arc<str>, Arc<str>)>,
     /// Backs a PRIMARY KEY.
     pub primary: bool,
     /// Checked as each row is changed; false for a DEFERRABLE constraint's index.
@@ -434,6 +436,8 @@ pub struct ForeignKey {
     pub delete_set_columns: Vec<i16>,
     /// MATCH FULL, as opposed to SIMPLE.
     pub match_full: bool,
+    /// The last column is a PERIOD, in which the conditions ask only for an overlap.
+    pub has_period: bool,
 }
 
 /// The catalog as the planner sees it. Every method may read catalog pages and fail as that does.

@@ -95,6 +95,11 @@ impl<'a> DeparseContext<'a> {
             'c' => self.check_definition(constraint)?,
             'f' => self.foreign_key_definition(constraint)?,
             'p' | 'u' => self.key_definition(constraint)?,
+            'n' if constraint.conrelid == 0 => "NOT NULL".to_string(),
+            'n' => {
+                let column = columns(&*self.relation(constraint.conrelid)?, constraint.conkey.as_deref());
+                format!("NOT NULL {column}{}", if constraint.connoinherit { " NO INHERIT" } else { "" })
+            }
             't' => "TRIGGER".to_string(),
             _ => self.exclusion_definition(constraint)?,
         };
@@ -104,7 +109,9 @@ impl<'a> DeparseContext<'a> {
         if constraint.condeferred {
             out += " INITIALLY DEFERRED";
         }
-        if !constraint.convalidated {
+        if !constraint.conenforced {
+            out += " NOT ENFORCED";
+        } else if !constraint.convalidated {
             out += " NOT VALID";
         }
         Ok(out)
@@ -132,9 +139,15 @@ impl<'a> DeparseContext<'a> {
 
     fn foreign_key_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let (table, target) = (self.relation(constraint.conrelid)?, self.relation(constraint.confrelid)?);
-        let own = columns(&table, constraint.conkey.as_deref());
+        let list = |table: &Relation, key: Option<&[i16]>| match key {
+            Some([rest @ .., last]) if constraint.conperiod => {
+                format!("{}, PERIOD {}", columns(table, Some(rest)), columns(table, Some(&[*last])))
+            }
+            _ => columns(table, key),
+        };
+        let own = list(&table, constraint.conkey.as_deref());
         let name = self.catalog.relation_name(&target, self.path)?;
-        let keys = columns(&target, constraint.confkey.as_deref());
+        let keys = list(&target, constraint.confkey.as_deref());
         let mut out = format!("FOREIGN KEY ({own}) REFERENCES {name}({keys})");
         out += match constraint.confmatchtype {
             'f' => " MATCH FULL",
@@ -164,7 +177,8 @@ impl<'a> DeparseContext<'a> {
         if index.as_ref().is_some_and(|index| index.row.indnullsnotdistinct) {
             out += " NULLS NOT DISTINCT";
         }
-        write!(out, " ({})", columns(&table, constraint.conkey.as_deref()))
+        let period = if constraint.conperiod { " WITHOUT OVERLAPS" } else { "" };
+        write!(out, " ({}{period})", columns(&table, constraint.conkey.as_deref()))
             .expect("a String takes all writes");
         if let Some(index) = index.filter(|index| index.columns.len() > index.key_columns) {
             let included: Vec<i16> = index.columns[index.key_columns..].iter().map(|c| c.attnum).collect();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct NewConstraint {
     /// Its name.
     pub name: Arc<str>,
-    /// `c`heck, `f`oreign key, `p`rimary key, `u`nique, `x` exclusion, constraint `t`rigger.
+    /// `c`heck, `n`ot null, `f`oreign key, `p`rimary key, `u`nique, `x` exclusion, constraint `t`rigger.
     pub kind: char,
     /// Its schema: the table's or the domain's.
     pub namespace: Oid,
@@ -30,6 +30,10 @@ pub struct NewConstraint {
     pub deferred: bool,
     /// False for NOT VALID.
     pub validated: bool,
+    /// False for NOT ENFORCED.
+    pub enforced: bool,
+    /// The last column is WITHOUT OVERLAPS, or a PERIOD.
+    pub period: bool,
     /// Defined here, not only inherited.
     pub is_local: bool,
     /// How many parents have it.
@@ -62,9 +66,11 @@ impl NewConstraint {
             deferrable: false,
             deferred: false,
             validated: true,
+            enforced: true,
+            period: false,
             is_local: true,
             inherited_count: 0,
-            no_inherit: kind != 'c',
+            no_inherit: !matches!(kind, 'c' | 'n'),
             parent: 0,
             expression: None,
             exclusion_operators: None,

@@ -6,6 +6,7 @@ use crate::rows::{PgConstraint, PgTrigger};
 use crate::trigger::{CHECK_INSERT, CHECK_UPDATE};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
+use std::sync::Arc;
 
 /// What a foreign key refers to, and how.
 #[derive(Clone, Debug)]
@@ -49,12 +50,15 @@ fn action_function(action: char) -> PgResult<Oid> {
 }
 
 impl Ddl<'_> {
-    /// Adds a foreign key's two triggers on the referenced table.
+    /// Adds a foreign key's two triggers on the referenced table, unless it is NOT ENFORCED.
     ///
     /// # Errors
     /// Those of writing pages.
     pub fn create_action_triggers(&self, constraint: Oid) -> PgResult<()> {
         let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
+        if !row.conenforced {
+            return Ok(());
+        }
         let on_delete = action_function(row.confdeltype)?;
         let on_update = action_function(row.confupdtype)? + 1;
         self.add_action_trigger(&row, on_delete, DELETE, row.confdeltype)?;
@@ -68,17 +72,42 @@ impl Ddl<'_> {
     /// Those of writing pages.
     pub fn create_check_triggers(&self, constraint: Oid) -> PgResult<()> {
         let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
+        if !row.conenforced {
+            return Ok(());
+        }
         self.add_check_trigger(&row, CHECK_INSERT, INSERT)?;
         self.add_check_trigger(&row, CHECK_UPDATE, UPDATE)?;
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
     }
 
-    /// Drops those on the referenced table: another constraint's do their work.
+    /// The foreign keys that refer to a table, with their parts for it as a partition, in order of OID. The copies in
+    /// the partitions of a referencing table are left out.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn foreign_keys_to(&self, table: Oid) -> PgResult<Vec<Arc<PgConstraint>>> {
+        let (view, mut keys) = (self.view(), Vec::new());
+        for row in self.dependents_of(ObjectAddress::relation(table))? {
+            if (row.classid, row.deptype) == (class::CONSTRAINT, 'n')
+                && let Some(key) = view.constraint_by_oid(row.objid)?.filter(|key| key.confrelid == table)
+                && view
+                    .constraint_by_oid(key.conparentid)?
+                    .is_none_or(|parent| parent.conrelid == key.conrelid)
+            {
+                keys.push(key);
+            }
+        }
+        keys.sort_unstable_by_key(|key| key.oid);
+        keys.dedup_by_key(|key| key.oid);
+        Ok(keys)
+    }
+
+    /// Drops some of a foreign key's triggers.
     ///
     /// # Errors
     /// Those of writing pages.
-    pub fn drop_action_triggers(&self, constraint: Oid) -> PgResult<()> {
-        for trigger in self.triggers_of(constraint)?.into_iter().filter(PgTrigger::acts_for_foreign_key) {
+    pub fn drop_key_triggers(&self, constraint: Oid, which: fn(&PgTrigger) -> bool) -> PgResult<()> {
+        for trigger in self.triggers_of(constraint)?.into_iter().filter(which) {
             let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
             self.forget_dependencies(address, Some(DependencyKind::Internal), None)?;
             self.drop_objects(&[address], Behavior::Restrict)?;

@@ -2,6 +2,7 @@
 
 use super::handler::{self, find_function};
 use super::named_object::{check_superuser, is_free, row_named};
+use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgAm;
 use redoubt_error::{PgError, PgResult, code};
@@ -10,6 +11,7 @@ use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 pub(super) fn create(
     tx: Transaction<'_>,
@@ -54,11 +56,11 @@ pub(super) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgR
 }
 
 /// SET ACCESS METHOD. All methods of tables are the heap, so the rows stay where they are.
-pub(super) fn set(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
+pub(super) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, method, address) = (
         Ddl::new(scope.store(), &scope.path),
-        for_table(&scope, Some(name))?,
+        for_kind(&scope, scope.relation(table)?.kind, name, None)?,
         ObjectAddress::relation(table),
     );
     ddl.forget_dependencies(address, None, Some(class::ACCESS_METHOD))?;
@@ -88,9 +90,17 @@ pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<(
 }
 
 /// The method of any kind of table. The first release lets a partitioned one say `heap`.
-pub(super) fn for_kind(scope: &StatementScope<'_>, kind: char, said: Option<&Ident>) -> PgResult<Oid> {
+pub(super) fn for_kind(
+    scope: &StatementScope<'_>,
+    kind: char,
+    said: Option<&Ident>,
+    parent: Option<&Relation>,
+) -> PgResult<Oid> {
+    let inherited = parent.map_or(0, |parent| parent.class.relam);
     match said.map(Ident::as_str) {
-        _ if kind == 'r' => for_table(scope, said),
+        None if inherited != 0 && kind != 'f' => Ok(inherited),
+        _ if matches!(kind, 'r' | 'm') => for_table(scope, said),
+        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_on() => for_table(scope, said),
         None | Some("heap") => Ok(0),
         Some(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,

@@ -24,6 +24,9 @@ pub(crate) fn add_constraint(
 ) -> PgResult<()> {
     let mut constraints = Constraints::default();
     constraints.take(constraint)?;
+    if let [spec] = &constraints.not_nulls[..] {
+        return super::not_null::add_not_null(tx, table, spec, only);
+    }
     // A CHECK may be one that is inherited already.
     if let Some(name) = constraint.name.as_ref().filter(|_| constraints.checks.is_empty()) {
         let scope = StatementScope::current(tx)?;
@@ -32,11 +35,12 @@ pub(crate) fn add_constraint(
     add_checks(tx, table, &constraints.checks, true).map_err(|error| {
         if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }
     })?;
+    let fill = !only || current(tx, table)?.kind != 'p';
     for key in &constraints.keys {
-        add_key(tx, table, key, !only || current(tx, table)?.kind != 'p')?;
+        add_key(tx, table, key, fill)?;
     }
     for exclusion in &constraints.exclusions {
-        add_exclusion(tx, table, exclusion, true)?;
+        add_exclusion(tx, table, exclusion, fill)?;
     }
     for key in &constraints.foreign_keys {
         let made = add_foreign_key(tx, table, key, true)?;

@@ -6,6 +6,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{AlterTableCommand as C, TableConstraintKind, TriggerState};
 use redoubt_statement::object_names::not_for;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 
 /// The order in which actions of one statement are carried out, whatever the order that they are written in
 /// (PostgreSQL's `AlterTablePass`).
@@ -38,6 +39,7 @@ pub(crate) fn pass_of(command: &C) -> Pass {
             TableConstraintKind::Unique { .. }
             | TableConstraintKind::PrimaryKey { .. }
             | TableConstraintKind::Exclude { .. } => Pass::AddKey,
+            TableConstraintKind::NotNull { .. } => Pass::ColumnAttributes,
             _ => Pass::AddOther,
         },
         C::SetDefault { .. } | C::AddIdentity { .. } => Pass::AddOther,
@@ -89,7 +91,9 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
         };
     }
     match (command, relation.kind) {
-        (C::AttachPartition { .. } | C::DetachPartition { .. }, 'r') => {
+        (C::AttachPartition { .. } | C::DetachPartition { .. }, 'r')
+            if !Behavior::RevisedMessages.is_on() =>
+        {
             return Err(PgError::new(
                 code::INVALID_OBJECT_DEFINITION,
                 format!("table \"{}\" is not partitioned", relation.name),
@@ -140,10 +144,10 @@ pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
         C::OwnerTo(_) => ("OWNER TO", ""),
         C::ClusterOn { .. } => ("CLUSTER ON", "rpm"),
         C::SetWithoutCluster => ("SET WITHOUT CLUSTER", "rpm"),
-        C::SetLogged => ("SET LOGGED", "rpS"),
-        C::SetUnlogged => ("SET UNLOGGED", "rpS"),
+        C::SetLogged => ("SET LOGGED", Behavior::RevisedChecks.choose("rS", "rpS")),
+        C::SetUnlogged => ("SET UNLOGGED", Behavior::RevisedChecks.choose("rS", "rpS")),
         C::SetWithoutOids => ("SET WITHOUT OIDS", "rpf"),
-        C::SetAccessMethod(_) => ("SET ACCESS METHOD", "rm"),
+        C::SetAccessMethod(_) => ("SET ACCESS METHOD", Behavior::ExtendedPartitioning.choose("rpm", "rm")),
         C::SetTablespace(_) => ("SET TABLESPACE", "rpmiI"),
         C::SetOptions(_) => ("SET", "rpvmiI"),
         C::ResetOptions(_) => ("RESET", "rpvmiI"),
@@ -177,6 +181,7 @@ pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
         C::ForceRowSecurity { force: true } => ("FORCE ROW SECURITY", "rp"),
         C::ForceRowSecurity { force: false } => ("NO FORCE ROW SECURITY", "rp"),
         C::AttachPartition { .. } => ("ATTACH PARTITION", "pI"),
+        C::DetachPartition { finalize: true, .. } => ("DETACH PARTITION ... FINALIZE", "p"),
         C::DetachPartition { .. } => ("DETACH PARTITION", "p"),
     }
 }

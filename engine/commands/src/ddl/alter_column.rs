@@ -10,6 +10,7 @@ use super::inherited_columns::drop_column_of_tree;
 use super::inherited_constraints::drop_constraint_of_tree;
 use super::key_constraint::add_key;
 use super::new_column::{Constraints, add_defaults, new_column};
+use super::not_null::{allow_nulls, store_local};
 use super::rewrite::{evaluate, rebuild_indexes, rewrite_table};
 use super::row_check::check_no_nulls;
 use super::row_type::check_no_member_of_itself;
@@ -76,6 +77,9 @@ pub(crate) fn add_table_column(
         check_no_nulls(tx, &*current(tx, table)?, name)?;
     }
     add_checks(tx, table, &constraints.checks, true)?;
+    for spec in &constraints.not_nulls {
+        store_local(tx, table, spec)?;
+    }
     for key in &constraints.keys {
         add_key(tx, table, key, true)?;
     }
@@ -194,53 +198,40 @@ pub(crate) fn set_column_default(
     }
 }
 
-/// SET NOT NULL and DROP NOT NULL.
-pub(crate) fn set_column_not_null(
-    tx: Transaction<'_>,
-    table: Oid,
-    name: &Ident,
-    not_null: bool,
-) -> PgResult<()> {
+/// SET NOT NULL, where that is only a column's flag.
+pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
     let relation = current(tx, table)?;
     let attnum = column_number(&relation, name)?;
-    if relation.desc.attrs[attnum as usize - 1].not_null == not_null {
+    if relation.is_never_null(attnum) {
         return Ok(());
     }
-    if !not_null && relation.desc.attrs[attnum as usize - 1].identity != 0 {
+    check_no_nulls(tx, &relation, name.as_str())?;
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attnotnull = true)
+}
+
+/// DROP NOT NULL. A constraint takes its children's along; a mere flag is this table's alone.
+pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let column = &relation.attributes[column_number(&relation, name)? as usize - 1];
+    if !column.attnotnull {
+        return Ok(());
+    }
+    if column.attidentity != '\0' {
         let message =
             format!("column \"{}\" of relation \"{}\" is an identity column", name.name, relation.name);
         return Err(PgError::new(code::SYNTAX_ERROR, message));
     }
-    let scope = StatementScope::current(tx)?;
-    if not_null {
-        check_no_nulls(tx, &relation, name.as_str())?;
-    } else {
-        if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
-            && scope
-                .relation(*parent)?
-                .desc
-                .attrs
-                .iter()
-                .any(|column| column.name == name.name && column.not_null)
-        {
-            return Err(PgError::new(
-                code::INVALID_TABLE_DEFINITION,
-                format!("column \"{}\" is marked NOT NULL in parent table", name.name),
-            ));
-        }
-        for index in scope.catalog().indexes_of(&relation)? {
-            let purpose = match &index.row {
-                row if row.indisprimary => "a primary key",
-                row if row.indisreplident => "index used as replica identity",
-                _ => continue,
-            };
-            if index.columns[..index.key_columns].iter().any(|column| column.attnum == attnum) {
-                let message = format!("column \"{}\" is in {purpose}", name.name);
-                return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
-            }
-        }
+    if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
+        && current(tx, *parent)?.desc.attrs.iter().any(|column| column.name == name.name && column.not_null)
+    {
+        let message = format!("column \"{}\" is marked NOT NULL in parent table", name.name);
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attnotnull = not_null)
+    match relation.not_null_constraint(name.as_str()) {
+        Some(row) => drop_constraint_of_tree(tx, &relation, row, DropBehavior::Restrict, only),
+        None => allow_nulls(tx, &relation, column),
+    }
 }
 
 /// What the rows that are there get in a new column, by its own default or its type's; nothing is NULL.

@@ -2,11 +2,11 @@
 //! targets, persistence; VALIDATE CONSTRAINT and DROP EXPRESSION.
 
 use super::alter_column::column_number;
+use super::alter_constraint::validate_foreign_key;
 use super::alter_table::current;
-use super::foreign_key::check_references;
 use super::generated::{not_for_virtual, not_generated, remove_expression};
 use super::move_object::owned_sequences;
-use super::row_check::{check_rows_satisfy, schema_of};
+use super::row_check::{check_no_nulls, check_rows_satisfy, schema_of};
 use super::storage_options::{column_options, index_options, table_options, without};
 use super::view::view_options;
 use redoubt_catalog::Relation;
@@ -29,27 +29,35 @@ pub(super) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident)
             format!("constraint \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
     };
-    if !matches!(constraint.contype, 'c' | 'f') {
+    if !matches!(constraint.contype, 'c' | 'f' | 'n') {
+        if redoubt_version::Behavior::RevisedMessages.is_on() {
+            let message =
+                format!("cannot validate constraint \"{}\" of relation \"{}\"", name.name, relation.name);
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+                .detail("This operation is not supported for this type of constraint."));
+        }
         let message = format!(
             "constraint \"{}\" of relation \"{}\" is not a foreign key or check constraint",
             name.name, relation.name
         );
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
+    if !constraint.conenforced {
+        return Err(PgError::new(
+            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "cannot validate NOT ENFORCED constraint",
+        ));
+    }
     if constraint.convalidated {
         return Ok(());
     }
-    match (&constraint.conbin, constraint.contype) {
-        (Some(condition), 'c') => {
-            check_rows_satisfy(tx, &relation, name.as_str(), condition)?;
-        }
-        _ => check_references(tx, constraint.oid)?,
+    match (&constraint.conbin, relation.not_null_column(constraint)) {
+        (Some(condition), _) => check_rows_satisfy(tx, &relation, name.as_str(), condition)?,
+        (_, Some(column)) => check_no_nulls(tx, &relation, &column.attname)?,
+        _ => return validate_foreign_key(tx, constraint),
     }
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    for part in scope.catalog().constraints_below(constraint.oid)? {
-        ddl.change_constraint(part.oid, |row| row.convalidated = true)?;
-    }
     ddl.change_constraint(constraint.oid, |row| row.convalidated = true)
 }
 
@@ -185,6 +193,9 @@ pub(super) fn set_relation_options(
             all.extend(view_options(options, None)?);
             Some(all)
         }
+        (false, 'p') => {
+            super::storage_options::check_for_partitioned(options).and(table_options(before, options))?
+        }
         (false, _) => table_options(before, options)?,
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -217,18 +228,11 @@ pub(super) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
-    let catalog = scope.catalog();
     super::publication::check_unpublished(&scope, &relation)?;
     let own = relation.foreign_keys().map(|row| (row.confrelid, "references"));
     let mut others: Vec<(Oid, &str)> = own.collect();
-    for trigger in relation.triggers.iter().filter(|trigger| trigger.tgconstraint != 0) {
-        if let Some(row) = catalog.constraint_by_oid(trigger.tgconstraint)?
-            && row.contype == 'f'
-            && row.conrelid != table
-        {
-            others.push((row.conrelid, "is referenced by"));
-        }
-    }
+    let keys = Ddl::new(scope.store(), &scope.path).foreign_keys_to(table)?;
+    others.extend(keys.iter().map(|key| (key.conrelid, "is referenced by")));
     for (oid, how) in others {
         let other = scope.relation(oid)?;
         // A permanent table refers to permanent ones only.

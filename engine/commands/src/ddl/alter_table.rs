@@ -2,15 +2,17 @@
 
 use super::alter_actions::Pass;
 use super::alter_actions::{check_kind, described, lock_of, pass_of};
-use super::alter_column::{drop_column, drop_constraint, set_column_default, set_column_not_null};
+use super::alter_column::{
+    drop_column, drop_constraint, drop_not_null, set_column_default, set_column_not_null,
+};
+use super::alter_constraint::alter_constraint;
 use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
 use super::alter_type::TypeChanges;
 use super::attach_partition::{attach_partition, detach_partition};
 use super::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
-use super::foreign_key::alter_constraint;
-use super::identity::{add_identity, drop_identity, set_identity};
+use super::identity::{add_identity, drop_identity, set_identity, with_partitions};
 use super::inheritance::{add_parent, locked_tree, remove_parent, tree_locked_in};
 use super::inherited_columns::add_column_to_tree;
 use super::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
@@ -21,15 +23,18 @@ use super::rename::relation_to_alter;
 use super::replica_identity::set_replica_identity;
 use super::trigger::enable_triggers;
 use super::truncate::check_not_in_use;
-use super::{column_storage, foreign_table, typed_table};
+use super::{column_storage, foreign_table, not_null, typed_table};
 use crate::vacuum::cluster::set_clustered;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{AlterTable, AlterTableCommand, Ident, ObjectType, TableConstraint};
+use redoubt_sql::tree::{
+    AlterTable, AlterTableCommand, Ident, ObjectType, TableConstraint, TableConstraintKind,
+};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::{Transaction, not_from_inside};
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 
 /// Carries out the actions of ALTER TABLE on a relation.
 pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
@@ -112,7 +117,6 @@ fn alter_one(
         C::DropConstraint { name, if_exists, behavior } => {
             drop_constraint(tx, oid, name, *if_exists, *behavior, only)
         }
-        C::AlterConstraint { name, attributes } => alter_constraint(tx, oid, name, attributes),
         C::ValidateConstraint { name } => validate_in_tree(tx, oid, name, only),
         C::AttachPartition { bound: Some(_), .. } if relation.kind == 'I' => Err(PgError::new(
             code::INVALID_OBJECT_DEFINITION,
@@ -134,7 +138,6 @@ fn alter_one(
         }
         C::DropDefault { name } => in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, None)),
         C::SetNotNull { name } => set_not_null_in_tree(tx, oid, name, only),
-        C::DropNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, false)),
         C::DropExpression { name, if_exists } => {
             super::generated::check_may_drop_expression(tx, oid, name, only)?;
             in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
@@ -142,9 +145,6 @@ fn alter_one(
         C::SetStatistics { name, number, target } => tree_locked_in(tx, oid, only, lock_of(command))?
             .into_iter()
             .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target)),
-        C::AddIdentity { name, always, options } => add_identity(tx, oid, name, *always, options),
-        C::SetIdentity { name, always, options } => set_identity(tx, oid, name, *always, options),
-        C::DropIdentity { name, if_exists } => drop_identity(tx, oid, name, *if_exists),
         C::AlterType { .. } => {
             let mut again = TypeChanges::default();
             again.add(tx, &[oid], command, only)?;
@@ -178,9 +178,26 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         }
         C::OfType(name) => typed_table::set_type(tx, oid, Some(name)),
         C::SetExpression { name, expr } => super::generated::set_expression(tx, oid, name, expr, only),
+        C::AlterConstraint { name, inherit, attributes } => {
+            alter_constraint(tx, oid, name, *inherit, *attributes, only)
+        }
+        C::DropNotNull { name } => {
+            in_tree(tx, oid, only || Behavior::NamedNotNull.is_on(), |oid| drop_not_null(tx, oid, name, only))
+        }
+        C::AddIdentity { name, always, options } => {
+            with_partitions(tx, oid, only, "add identity to a", || {
+                add_identity(tx, oid, name, *always, options)
+            })
+        }
+        C::SetIdentity { name, always, options } => with_partitions(tx, oid, only, "change identity", || {
+            set_identity(tx, oid, name, *always, options)
+        }),
+        C::DropIdentity { name, if_exists } => with_partitions(tx, oid, only, "drop identity from a", || {
+            drop_identity(tx, oid, name, *if_exists)
+        }),
         C::NotOf => typed_table::set_type(tx, oid, None),
         C::Rule { name, state } => super::rule::enable(tx, &*current(tx, oid)?, name.as_str(), *state),
-        C::SetAccessMethod(name) => super::access_method::set(tx, oid, name),
+        C::SetAccessMethod(name) => super::access_method::set(tx, oid, name.as_ref()),
         C::Trigger { name, state } => enable_triggers(tx, &*current(tx, oid)?, name, *state, only),
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
         C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),
@@ -205,7 +222,10 @@ fn in_tree(
 
 /// SET NOT NULL. With ONLY, a table's partitions must have it already.
 fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
-    in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name, true))?;
+    if Behavior::NamedNotNull.is_on() {
+        return not_null::set_not_null(tx, table, name, only);
+    }
+    in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name))?;
     if !only || current(tx, table)?.kind != 'p' {
         return Ok(());
     }
@@ -230,6 +250,12 @@ fn add_constraint_with_not_null(
     constraint: &TableConstraint,
     only: bool,
 ) -> PgResult<()> {
+    if Behavior::NamedNotNull.is_on() {
+        if only && let TableConstraintKind::PrimaryKey { columns, .. } = &constraint.kind {
+            not_null::check_children_fit_key(tx, table, columns)?;
+        }
+        return add_constraint_to_tree(tx, table, constraint, only);
+    }
     let had_key = current(tx, table)?.primary_key.is_some();
     add_constraint_to_tree(tx, table, constraint, only)?;
     let relation = current(tx, table)?;

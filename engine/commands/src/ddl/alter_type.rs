@@ -255,6 +255,7 @@ fn parts_on_column(
             }
             class::CONSTRAINT => {
                 let stays = match scope.catalog().constraint_by_oid(row.objid)? {
+                    Some(key) if key.contype == 'n' => true,
                     Some(key) if key.contype == 'f' => keeps_keys,
                     Some(key) => {
                         scope.catalog().index_by_oid(key.conindid)?.is_some_and(|index| is_kept(&index))

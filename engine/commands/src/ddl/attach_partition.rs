@@ -1,6 +1,7 @@
 //! ATTACH PARTITION and DETACH PARTITION (PostgreSQL's `ATExecAttachPartition` and `ATExecDetachPartition`).
 
 use super::alter_table::current;
+use super::identity::{shares_identities, update_identities};
 use super::inheritance::{adopt_checks, adopt_columns, locked_tree};
 use super::lookup::{check_owner, lock_existing};
 use super::partition::{
@@ -46,6 +47,7 @@ pub(super) fn attach_partition(
     note_partition(&scope, table.oid, &parent, &others, &resolved)?;
     drop(scope);
     disown_parts(tx, table.oid)?;
+    update_identities(tx, table.oid)?;
     super::foreign_table::check_partition(tx, table.oid, &parent, false)?;
     inherit_indexes(tx, table.oid, &parent)?;
     inherit_triggers(tx, table.oid, parent.oid)?;
@@ -99,6 +101,16 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
         }
         _ => {}
     }
+    if shares_identities(parent)
+        && let Some(column) = table.desc.attrs.iter().find(|column| column.identity != 0)
+    {
+        let message = format!(
+            "table \"{}\" being attached contains an identity column \"{}\"",
+            table.name, column.name
+        );
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .detail("The new partition may not contain an identity column."));
+    }
     let mut columns = table.desc.attrs.iter().filter(|column| !column.dropped);
     match columns.find(|column| parent.desc.position(&column.name).is_none()) {
         Some(extra) => {
@@ -121,7 +133,7 @@ fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     for row in relation.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
         ddl.change_column(table, row.attnum, |row| row.attislocal = false)?;
     }
-    for row in relation.checks().filter(|row| row.coninhcount > 0) {
+    for row in relation.inheritable_constraints().filter(|row| row.coninhcount > 0) {
         ddl.change_constraint(row.oid, |row| row.conislocal = false)?;
     }
     Ok(())
@@ -163,10 +175,11 @@ pub(super) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &R
     for row in table.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
         ddl.change_column(table.oid, row.attnum, |row| (row.attislocal, row.attinhcount) = (true, 0))?;
     }
-    for row in table.checks().filter(|row| row.coninhcount > 0) {
+    for row in table.inheritable_constraints().filter(|row| row.coninhcount > 0) {
         ddl.change_constraint(row.oid, |row| (row.conislocal, row.coninhcount) = (true, 0))?;
     }
     table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))?;
+    update_identities(tx, table.oid)?;
     disinherit_foreign_keys(tx, table)
 }
 

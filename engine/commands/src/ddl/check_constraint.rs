@@ -89,12 +89,14 @@ fn add_check(
     if merge_check(&scope, &relation, &name, &text, spec)? {
         return Ok(name);
     }
-    let validate = check && !spec.attributes.not_valid;
+    let enforced = spec.attributes.is_enforced();
+    let validate = check && enforced && !spec.attributes.not_valid;
     Ddl::new(scope.store(), &scope.path).create_constraint(&NewConstraint {
         columns: columns_as_named(&expr),
         no_inherit: spec.no_inherit || spec.attributes.no_inherit,
         // A table that has no rows yet satisfies everything.
-        validated: validate || !check,
+        validated: enforced && (validate || !check),
+        enforced,
         is_local: spec.inherited_count == 0,
         inherited_count: spec.inherited_count,
         expression: Some(text.clone()),
@@ -127,11 +129,14 @@ fn merge_check(
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
     let no_inherit = spec.no_inherit || spec.attributes.no_inherit;
+    let enforced = spec.attributes.is_enforced();
     let conflict = if old.connoinherit {
         Some("non-inherited")
     } else if old.coninhcount > 0 && no_inherit {
         Some("inherited")
-    } else if !spec.attributes.not_valid && !old.convalidated {
+    } else if enforced != old.conenforced && enforced == from_parent {
+        Some("NOT ENFORCED")
+    } else if enforced && old.conenforced && !spec.attributes.not_valid && !old.convalidated {
         Some("NOT VALID")
     } else {
         None
@@ -143,12 +148,18 @@ fn merge_check(
     }
     let message = format!("merging constraint \"{name}\" with inherited definition");
     scope.tx.note(code::SUCCESSFUL_COMPLETION, message);
+    let validate = enforced && !old.conenforced && !spec.attributes.not_valid;
+    if validate {
+        check_rows_satisfy(scope.tx, table, name, text)?;
+    }
     // What a partition has in common with its parent is the parent's.
     let partition = table.class.relispartition;
     ddl.change_constraint(old.oid, |row| {
         row.conislocal = !partition && (row.conislocal || !from_parent);
         row.coninhcount = if partition { 1 } else { row.coninhcount + spec.inherited_count };
         row.connoinherit |= no_inherit;
+        row.conenforced |= enforced;
+        row.convalidated |= validate;
     })?;
     Ok(true)
 }

@@ -7,30 +7,31 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::Ident;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
-pub(super) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, storage: &Ident) -> PgResult<()> {
-    let letter = match &*storage.name.to_ascii_lowercase() {
-        "plain" => 'p',
+/// `pg_attribute.attstorage`.
+pub(super) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
+    let letter = match &*mode.name.to_ascii_lowercase() {
+        "plain" => return Ok('p'),
+        "default" if Behavior::AddedClauses.is_on() => {
+            return Ok(scope.catalog().type_must(type_oid)?.typstorage);
+        }
         "external" => 'e',
         "extended" => 'x',
         "main" => 'm',
         _ => {
-            return Err(PgError::new(
-                code::INVALID_PARAMETER_VALUE,
-                format!("invalid storage type \"{}\"", storage.name),
-            ));
+            let message = format!("invalid storage type \"{}\"", mode.name);
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
     };
+    check_can_be_long(scope, type_oid, "can only have storage PLAIN").map(|()| letter)
+}
+
+pub(super) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, mode: &Ident) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let attnum = column_number(&relation, column)?;
-    if letter != 'p' {
-        check_can_be_long(
-            &scope,
-            relation.attributes[attnum as usize - 1].atttypid,
-            "can only have storage PLAIN",
-        )?;
-    }
+    let letter = storage(&scope, relation.attributes[attnum as usize - 1].atttypid, mode)?;
     for index in scope.catalog().indexes_of(&relation)? {
         if let Some(at) = index.columns.iter().position(|key| key.attnum == attnum) {
             ddl.change_column(index.oid, at as i16 + 1, |row| row.attstorage = letter)?;

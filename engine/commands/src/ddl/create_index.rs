@@ -77,8 +77,7 @@ fn define_index(
         ..new_index(name, table.oid, columns)
     };
     if create.unique {
-        let own: Vec<i16> = new.columns[..new.key_columns].iter().map(|column| column.attnum).collect();
-        check_key_covers_partitions(&scope, &table, &own, "UNIQUE")?;
+        check_key_covers_partitions(&scope, &table, &new, None, "UNIQUE")?;
     }
     let oid = Ddl::new(scope.store(), &scope.path).create_index(&new, None)?;
     super::tablespace::place(tx, oid, create.tablespace.as_ref())?;

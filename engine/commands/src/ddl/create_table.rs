@@ -20,6 +20,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateTable, OnCommit, TableElement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// Makes a table with its constraints and indexes.
 pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
@@ -64,7 +65,7 @@ pub(super) fn make_table(
             }
             TableElement::Constraint(constraint) => constraints.take(constraint)?,
             TableElement::Like(like) => {
-                take_like(tx, like, &mut columns, &mut constraints, &mut after)?;
+                take_like(tx, like, kind, &mut columns, &mut constraints, &mut after)?;
             }
         }
     }
@@ -82,10 +83,11 @@ pub(super) fn make_table(
         relation.of_type = of.class.reltype;
     }
     relation.columns = columns;
-    relation.method = super::access_method::for_kind(&scope, kind, create.access_method.as_ref())?;
+    let parent = partition.as_ref().map(|partition| &*partition.parent);
+    relation.method = super::access_method::for_kind(&scope, kind, create.access_method.as_ref(), parent)?;
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
-    check_on_commit(create.on_commit, place.persistence)?;
+    check_definition(create, place.persistence)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     // Lists of objects go by OID, and have the sequences before their table.
@@ -108,8 +110,14 @@ pub(super) fn make_table(
     finish_like(tx, table, after)
 }
 
-fn check_on_commit(action: OnCommit, persistence: char) -> PgResult<()> {
-    if action != OnCommit::None && persistence != 't' {
+fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
+    if create.partition_by.is_some() {
+        if persistence == 'u' && Behavior::RevisedChecks.is_on() {
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
+        }
+        super::storage_options::check_for_partitioned(&create.options)?;
+    }
+    if create.on_commit != OnCommit::None && persistence != 't' {
         let message = "ON COMMIT can only be used on temporary tables";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
@@ -127,6 +135,9 @@ fn add_parts(
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
     add_checks(tx, table, &constraints.checks, false)?;
+    if Behavior::NamedNotNull.is_on() {
+        super::not_null::define_not_nulls(tx, table, &constraints)?;
+    }
     for key in settle_keys(constraints.keys, name)? {
         add_key(tx, table, &key, false)?;
     }

@@ -15,7 +15,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, types};
 use redoubt_sql::tree::{
     AlterDomainCommand, ColumnConstraint, ColumnConstraintKind, ConstraintAttributes, CreateDomain,
-    DropBehavior, Expr as RawExpr, ObjectName, ObjectType, Persistence, TableConstraintKind,
+    DropBehavior, Expr as RawExpr, Ident, ObjectName, ObjectType, Persistence, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical, read_over, store_expression, with_analysis};
@@ -33,13 +33,15 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let place = place_for(&scope, &create.name, Persistence::Permanent)?;
-    let (base, typmod) =
-        with_analysis(&scope, |context| resolve_type_name(&create.type_name, context)).map_err(unplaced)?;
+    let (base, typmod) = with_analysis(&scope, |context| resolve_type_name(&create.type_name, context))
+        .map_err(super::revised_position)?;
     let catalog = scope.catalog();
     let base_type = catalog.type_must(base)?;
     if !matches!(base_type.row.typtype, 'b' | 'c' | 'd' | 'e' | 'r' | 'm') {
         let message = format!("\"{}\" is not a valid base type for a domain", create.type_name.name.dotted());
-        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        return Err(super::revised_position(
+            PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
+        ));
     }
     scope.check_type_usage([base])?;
     let mut collation = base_type.row.typcollation;
@@ -47,7 +49,9 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
         if collation == 0 {
             let shown = catalog.format_type(base, None, &scope.path)?;
             let message = format!("collations are not supported by type {shown}");
-            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+            return Err(super::revised_position(
+                PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
+            ));
         }
         collation = with_analysis(&scope, |context| resolve_collation(name, context))?;
     }
@@ -85,10 +89,37 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
         default,
     };
     let domain = ddl.create_domain(&new, &objects)?;
+    if new.not_null {
+        name_not_null(&scope, domain, said.not_null_name)?;
+    }
     for check in &said.checks {
         add_domain_check(tx, domain, check, true)?;
     }
     Ok(())
+}
+
+fn name_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
+    if !redoubt_version::Behavior::NamedNotNull.is_on() {
+        return Ok(());
+    }
+    let (domain, name) = (scope.catalog().type_must(domain)?, name.map(|name| name.name.clone()));
+    Ddl::new(scope.store(), &scope.path).create_domain_not_null(&domain.row, name)
+}
+
+fn set_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
+    if scope.catalog().type_must(domain)?.row.typnotnull {
+        return Ok(());
+    }
+    check_rows_of_domain(scope.tx, domain, &Violation::Null)?;
+    name_not_null(scope, domain, name)?;
+    Ddl::new(scope.store(), &scope.path).change_type(domain, |row| row.typnotnull = true)
+}
+
+fn drop_not_null(ddl: &Ddl<'_>, domain: Oid) -> PgResult<()> {
+    if let Some(row) = ddl.view().domain_constraints(domain)?.iter().find(|row| row.contype == 'n') {
+        ddl.drop_objects(&[ObjectAddress::new(class::CONSTRAINT, row.oid)], Behavior::Restrict)?;
+    }
+    ddl.change_type(domain, |row| row.typnotnull = false)
 }
 
 /// A default as the catalogs keep it, and as SQL; nothing for NULL.
@@ -173,14 +204,9 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
             ddl.set_domain_default(domain, text, &objects)
         }
         AlterDomainCommand::DropDefault => ddl.set_domain_default(domain, None, &[]),
-        AlterDomainCommand::SetNotNull => {
-            if row.row.typnotnull {
-                return Ok(());
-            }
-            check_rows_of_domain(tx, domain, &Violation::Null)?;
-            ddl.change_type(domain, |row| row.typnotnull = true)
-        }
-        AlterDomainCommand::DropNotNull => ddl.change_type(domain, |row| row.typnotnull = false),
+        AlterDomainCommand::SetNotNull => set_not_null(&scope, domain, None),
+        AlterDomainCommand::AddNotNull(name) => set_not_null(&scope, domain, name.as_ref()),
+        AlterDomainCommand::DropNotNull => drop_not_null(&ddl, domain),
         AlterDomainCommand::AddConstraint(constraint) => {
             let TableConstraintKind::Check { expr } = &constraint.kind else {
                 return Err(not_possible(constraint_word(&constraint.kind)));
@@ -206,6 +232,9 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
                 tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
                 return Ok(());
             };
+            if found.contype == 'n' {
+                return drop_not_null(&ddl, domain);
+            }
             let behavior = match behavior {
                 DropBehavior::Restrict => Behavior::Restrict,
                 DropBehavior::Cascade => Behavior::Cascade,
@@ -268,6 +297,7 @@ struct Said<'a> {
     default: Option<&'a RawExpr>,
     /// `Some(false)` is NOT NULL.
     null: Option<bool>,
+    not_null_name: Option<&'a Ident>,
     checks: Vec<DomainCheck<'a>>,
 }
 
@@ -275,29 +305,47 @@ impl<'a> Said<'a> {
     fn read(constraints: &'a [ColumnConstraint]) -> PgResult<Said<'a>> {
         let mut said = Said::default();
         for constraint in constraints {
-            check_attributes(&constraint.attributes)?;
-            match &constraint.kind {
-                ColumnConstraintKind::Default(expr) => {
-                    if said.default.replace(expr).is_some() {
-                        return Err(PgError::new(code::SYNTAX_ERROR, "multiple default expressions"));
-                    }
-                }
-                ColumnConstraintKind::NotNull => said.say_null(false)?,
-                ColumnConstraintKind::Null => said.say_null(true)?,
-                ColumnConstraintKind::Check { no_inherit: true, .. } => return Err(no_inherit_refused()),
-                ColumnConstraintKind::Check { expr, .. } => {
-                    let name = constraint.name.as_ref().map(|name| name.name.clone());
-                    said.checks.push(DomainCheck { name, expr });
-                }
-                ColumnConstraintKind::Unique(_) => return Err(not_possible("unique")),
-                ColumnConstraintKind::PrimaryKey(_) => return Err(not_possible("primary key")),
-                ColumnConstraintKind::References(_) => return Err(not_possible("foreign key")),
-                ColumnConstraintKind::Generated { .. } | ColumnConstraintKind::Identity { .. } => {
-                    return Err(PgError::unsupported("GENERATED for domains"));
-                }
-            }
+            said.take(constraint).map_err(|error| super::revised_position(error.at(Some(constraint.pos))))?;
         }
         Ok(said)
+    }
+
+    fn take(&mut self, constraint: &'a ColumnConstraint) -> PgResult<()> {
+        check_attributes(&constraint.attributes)?;
+        match &constraint.kind {
+            ColumnConstraintKind::Default(expr) => {
+                if self.default.replace(expr).is_some() {
+                    return Err(PgError::new(code::SYNTAX_ERROR, "multiple default expressions"));
+                }
+            }
+            ColumnConstraintKind::NotNull => {
+                let refuse = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+                if self.null == Some(false) && redoubt_version::Behavior::NamedNotNull.is_on() {
+                    return refuse("redundant NOT NULL constraint definition");
+                }
+                if constraint.attributes.no_inherit {
+                    return refuse("not-null constraints for domains cannot be marked NO INHERIT");
+                }
+                self.not_null_name = constraint.name.as_ref();
+                self.say_null(false)?;
+            }
+            ColumnConstraintKind::Null => self.say_null(true)?,
+            ColumnConstraintKind::Check { no_inherit: true, .. } => return Err(no_inherit_refused()),
+            ColumnConstraintKind::Check { expr, .. } => {
+                let name = constraint.name.as_ref().map(|name| name.name.clone());
+                self.checks.push(DomainCheck { name, expr });
+            }
+            ColumnConstraintKind::Unique(_) => return Err(not_possible("unique")),
+            ColumnConstraintKind::PrimaryKey(_) => return Err(not_possible("primary key")),
+            ColumnConstraintKind::References(_) => return Err(not_possible("foreign key")),
+            ColumnConstraintKind::Generated { .. } | ColumnConstraintKind::Identity { .. } => {
+                return Err(PgError::new(
+                    code::FEATURE_NOT_SUPPORTED,
+                    "specifying GENERATED not supported for domains",
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn say_null(&mut self, null: bool) -> PgResult<()> {
@@ -329,6 +377,10 @@ fn no_inherit_refused() -> PgError {
 }
 
 fn check_attributes(attributes: &ConstraintAttributes) -> PgResult<()> {
+    if attributes.enforced.is_some() {
+        let message = "specifying constraint enforceability not supported for domains";
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
     if attributes.deferrable.is_none() && attributes.initially_deferred.is_none() {
         return Ok(());
     }

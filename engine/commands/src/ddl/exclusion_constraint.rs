@@ -1,8 +1,8 @@
 //! EXCLUDE: a constraint, its operators, and the index in which rows look for others that they exclude.
 
 use super::create_index::{check_column_count, check_indexable, method_lacks, method_of, new_index};
-use super::index_build::build_index;
 use super::index_columns::IndexColumns;
+use super::partition_index::{check_key_covers_partitions, fill_new_index};
 use super::storage_options::index_options;
 use redoubt_analyze::resolve_operator;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex, NewIndexColumn};
@@ -16,6 +16,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// Adds an exclusion constraint to a table that the transaction has locked. With `fill` its rows must obey it.
 pub(crate) fn add_exclusion(
@@ -31,7 +32,7 @@ pub(crate) fn add_exclusion(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     check_indexable(&relation)?;
-    if relation.kind == 'p' {
+    if relation.kind == 'p' && !Behavior::ExtendedPartitioning.is_on() {
         let message = "exclusion constraints are not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(constraint.pos)));
     }
@@ -64,6 +65,7 @@ pub(crate) fn add_exclusion(
         options: index_options(method.oid, None, &create.options)?,
         ..new_index(name.clone(), table, columns)
     };
+    check_key_covers_partitions(&scope, &relation, &new, Some(&operators), "EXCLUDE")?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.check_relation_name(relation.namespace, &name)?;
     let constraint = ddl.create_constraint(&NewConstraint {
@@ -76,7 +78,7 @@ pub(crate) fn add_exclusion(
     let index = ddl.create_index(&new, Some(constraint))?;
     super::tablespace::place(tx, index, create.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
-    if fill { build_index(tx, table, index) } else { Ok(()) }
+    if fill || relation.kind == 'p' { fill_new_index(tx, &relation, index, fill) } else { Ok(()) }
 }
 
 /// The constraint's index as CREATE INDEX would say it.

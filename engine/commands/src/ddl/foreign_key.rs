@@ -3,6 +3,7 @@
 use super::lookup::{check_not_system, lock_existing};
 use super::referenced_partition::refer_to_partitions;
 use super::row_check::{qualified, query_latest, schema_of};
+use super::temporal_key::check_periods;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewForeignKey};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
@@ -13,6 +14,7 @@ use redoubt_sql::tree::{ConstraintAttributes, Ident, MatchType, References, Refe
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// FOREIGN KEY as a statement says it.
@@ -57,31 +59,20 @@ pub(crate) fn add_foreign_key(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     check_tables(&relation, &referenced)?;
-    if relation.kind == 'p' && spec.attributes.not_valid {
+    if relation.kind == 'p' && spec.attributes.not_valid && !Behavior::ExtendedPartitioning.is_on() {
         return Err(impossible(&relation, "add NOT VALID foreign key", &referenced.name)
             .detail("This feature is not yet supported on partitioned tables."));
     }
     let columns = key_columns(&relation, &spec.columns)?;
-    let (index, target) = referenced_key(&scope.catalog(), &referenced, &spec.references.columns)?;
+    check_periods(&spec.references, None)?;
+    let (index, target) = referenced_key(&scope.catalog(), &referenced, &spec.references)?;
+    check_periods(&spec.references, Some(&index))?;
     tx.check_may_reference(&scope, &referenced, &target)?;
     if columns.len() != target.len() {
         let message = "number of referencing and referenced columns for foreign key disagree";
         return Err(PgError::new(code::INVALID_FOREIGN_KEY, message));
     }
-    let name = match &spec.name {
-        Some(name) => name.to_string(),
-        None => {
-            let addition = spec.columns.iter().map(Ident::as_str).collect::<Vec<_>>().join("_");
-            let catalog = scope.catalog();
-            catalog.choose_constraint_name(
-                &relation.name,
-                Some(&addition),
-                "fkey",
-                relation.namespace,
-                &[],
-            )?
-        }
-    };
+    let name = name_of_key(&scope.catalog(), &relation, spec)?;
     check_generated(&relation, &columns, &spec.references)?;
     let mut foreign = NewForeignKey {
         table: referenced.oid,
@@ -100,7 +91,8 @@ pub(crate) fn add_foreign_key(
         foreign.pk_pk_operators.push(operators.referenced);
         foreign.fk_fk_operators.push(operators.referencing);
     }
-    let validate = check && !spec.attributes.not_valid;
+    let enforced = spec.attributes.is_enforced();
+    let validate = check && enforced && !spec.attributes.not_valid;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let deferred = spec.attributes.initially_deferred == Some(true);
     let constraint = ddl.create_constraint(&NewConstraint {
@@ -108,7 +100,9 @@ pub(crate) fn add_foreign_key(
         columns,
         deferrable: spec.attributes.deferrable == Some(true) || deferred,
         deferred,
-        validated: validate || !check,
+        validated: enforced && (validate || !check),
+        enforced,
+        period: spec.references.from_period,
         foreign: Some(foreign),
         no_inherit: relation.kind != 'p',
         ..NewConstraint::new('f', relation.namespace, table, name)
@@ -122,55 +116,12 @@ pub(crate) fn add_foreign_key(
     Ok(constraint)
 }
 
-/// ALTER CONSTRAINT: says when a foreign key is checked.
-pub(super) fn alter_constraint(
-    tx: Transaction<'_>,
-    table: Oid,
-    name: &Ident,
-    attributes: &ConstraintAttributes,
-) -> PgResult<()> {
-    let scope = StatementScope::current(tx)?;
-    let table = scope.relation(table)?;
-    let named = format!("constraint \"{}\" of relation \"{}\"", name.name, table.name);
-    let Some(row) = table.constraints.iter().find(|row| row.conname == name.name) else {
-        return Err(PgError::new(code::UNDEFINED_OBJECT, format!("{named} does not exist")));
-    };
-    if row.contype != 'f' {
-        return Err(PgError::new(
-            code::WRONG_OBJECT_TYPE,
-            format!("{named} is not a foreign key constraint"),
-        ));
+fn name_of_key(catalog: &CatalogView<'_>, table: &Relation, spec: &ForeignKeySpec) -> PgResult<String> {
+    if let Some(name) = &spec.name {
+        return Ok(name.to_string());
     }
-    if attributes.not_valid || attributes.no_inherit {
-        let word = if attributes.not_valid { "NOT VALID" } else { "NO INHERIT" };
-        return Err(PgError::new(
-            code::FEATURE_NOT_SUPPORTED,
-            format!("FOREIGN KEY constraints cannot be marked {word}"),
-        ));
-    }
-    let mut top = row.clone();
-    while let Some(parent) = scope.catalog().constraint_by_oid(top.conparentid)? {
-        top = parent;
-    }
-    if top.oid != row.oid {
-        let message = format!("cannot alter constraint \"{}\" on relation \"{}\"", name.name, table.name);
-        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .detail(format!(
-                "Constraint \"{}\" is derived from constraint \"{}\" of relation \"{}\".",
-                name.name,
-                top.conname,
-                scope.relation(top.conrelid)?.name
-            ))
-            .hint("You may alter the constraint it derives from, instead."));
-    }
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let (deferrable, deferred) =
-        (attributes.deferrable == Some(true), attributes.initially_deferred == Some(true));
-    for part in scope.catalog().constraints_below(row.oid)? {
-        tx.lock_relation(&scope, part.conrelid, LockMode::AccessExclusive)?;
-        ddl.set_deferrability(part.oid, deferrable, deferred)?;
-    }
-    ddl.set_deferrability(row.oid, deferrable, deferred)
+    let addition = spec.columns.iter().map(Ident::as_str).collect::<Vec<_>>().join("_");
+    catalog.choose_constraint_name(&table.name, Some(&addition), "fkey", table.namespace, &[])
 }
 
 /// Whether every row of a foreign key's table has its key in the referenced table.
@@ -236,19 +187,17 @@ pub(super) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
     }
     let list: Vec<String> = own.iter().map(|attnum| format!("fk.{}", name(table, *attnum))).collect();
     let is_set: Vec<String> = list.iter().map(|column| format!("{column} IS NOT NULL")).collect();
-    let full = row.confmatchtype == 'f';
-    Ok(format!(
-        "SELECT {} FROM {}{} fk LEFT OUTER JOIN {}{} pk ON ({}) WHERE pk.{} IS {} AND ({})",
-        list.join(", "),
-        only(table),
-        qualified(scope.tx, table)?,
-        only(referenced),
-        qualified(scope.tx, referenced)?,
-        pairs.join(" AND "),
-        name(referenced, target[0]),
-        if present { "NOT NULL" } else { "NULL" },
-        is_set.join(if full { " OR " } else { " AND " }),
-    ))
+    let is_set = is_set.join(if row.confmatchtype == 'f' { " OR " } else { " AND " });
+    let select = format!("SELECT {} FROM {}{} fk", list.join(", "), only(table), qualified(scope.tx, table)?);
+    let (other, pairs) =
+        (format!("{}{} pk", only(referenced), qualified(scope.tx, referenced)?), pairs.join(" AND "));
+    if row.conperiod && !present {
+        let (needed, period) = (&list[own.len() - 1], name(referenced, target[own.len() - 1]));
+        let covered = format!("SELECT range_agg(pk.{period}) FROM {other} WHERE {pairs}");
+        return Ok(format!("{select} WHERE ({is_set}) AND ({needed} <@ ({covered})) IS NOT TRUE"));
+    }
+    let (first, test) = (name(referenced, target[0]), if present { "NOT NULL" } else { "NULL" });
+    Ok(format!("{select} LEFT OUTER JOIN {other} ON ({pairs}) WHERE pk.{first} IS {test} AND ({is_set})"))
 }
 
 /// What PostgreSQL cannot do with a partitioned table's foreign key either.
@@ -306,8 +255,9 @@ fn key_columns(table: &Relation, names: &[Ident]) -> PgResult<Vec<i16>> {
 fn referenced_key(
     catalog: &CatalogView<'_>,
     table: &Relation,
-    names: &[Ident],
+    references: &References,
 ) -> PgResult<(Arc<Index>, Vec<i16>)> {
+    let names = &references.columns;
     let deferrable = |name: &str| {
         let message = format!("cannot use a deferrable {name} for referenced table \"{}\"", table.name);
         Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
@@ -333,8 +283,13 @@ fn referenced_key(
         return Err(PgError::new(code::INVALID_FOREIGN_KEY, message));
     }
     let mut found_deferrable = false;
-    for index in catalog.indexes_of(table)? {
+    let mut indexes = catalog.indexes_of(table)?;
+    indexes.sort_by_key(|index| index.row.indisexclusion);
+    for index in indexes {
+        let has_period =
+            index.row.indisexclusion && columns.last() == Some(&index.columns[index.key_columns - 1].attnum);
         let fits = index.row.indisunique
+            && (has_period || !references.to_period)
             && index.row.indisvalid
             && index.predicate.is_none()
             && index.key_columns == columns.len()
@@ -363,18 +318,44 @@ fn equalities(
     index: &Index,
 ) -> PgResult<Equalities> {
     let catalog = scope.catalog();
-    let column = index.columns.iter().find(|column| column.attnum == other);
-    let column = column.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
+    let at = index.columns.iter().position(|column| column.attnum == other);
+    let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
+    let column = &index.columns[at];
+    // A temporal key is searched by its own operators.
+    let member = referenced
+        .exclusion_operators(index.oid)
+        .map(|all| catalog.strategy_in_family(all[at], column.opfamily));
+    let strategy = member.transpose()?.flatten().map_or(EQUAL, |member| member.amopstrategy);
     let (own_attr, other_attr) =
         (&table.desc.attrs[own as usize - 1], &referenced.desc.attrs[other as usize - 1]);
+    let refuse = |code, reason: String| {
+        let (from, to) = Behavior::RevisedMessages
+            .choose((" of the referencing table", " of the referenced table"), ("", ""));
+        let detail =
+            format!("Key columns \"{}\"{from} and \"{}\"{to} {reason}.", own_attr.name, other_attr.name);
+        Err(PgError::new(code, format!("foreign key constraint \"{constraint}\" cannot be implemented"))
+            .detail(detail))
+    };
+    if own_attr.collation != other_attr.collation
+        && Behavior::ExtendedCollations.is_on()
+        && let Some(from) = catalog.collation_by_oid(own_attr.collation)?
+        && let Some(to) = catalog.collation_by_oid(other_attr.collation)?
+        && !(from.collisdeterministic && to.collisdeterministic)
+    {
+        let rule = "If either collation is nondeterministic, then both collations have to be the same";
+        return refuse(
+            code::COLLATION_MISMATCH,
+            format!("have incompatible collations: \"{}\" and \"{}\".  {rule}", from.collname, to.collname),
+        );
+    }
     let (family, input) = (column.opfamily, column.input_type);
     let own_type = catalog.base_type(own_attr.type_oid, -1)?.0;
-    let same = catalog.family_operator(family, input, input, EQUAL)?;
+    let same = catalog.family_operator(family, input, input, strategy)?;
     if same == 0 {
         return Err(PgError::internal(format!("missing equality operator in opfamily {family}")));
     }
-    let across = catalog.family_operator(family, input, own_type, EQUAL)?;
-    let own_own = catalog.family_operator(family, own_type, own_type, EQUAL)?;
+    let across = catalog.family_operator(family, input, own_type, strategy)?;
+    let own_own = catalog.family_operator(family, own_type, own_type, strategy)?;
     if across != 0 && own_own != 0 {
         return Ok(Equalities { referenced_referencing: across, referenced: same, referencing: own_own });
     }
@@ -382,17 +363,8 @@ fn equalities(
         return Ok(Equalities { referenced_referencing: same, referenced: same, referencing: same });
     }
     let type_name = |oid| catalog.format_type(oid, None, &scope.path);
-    Err(PgError::new(
-        code::DATATYPE_MISMATCH,
-        format!("foreign key constraint \"{constraint}\" cannot be implemented"),
-    )
-    .detail(format!(
-        "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-        own_attr.name,
-        other_attr.name,
-        type_name(own_attr.type_oid)?,
-        type_name(other_attr.type_oid)?
-    )))
+    let (from, to) = (type_name(own_attr.type_oid)?, type_name(other_attr.type_oid)?);
+    refuse(code::DATATYPE_MISMATCH, format!("are of incompatible types: {from} and {to}"))
 }
 
 /// Whether a referencing column's values become, by themselves, such as the referenced column's index has.

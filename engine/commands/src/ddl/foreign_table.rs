@@ -12,6 +12,7 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 pub(super) fn create(
     tx: Transaction<'_>,
@@ -22,6 +23,7 @@ pub(super) fn create(
     create.elements.iter().try_for_each(|element| match element {
         TableElement::Column(column) => check_column(column),
         TableElement::Constraint(constraint) => check_constraint(constraint),
+        TableElement::Like(_) if Behavior::AddedClauses.is_on() => Ok(()),
         TableElement::Like(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "LIKE is not supported for creating foreign tables",
@@ -75,22 +77,26 @@ pub(super) fn check_partition(
     if table.kind != 'f' {
         return Ok(());
     }
-    let (message, detail) =
-        match scope.catalog().indexes_of(parent)?.iter().any(|index| index.row.indisunique) {
-            true if is_new => (
-                format!("cannot create foreign partition of partitioned table \"{name}\""),
-                format!("Table \"{name}\" contains indexes that are unique."),
+    let (message, detail) = match scope
+        .catalog()
+        .indexes_of(parent)?
+        .iter()
+        .any(|index| index.row.indisunique || index.row.indisexclusion)
+    {
+        true if is_new => (
+            format!("cannot create foreign partition of partitioned table \"{name}\""),
+            format!("Table \"{name}\" contains indexes that are unique."),
+        ),
+        true => (
+            format!(
+                "cannot attach foreign table \"{}\" as partition of partitioned table \"{name}\"",
+                table.name
             ),
-            true => (
-                format!(
-                    "cannot attach foreign table \"{}\" as partition of partitioned table \"{name}\"",
-                    table.name
-                ),
-                format!("Partitioned table \"{name}\" contains unique indexes."),
-            ),
-            false if parent.foreign_keys().next().is_none() => return Ok(()),
-            false => return refuse("foreign key", 0).map_err(redoubt_analyze::without_position),
-        };
+            format!("Partitioned table \"{name}\" contains unique indexes."),
+        ),
+        false if parent.foreign_keys().next().is_none() => return Ok(()),
+        false => return refuse("foreign key", 0).map_err(redoubt_analyze::without_position),
+    };
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
 }
 
@@ -113,7 +119,7 @@ fn check_column(column: &ColumnDef) -> PgResult<()> {
 
 fn check_constraint(constraint: &TableConstraint) -> PgResult<()> {
     let kind = match constraint.kind {
-        TableConstraintKind::Check { .. } => return Ok(()),
+        TableConstraintKind::Check { .. } | TableConstraintKind::NotNull { .. } => return Ok(()),
         TableConstraintKind::PrimaryKey { .. } => "primary key",
         TableConstraintKind::Unique { .. } => "unique",
         TableConstraintKind::ForeignKey { .. } => "foreign key",

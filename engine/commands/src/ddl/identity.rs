@@ -2,6 +2,7 @@
 
 use super::alter_column::column_number;
 use super::alter_table::current;
+use super::inheritance::locked_tree;
 use super::sequence::redefine_sequence;
 use super::serial::{OwnedSequence, make_owned_sequence};
 use redoubt_catalog::Relation;
@@ -12,6 +13,7 @@ use redoubt_functions::types;
 use redoubt_sql::tree::{Ident, ObjectName, SequenceOption, SequenceOptionKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
 
 /// GENERATED ... AS IDENTITY as a statement says it.
 #[derive(Clone, Debug)]
@@ -51,6 +53,66 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
     Ok(())
 }
 
+/// Whether a table has its identity columns in common with its partitions.
+pub(super) fn shares_identities(table: &Relation) -> bool {
+    table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_on()
+}
+
+/// Runs a change of an identity column, and has the table's partitions follow. `action` is for messages.
+pub(super) fn with_partitions(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+    action: &str,
+    change: impl FnOnce() -> PgResult<()>,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let refusal =
+        |of: &str| PgError::new(code::INVALID_TABLE_DEFINITION, format!("cannot {action} column of {of}"));
+    if only && shares_identities(&relation) {
+        return Err(refusal("only the partitioned table").hint("Do not specify the ONLY keyword."));
+    }
+    if relation.class.relispartition && redoubt_version::Behavior::ExtendedPartitioning.is_on() {
+        // An upgraded cluster may have partitions with sequences of their own, which have to remain droppable.
+        let (scope, mut has_own) = (StatementScope::current(tx)?, false);
+        for column in &relation.attributes {
+            has_own |= identity_sequence(&scope, &relation, column.attnum)?.is_some();
+        }
+        if !has_own {
+            return Err(refusal("a partition"));
+        }
+    }
+    change()?;
+    update_identities(tx, table)
+}
+
+/// Brings the identity columns of a table and its partitions in line with their parents'.
+pub(super) fn update_identities(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if !redoubt_version::Behavior::ExtendedPartitioning.is_on() {
+        return Ok(());
+    }
+    let tree = locked_tree(tx, table, current(tx, table)?.kind != 'p')?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    tree.iter().try_for_each(|(oid, _)| ddl.inherit_identities(*oid))
+}
+
+/// The table and column that an identity column has its sequence from: itself, or a partition's ancestor.
+pub(super) fn identity_owner(
+    scope: &StatementScope<'_>,
+    table: &Arc<Relation>,
+    attnum: i16,
+) -> PgResult<(Arc<Relation>, i16)> {
+    let column = &table.attributes[attnum as usize - 1];
+    match table.parents.first() {
+        Some(parent) if column.attidentity != '\0' && identity_sequence(scope, table, attnum)?.is_none() => {
+            let parent = scope.relation(*parent)?;
+            identity_owner(scope, &parent, super::index_columns::column_number(&parent, &column.attname)?)
+        }
+        _ => Ok((table.clone(), attnum)),
+    }
+}
+
 /// ALTER COLUMN ... ADD GENERATED ... AS IDENTITY.
 pub(super) fn add_identity(
     tx: Transaction<'_>,
@@ -73,11 +135,24 @@ pub(super) fn add_identity(
     if !attribute.attnotnull {
         return unfit("must be declared NOT NULL before identity can be added");
     }
+    super::not_null::check_valid(&relation, name.as_str())?;
     if attribute.attidentity != '\0' {
         return unfit("is already an identity column");
     }
     if attribute.atthasdef {
         return unfit("already has a default value");
+    }
+    if shares_identities(&relation) {
+        for (oid, _) in &locked_tree(tx, table, false)?[1..] {
+            let partition = current(tx, *oid)?;
+            if partition.default_of(column_number(&partition, name)?).is_some() {
+                let message = format!(
+                    "column \"{}\" of relation \"{}\" already has a default value",
+                    name.name, partition.name
+                );
+                return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        }
     }
     set_letter(tx, table, attnum, letter(always))?;
     let spec = IdentitySpec { at: attnum as usize - 1, options: options.to_vec() };
@@ -141,7 +216,7 @@ pub(super) fn letter(always: bool) -> char {
     if always { 'a' } else { 'd' }
 }
 
-/// The sequence of an identity column; none if the column is none.
+/// The sequence that an identity column owns.
 pub(super) fn identity_sequence(
     scope: &StatementScope<'_>,
     relation: &Relation,

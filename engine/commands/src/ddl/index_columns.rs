@@ -70,6 +70,7 @@ impl IndexColumns {
     pub(crate) fn of_constraint(
         scope: &StatementScope<'_>,
         table: &Relation,
+        method: Oid,
         keys: &[Arc<str>],
         include: &[Arc<str>],
     ) -> PgResult<IndexColumns> {
@@ -77,7 +78,7 @@ impl IndexColumns {
         for name in keys {
             let attnum = column_number(table, name)?;
             let ty = redoubt_plan::facts::column_type(&table.desc, attnum);
-            let class = class_of(scope, BTREE, None, ty.type_oid)?;
+            let class = class_of(scope, method, None, ty.type_oid)?;
             index.columns.push(NewIndexColumn {
                 name: name.clone(),
                 attnum,

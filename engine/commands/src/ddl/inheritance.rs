@@ -13,6 +13,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::comparable;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// The table and all that inherit from it, locked, each with the number of its parents among them; with `only`
@@ -130,8 +131,9 @@ pub(super) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
                 format!("child table \"{}\" has different collation for column \"{name}\"", child.name);
             return Err(PgError::new(code::COLLATION_MISMATCH, message));
         }
-        if row.attnotnull && !own.attnotnull {
-            return mismatch(format!("column \"{name}\" in child table must be marked NOT NULL"));
+        if parent.has_inheritable_not_null(row.attnum) && !own.attnotnull {
+            let table = Behavior::RevisedMessages.choose(format!(" \"{}\"", child.name), String::new());
+            return mismatch(format!("column \"{name}\" in child table{table} must be marked NOT NULL"));
         }
         super::generated::check_adopted_column(row, own)?;
         ddl.change_column(child.oid, own.attnum, |own| own.attinhcount += 1)?;
@@ -139,18 +141,19 @@ pub(super) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
     Ok(())
 }
 
-/// The same for CHECK constraints.
+/// The same for CHECK and NOT NULL constraints.
 pub(super) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
-    for row in parent.checks().filter(|row| !row.connoinherit) {
+    for row in parent.inheritable_constraints() {
         let name = &row.conname;
-        let Some(own) = child.checks().find(|own| own.conname == *name) else {
+        let Some(own) = child.matching_constraint(parent, row) else {
             let message = format!("child table is missing constraint \"{name}\"");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         };
-        let mut conflict = None;
-        if comparable(scope, own.conbin.as_deref().unwrap_or_default(), child)?
-            != comparable(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
+        let (name, mut conflict) = (&own.conname, None);
+        if row.contype == 'c'
+            && comparable(scope, own.conbin.as_deref().unwrap_or_default(), child)?
+                != comparable(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
         {
             let message = format!(
                 "child table \"{}\" has different definition for check constraint \"{name}\"",
@@ -160,6 +163,8 @@ pub(super) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent:
         }
         if own.connoinherit {
             conflict = Some("non-inherited");
+        } else if row.conenforced && !own.conenforced {
+            conflict = Some("NOT ENFORCED");
         } else if row.convalidated && !own.convalidated {
             conflict = Some("NOT VALID");
         }
@@ -195,8 +200,8 @@ pub(super) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &Object
             })?;
         }
     }
-    for row in child.checks().filter(|row| row.coninhcount > 0) {
-        if parent.checks().any(|other| other.conname == row.conname && !other.connoinherit) {
+    for other in parent.inheritable_constraints() {
+        if let Some(row) = child.matching_constraint(&parent, other).filter(|row| row.coninhcount > 0) {
             ddl.change_constraint(row.oid, |row| {
                 row.coninhcount -= 1;
                 row.conislocal |= row.coninhcount == 0;

@@ -1,8 +1,11 @@
 //! ALTER TABLE on columns that other tables inherit: ADD, DROP, ALTER TYPE and RENAME reach them all.
 
-use super::alter_column::{add_table_column, column_number};
+use super::alter_column::{add_table_column, column_number, fill_column};
 use super::alter_table::current;
+use super::identity::{shares_identities, update_identities};
+use super::not_null::{NotNullSpec, pass_not_null_on};
 use redoubt_statement::stored_text::copied;
+use redoubt_version::Behavior;
 
 use super::drop::behavior_of;
 use super::inheritance::{locked_children, locked_tree};
@@ -44,7 +47,7 @@ pub(super) fn add_column_to_tree(
     if only {
         return refuse("column must be added to child tables too");
     }
-    if column.constraints.iter().any(identity) {
+    if column.constraints.iter().any(identity) && !shares_identities(&before) {
         return refuse("cannot recursively add identity column to table that has child tables");
     }
     add_table_column(tx, table, column, if_not_exists)?;
@@ -54,6 +57,14 @@ pub(super) fn add_column_to_tree(
     for child in &children {
         inherit_column(tx, child.oid, row, &definition)?;
     }
+    if row.attidentity != '\0' {
+        fill_partitions(tx, table, &column.name)?;
+    }
+    if let Some(spec) =
+        relation.not_null_constraint(&row.attname).and_then(|own| NotNullSpec::of(&relation, own))
+    {
+        pass_not_null_on(tx, table, &spec)?;
+    }
     for check in relation.checks() {
         if !check.connoinherit && before.constraints.iter().all(|known| known.oid != check.oid) {
             pass_check_on(tx, check, true)?;
@@ -62,6 +73,18 @@ pub(super) fn add_column_to_tree(
     for key in relation.foreign_keys() {
         if before.constraints.iter().all(|known| known.oid != key.oid) {
             share_foreign_key(tx, table, key.oid, true)?;
+        }
+    }
+    Ok(())
+}
+
+/// Numbers the partitions' rows in a new identity column.
+fn fill_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
+    update_identities(tx, table)?;
+    for (oid, _) in locked_tree(tx, table, false)? {
+        let partition = current(tx, oid)?;
+        if partition.has_storage() {
+            fill_column(tx, oid, column_number(&partition, column)?)?;
         }
     }
     Ok(())
@@ -99,6 +122,7 @@ fn inherit_column(
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
         (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
+        own.attstorage = row.attstorage;
     })?;
     drop(scope);
     children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition))
@@ -121,7 +145,8 @@ pub(super) fn definition_of_column(
         None => None,
     };
     let mut kinds = Vec::new();
-    if row.attnotnull {
+    // A constraint with a name is passed on by itself.
+    if row.attnotnull && !Behavior::NamedNotNull.is_on() {
         kinds.push(ColumnConstraintKind::NotNull);
     }
     if let Some(default) = table.default_of(row.attnum) {
@@ -136,6 +161,7 @@ pub(super) fn definition_of_column(
     Ok(ColumnDef {
         name: Ident { name: row.attname.clone(), pos: 0 },
         type_name: Some(redoubt_sql::parse_type_name(&text)?),
+        storage: None,
         compression: None,
         options: Vec::new(),
         collation,
@@ -196,6 +222,14 @@ fn columns_to_drop(
             row.attinhcount -= 1;
             row.attislocal |= only;
         })?;
+        if let Some(own) =
+            child.not_null_constraint(name.as_str()).filter(|_| relation.has_inheritable_not_null(attnum))
+        {
+            Ddl::new(scope.store(), &scope.path).change_constraint(own.oid, |row| {
+                row.coninhcount -= 1;
+                row.conislocal |= row.coninhcount == 0;
+            })?;
+        }
     }
     found.push(ObjectAddress::column(table, attnum));
     Ok(())

@@ -1,4 +1,4 @@
-//! CHECK constraints that other tables inherit: what ALTER TABLE does to them reaches all of these.
+//! CHECK and NOT NULL constraints that other tables inherit: what ALTER TABLE does to them reaches all of these.
 
 use super::add_constraint::add_constraint;
 use super::alter_settings::validate_constraint;
@@ -15,6 +15,7 @@ use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstrai
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::copied;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// ADD CONSTRAINT. Tables that inherit get a CHECK constraint too.
 pub(super) fn add_constraint_to_tree(
@@ -61,7 +62,11 @@ pub(super) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool
         name: Some(row.conname.clone()),
         expr: copied(text, row.conrelid)?,
         no_inherit: false,
-        attributes: ConstraintAttributes { not_valid: !row.convalidated, ..Default::default() },
+        attributes: ConstraintAttributes {
+            not_valid: !row.convalidated,
+            enforced: Some(row.conenforced),
+            ..Default::default()
+        },
         pos: 0,
         inherited_count: 1,
     };
@@ -113,11 +118,17 @@ fn constraints_to_drop(
     found: &mut Vec<ObjectAddress>,
 ) -> PgResult<()> {
     found.push(ObjectAddress::new(class::CONSTRAINT, constraint.oid));
-    if constraint.contype != 'c' || constraint.connoinherit {
+    let table = current(tx, constraint.conrelid)?;
+    if let Some(column) = table.not_null_column(constraint) {
+        super::not_null::allow_nulls(tx, &table, column)?;
+    }
+    if !constraint.is_inheritable() {
         return Ok(());
     }
     for child in locked_children(tx, constraint.conrelid)? {
-        let own = child.checks().find(|own| own.conname == constraint.conname).ok_or_else(|| {
+        // It may have been reached through a sibling meanwhile.
+        let child = current(tx, child.oid)?;
+        let own = child.matching_constraint(&table, constraint).ok_or_else(|| {
             let message = format!(
                 "constraint \"{}\" of relation \"{}\" does not exist",
                 constraint.conname, child.name
@@ -131,27 +142,28 @@ fn constraints_to_drop(
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).change_constraint(own.oid, |row| {
             row.coninhcount -= 1;
-            row.conislocal |= only;
+            row.conislocal |= only && (row.coninhcount == 0 || !Behavior::NamedNotNull.is_on());
         })?;
     }
     Ok(())
 }
 
-/// VALIDATE CONSTRAINT, of all tables that inherit a CHECK constraint.
+/// VALIDATE CONSTRAINT, of all tables that inherit it.
 pub(super) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     let relation = current(tx, table)?;
     let inherited =
-        relation.checks().any(|row| *row.conname == *name.name && !row.connoinherit && !row.convalidated);
-    let tree = if inherited {
-        tree_locked_in(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?
-    } else {
-        vec![(table, 0)]
-    };
+        relation.inheritable_constraints().find(|row| row.conname == name.name && !row.convalidated);
+    let Some(row) = inherited else { return validate_constraint(tx, table, name) };
+    let tree = tree_locked_in(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
     if only && tree.len() > 1 {
         let message = "constraint must be validated on child tables too";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    tree.iter().try_for_each(|(oid, _)| validate_constraint(tx, *oid, name))
+    tree.iter().try_for_each(|(oid, _)| {
+        let table = current(tx, *oid)?;
+        let name = table.matching_constraint(&relation, row).unwrap_or(row).conname.clone();
+        validate_constraint(tx, *oid, &Ident { name, pos: 0 })
+    })
 }
 
 /// RENAME CONSTRAINT, in all tables that inherit it.
@@ -171,7 +183,14 @@ pub(super) fn rename_check_in_tree(
         let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         let found = ddl.find_constraint(*oid, 0, name.as_str())?;
-        let row = found.ok_or_else(|| PgError::internal("a child lacks its parent's constraint"))?;
+        let Some(row) = found else {
+            let message = format!(
+                "constraint \"{}\" for table \"{}\" does not exist",
+                name.name,
+                scope.relation(*oid)?.name
+            );
+            return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+        };
         if row.coninhcount > *parents {
             return refuse(format!("cannot rename inherited constraint \"{}\"", name.name));
         }

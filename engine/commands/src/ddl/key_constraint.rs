@@ -3,16 +3,19 @@
 use super::create_index::{check_column_count, new_index};
 use super::index_build::build_index;
 use super::index_columns::IndexColumns;
+use super::not_null::{NotNullSpec, check_fits_key, pass_not_null_on, store_local};
 use super::partition_index::{check_key_covers_partitions, fill_new_index};
 use super::row_check::check_no_nulls;
 use super::storage_options::index_options;
+use super::temporal_key;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex};
-use redoubt_catalog::{BTREE, Index, Relation};
+use redoubt_catalog::{BTREE, GIST, Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Ident, IndexConstraint};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// PRIMARY KEY or UNIQUE as a statement says it.
@@ -43,6 +46,7 @@ impl KeySpec {
         names(&self.columns) == names(&other.columns)
             && names(&self.index.include) == names(&other.index.include)
             && self.index.nulls_not_distinct == other.index.nulls_not_distinct
+            && self.index.without_overlaps == other.index.without_overlaps
             && self.attributes.deferrable == other.attributes.deferrable
             && self.attributes.initially_deferred == other.attributes.initially_deferred
     }
@@ -84,6 +88,10 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         return adopt_index(&scope, &relation, spec);
     }
     check_key_columns(&relation, spec, fill)?;
+    let period = spec.index.without_overlaps;
+    if period {
+        temporal_key::check_key(&scope.catalog(), &relation, spec)?;
+    }
     let nullable = match spec.primary {
         true => require_values(&scope, &relation, &spec.columns)?,
         false => Vec::new(),
@@ -91,13 +99,15 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
     // NOT NULL has changed the table's description.
     let relation = scope.relation(table)?;
     let (name, new) = key_index(&scope, &relation, spec)?;
-    let own: Vec<i16> = new.columns[..new.key_columns].iter().map(|column| column.attnum).collect();
+    let exclusion_operators = period.then(|| temporal_key::operators(&scope, &new)).transpose()?;
     let word = if spec.primary { "PRIMARY KEY" } else { "UNIQUE" };
-    check_key_covers_partitions(&scope, &relation, &own, word)?;
+    check_key_covers_partitions(&scope, &relation, &new, exclusion_operators.as_deref(), word)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.check_relation_name(relation.namespace, &name)?;
     let constraint = ddl.create_constraint(&NewConstraint {
         columns: new.columns[..new.key_columns].iter().map(|column| column.attnum).collect(),
+        period,
+        exclusion_operators,
         deferrable: spec.attributes.deferrable == Some(true),
         deferred: spec.attributes.initially_deferred == Some(true),
         ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, relation.namespace, table, name)
@@ -123,9 +133,17 @@ fn require_values(
     let ddl = Ddl::new(scope.store(), &scope.path);
     let mut changed = Vec::new();
     for column in columns {
-        let at = table.desc.position(column.as_str()).expect("the columns were checked");
-        if !table.desc.attrs[at].not_null {
-            changed.push(column.name.clone());
+        // The index refuses system columns.
+        let Some(at) = table.desc.position(column.as_str()) else { continue };
+        check_fits_key(table, column.as_str())?;
+        if table.desc.attrs[at].not_null || changed.contains(&column.name) {
+            continue;
+        }
+        changed.push(column.name.clone());
+        if Behavior::NamedNotNull.is_on() {
+            let stored = store_local(scope.tx, table.oid, &NotNullSpec::plain(&column.name))?;
+            pass_not_null_on(scope.tx, table.oid, &stored)?;
+        } else {
             ddl.change_column(table.oid, at as i16 + 1, |row| row.attnotnull = true)?;
         }
     }
@@ -142,6 +160,12 @@ fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> 
         .map(|column| Ident { name: table.desc.attrs[column.attnum as usize - 1].name.clone(), pos: 0 })
         .collect();
     if spec.primary {
+        if index.row.indnullsnotdistinct && Behavior::RevisedChecks.is_on() {
+            return Err(PgError::new(
+                code::INVALID_TABLE_DEFINITION,
+                "primary keys cannot use NULLS NOT DISTINCT indexes",
+            ));
+        }
         let nullable = require_values(scope, table, &columns)?;
         nullable.iter().try_for_each(|column| check_no_nulls(scope.tx, table, column))?;
     }
@@ -197,8 +221,14 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
 /// The constraint's name, and its index.
 fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<(String, NewIndex)> {
     let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
-    let columns =
-        IndexColumns::of_constraint(scope, table, &names(&spec.columns), &names(&spec.index.include))?;
+    let method = if spec.index.without_overlaps { GIST } else { BTREE };
+    let columns = IndexColumns::of_constraint(
+        scope,
+        table,
+        method,
+        &names(&spec.columns),
+        &names(&spec.index.include),
+    )?;
     columns.refuse_virtual(table, if spec.primary { "primary keys" } else { "unique constraints" })?;
     let catalog = scope.catalog();
     let name = match (&spec.name, spec.primary) {
@@ -214,7 +244,9 @@ fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> Pg
         primary: spec.primary,
         nulls_not_distinct: spec.index.nulls_not_distinct,
         immediate: spec.attributes.deferrable != Some(true),
-        options: index_options(BTREE, None, &spec.index.options)?,
+        method,
+        exclusion: spec.index.without_overlaps,
+        options: index_options(method, None, &spec.index.options)?,
         ..new_index(name.clone(), table.oid, columns)
     };
     Ok((name, new))

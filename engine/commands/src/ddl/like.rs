@@ -4,9 +4,10 @@
 use super::alter_table::current;
 use super::check_constraint::CheckSpec;
 use super::create_index::make_index;
-use super::identity::{IdentitySpec, identity_sequence};
+use super::identity::{IdentitySpec, identity_owner, identity_sequence};
 use super::lookup::lock_existing;
 use super::new_column::Constraints;
+use super::not_null::NotNullSpec;
 use super::recreate::{comment_on, copied_constraint, copied_index, name_of};
 use super::row_check::schema_of;
 use redoubt_analyze::references_of;
@@ -41,6 +42,7 @@ pub(super) struct AfterLike {
 pub(super) fn take_like(
     tx: Transaction<'_>,
     like: &LikeClause,
+    kind: char,
     columns: &mut Vec<NewColumn>,
     constraints: &mut Constraints,
     after: &mut AfterLike,
@@ -49,7 +51,11 @@ pub(super) fn take_like(
         .map_err(|error| error.at(Some(like.source.pos())))?;
     let scope = StatementScope::current(tx)?;
     check_like_source(&scope, &source, like)?;
-    let including = included(like);
+    let mut including = included(like);
+    if kind == 'f' {
+        use LikeOption::{Compression, Identity, Indexes, Storage};
+        including.retain(|option| !matches!(option, Compression | Identity | Indexes | Storage));
+    }
     // Dropped columns leave no gaps in the new table.
     for row in source.attributes.iter().filter(|row| !row.attisdropped) {
         let at = columns.len();
@@ -66,7 +72,8 @@ pub(super) fn take_like(
             constraints.defaults.push((at, copied(&default.expression, source.oid)?));
         }
         if including.contains(&LikeOption::Identity)
-            && let Some(sequence) = identity_sequence(&scope, &source, row.attnum)?
+            && let (owner, attnum) = identity_owner(&scope, &source, row.attnum)?
+            && let Some(sequence) = identity_sequence(&scope, &owner, attnum)?
         {
             new.identity = row.attidentity;
             let options = sequence_options(&*scope.relation(sequence)?);
@@ -78,6 +85,15 @@ pub(super) fn take_like(
             after.column_comments.push((row.attname.clone(), text));
         }
         columns.push(new);
+    }
+    for row in &source.constraints {
+        let Some(spec) = NotNullSpec::of(&source, row) else { continue };
+        constraints.not_nulls.push(spec);
+        if including.contains(&LikeOption::Comments)
+            && let Some(text) = comment_on(&scope, ObjectAddress::new(class::CONSTRAINT, row.oid))?
+        {
+            after.constraint_comments.push((row.conname.clone(), text));
+        }
     }
     if including.contains(&LikeOption::Constraints) {
         take_checks(&scope, &source, &including, constraints, after)?;
@@ -126,7 +142,7 @@ fn take_checks(
             name: Some(row.conname.clone()),
             expr: copied(text, source.oid)?,
             no_inherit: row.connoinherit,
-            attributes: ConstraintAttributes::default(),
+            attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
             pos: 0,
             inherited_count: 0,
         });

@@ -105,6 +105,7 @@ pub(super) fn merge_parents(
                 }
                 None => Inherited::None,
             };
+            let row = &PgAttribute { attnotnull: parent.has_inheritable_not_null(row.attnum), ..row.clone() };
             merge_inherited(&scope, &mut merged, row, stored)?;
         }
     }
@@ -235,13 +236,14 @@ fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> Pg
                 return Err(PgError::new(code::DUPLICATE_OBJECT, message));
             }
             spec.inherited_count += 1;
+            spec.attributes.enforced = Some(spec.attributes.is_enforced() || row.conenforced);
             continue;
         }
         let spec = CheckSpec {
             name: Some(row.conname.clone()),
             expr: copied(stored, row.conrelid)?,
             no_inherit: false,
-            attributes: ConstraintAttributes::default(),
+            attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
             pos: 0,
             inherited_count: 1,
         };

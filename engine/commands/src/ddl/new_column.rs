@@ -4,6 +4,7 @@ use super::check_constraint::CheckSpec;
 use super::foreign_key::ForeignKeySpec;
 use super::identity::IdentitySpec;
 use super::key_constraint::KeySpec;
+use super::not_null::{self, NotNullSpec};
 use super::serial::serial_type;
 use redoubt_analyze::{
     analyze_default, analyze_generated, references_of, resolve_collation, resolve_type_name,
@@ -17,6 +18,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// What stands behind columns and between them, sorted by what it becomes.
 #[derive(Default)]
@@ -29,6 +31,8 @@ pub(crate) struct Constraints {
     pub identities: Vec<IdentitySpec>,
     /// CHECK.
     pub checks: Vec<CheckSpec>,
+    /// NOT NULL, where that is a constraint with a name.
+    pub not_nulls: Vec<NotNullSpec>,
     /// PRIMARY KEY and UNIQUE.
     pub keys: Vec<KeySpec>,
     /// EXCLUDE.
@@ -54,6 +58,11 @@ pub(crate) fn new_column(
     let collation = column_collation(scope, type_oid, column.collation.as_ref())?;
     let mut new = NewColumn::new(column.name.as_str(), type_oid, typmod, collation);
     new.compression = super::column_storage::compression(scope, type_oid, column.compression.as_ref())?;
+    new.storage = column
+        .storage
+        .as_ref()
+        .map(|mode| super::column_storage::storage(scope, type_oid, mode))
+        .transpose()?;
     new.dimensions = type_name.array_bounds.len() as i32;
     let mut said = Said { serial: serial.is_some(), ..Said::default() };
     for constraint in &column.constraints {
@@ -64,6 +73,15 @@ pub(crate) fn new_column(
         constraints.serials.push((at, integer));
     }
     new.not_null = said.not_null == Some(true) || serial.is_some() || new.identity != '\0';
+    if Behavior::NamedNotNull.is_on()
+        && let Some(spec) = not_null::declared_by(column, serial.is_some())?
+    {
+        if said.not_null == Some(false) {
+            return Err(conflicting_null(column, table));
+        }
+        new.not_null = true;
+        constraints.not_nulls.push(spec);
+    }
     Ok(new)
 }
 
@@ -246,6 +264,7 @@ impl Constraints {
         self.serials.extend(other.serials);
         self.identities.extend(other.identities);
         self.checks.extend(other.checks);
+        self.not_nulls.extend(other.not_nulls);
         self.keys.extend(other.keys);
         self.foreign_keys.extend(other.foreign_keys);
     }
@@ -255,6 +274,12 @@ impl Constraints {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
         let attributes = constraint.attributes;
         match &constraint.kind {
+            TableConstraintKind::NotNull { column } => self.not_nulls.push(NotNullSpec {
+                name,
+                column: column.name.clone(),
+                no_inherit: attributes.no_inherit,
+                not_valid: attributes.not_valid,
+            }),
             TableConstraintKind::Check { expr } => self.checks.push(CheckSpec {
                 name,
                 expr: expr.clone(),

@@ -127,6 +127,7 @@ pub(super) fn join_parent(
     }
     drop(scope);
     super::foreign_table::check_partition(tx, table, &new.parent, true)?;
+    super::identity::update_identities(tx, table)?;
     inherit_indexes(tx, table, &new.parent)?;
     inherit_triggers(tx, table, new.parent.oid)?;
     inherit_foreign_keys(tx, table, new.parent.oid, false)

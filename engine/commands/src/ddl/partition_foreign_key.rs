@@ -4,18 +4,20 @@
 //! Rows are checked by their partition's. What happens when a referenced row goes is the whole table's affair: the
 //! triggers for that belong to its constraint alone.
 
+use super::alter_constraint::validate_foreign_key;
 use super::alter_table::current;
 use super::foreign_key::check_references;
 use super::inheritance::{children_locked_in, lock_descendants};
 use super::referenced_partition::{drop_part, inherit_references, refer_to_partitions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
-use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::rows::{PgConstraint, PgTrigger};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 
 /// Gives a partition its part in the foreign keys from and to its parent. With `check` its rows must have their keys.
 pub(super) fn inherit_foreign_keys(
@@ -75,26 +77,35 @@ fn inherit_foreign_key(
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let columns = columns_in(&table, parent, key.conkey.as_deref())?;
-    if let Some(own) = table.foreign_keys().find(|own| is_alike(own, key, &columns)) {
-        ddl.drop_action_triggers(own.oid)?;
+    let similar = || table.foreign_keys().filter(|own| has_same_columns(own, key, &columns));
+    if let Some(own) = similar().find(|own| own.conparentid == 0 && own.conenforced != key.conenforced) {
+        let message = format!(
+            "constraint \"{}\" enforceability conflicts with constraint \"{}\" on relation \"{}\"",
+            key.conname, own.conname, table.name
+        );
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    if let Some(own) = similar().find(|own| is_alike(own, key)) {
+        ddl.drop_key_triggers(own.oid, PgTrigger::acts_for_foreign_key)?;
         for part in table.constraints.iter().filter(|part| part.conparentid == own.oid) {
             drop_part(&ddl, part.oid)?;
         }
-        return belong_to(&ddl, table.oid, own.oid, key.oid);
+        belong_to(&ddl, table.oid, own.oid, key.oid)?;
+        return if key.convalidated && !own.convalidated { validate_foreign_key(tx, own) } else { Ok(()) };
     }
     let set_columns = match &key.confdelsetcols {
         Some(_) => Some(columns_in(&table, parent, key.confdelsetcols.as_deref())?),
         None => None,
     };
     let foreign = NewForeignKey { set_columns, ..reference_of(key) };
-    let made = ddl.create_constraint(&counterpart(&ddl, key, &table, columns, foreign)?)?;
+    let made = ddl.create_constraint(&counterpart(&ddl, key, &key.conname, &table, columns, foreign)?)?;
     ddl.create_check_triggers(made)?;
     belong_to(&ddl, table.oid, made, key.oid)?;
     drop(scope);
     if table.kind == 'p' {
         return share_foreign_key(tx, table.oid, made, check);
     }
-    if check { check_references(tx, made) } else { Ok(()) }
+    if check && key.convalidated { check_references(tx, made) } else { Ok(()) }
 }
 
 /// The foreign keys of a table that is no partition any more are its own.
@@ -131,16 +142,20 @@ pub(super) fn reference_of(key: &PgConstraint) -> NewForeignKey {
     }
 }
 
-/// A foreign key like `key` over these columns of a table, under the same name if that is free there.
+/// A foreign key like `key` over these columns of a table, under `name` if that is free there.
 pub(super) fn counterpart(
     ddl: &Ddl<'_>,
     key: &PgConstraint,
+    name: &str,
     table: &Relation,
     columns: Vec<i16>,
     foreign: NewForeignKey,
 ) -> PgResult<NewConstraint> {
-    let mut name = key.conname.to_string();
-    if ddl.find_constraint(table.oid, 0, &name)?.is_some() {
+    let is_taken = ddl.find_constraint(table.oid, 0, name)?.is_some();
+    let mut name = name.to_string();
+    if is_taken && Behavior::ExtendedPartitioning.is_on() {
+        name = ddl.view().choose_constraint_name(&name, None, "", table.namespace, &[])?;
+    } else if is_taken {
         let names: Vec<&str> =
             columns.iter().map(|attnum| &*table.desc.attrs[*attnum as usize - 1].name).collect();
         let addition = names.join("_");
@@ -153,6 +168,8 @@ pub(super) fn counterpart(
         deferrable: key.condeferrable,
         deferred: key.condeferred,
         validated: key.convalidated,
+        enforced: key.conenforced,
+        period: key.conperiod,
         no_inherit: false,
         foreign: Some(foreign),
         ..NewConstraint::new('f', table.namespace, table.oid, name)
@@ -168,12 +185,16 @@ pub(super) fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[
     columns.unwrap_or_default().iter().map(column).collect()
 }
 
-/// Whether a partition's foreign key, over these columns, is what its parent's demands.
-fn is_alike(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> bool {
-    own.conparentid == 0
-        && own.convalidated
-        && own.conkey.as_deref() == Some(columns)
+/// Whether a partition's foreign key is over these columns, and refers to the same as its parent's.
+fn has_same_columns(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> bool {
+    own.conkey.as_deref() == Some(columns)
         && (own.confrelid, &own.confkey, &own.conpfeqop) == (key.confrelid, &key.confkey, &key.conpfeqop)
+}
+
+/// Whether such a key can become the counterpart of its parent's.
+fn is_alike(own: &PgConstraint, key: &PgConstraint) -> bool {
+    own.conparentid == 0
+        && (own.convalidated || Behavior::ExtendedPartitioning.is_on())
         && (own.confupdtype, own.confdeltype, own.confmatchtype)
             == (key.confupdtype, key.confdeltype, key.confmatchtype)
         && (own.condeferrable, own.condeferred) == (key.condeferrable, key.condeferred)

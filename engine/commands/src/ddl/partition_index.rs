@@ -10,7 +10,7 @@ use super::lookup::{check_owner, lock_existing};
 use super::new_column::Constraints;
 use super::recreate::{copied_constraint, copied_index, name_of};
 use super::row_check::schema_of;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, NewIndex, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -20,6 +20,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::comparable;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Gives a partition an index for each of its parent's, unless it has a fitting one.
@@ -86,7 +87,7 @@ pub(super) fn inherit_index(
             format!("cannot create unique index on partitioned table \"{name}\""),
         )
         .detail(format!("Table \"{name}\" contains partitions that are foreign tables."));
-        return if parent.row.indisunique { Err(error) } else { Ok(()) };
+        return if parent.row.indisunique || parent.row.indisexclusion { Err(error) } else { Ok(()) };
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     let constraint = ddl.constraint_of_index(parent.oid)?;
@@ -110,6 +111,9 @@ pub(super) fn inherit_index(
             let before = current(tx, partition)?.indexes.clone();
             for key in &constraints.keys {
                 add_key(tx, partition, key, true)?;
+            }
+            for exclusion in &constraints.exclusions {
+                super::exclusion_constraint::add_exclusion(tx, partition, exclusion, true)?;
             }
             current(tx, partition)?.indexes.iter().copied().find(|oid| !before.contains(oid))
         }
@@ -234,7 +238,8 @@ fn complete_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
 pub(super) fn check_key_covers_partitions(
     scope: &StatementScope<'_>,
     table: &Relation,
-    columns: &[i16],
+    index: &NewIndex,
+    exclusion_operators: Option<&[Oid]>,
     word: &str,
 ) -> PgResult<()> {
     if table.kind != 'p' {
@@ -249,12 +254,29 @@ pub(super) fn check_key_covers_partitions(
                 "{word} constraints cannot be used when partition keys include expressions."
             )));
         }
-        if !columns.contains(&column.attno) {
+        let found = index.columns[..index.key_columns].iter().position(|own| {
+            own.attnum == column.attno
+                && (own.collation == column.collation || !Behavior::RevisedChecks.is_on())
+        });
+        let Some(at) = found else {
             let message = "unique constraint on partitioned table must include all partitioning columns";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
                 "{word} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
                 table.name, column.text
             )));
+        };
+        let Some(operator) = exclusion_operators.map(|operators| operators[at]) else { continue };
+        let equal = if table.partitioned.as_ref().is_some_and(|row| row.partstrat == 'h') { 1 } else { 3 };
+        if operator
+            != scope.catalog().family_operator(column.family, column.class_type, column.class_type, equal)?
+        {
+            let name =
+                scope.catalog().operator_by_oid(operator)?.map(|row| row.oprname.clone()).unwrap_or_default();
+            let message = format!(
+                "cannot match partition key to index on column \"{}\" using non-equal operator \"{name}\"",
+                column.text
+            );
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
     }
     Ok(())
@@ -285,7 +307,7 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
         && parent.key_columns == own.key_columns
         && parent.row.indisunique == own.row.indisunique
         && (own.row.indisprimary || !parent.row.indisprimary)
-        && !own.row.indisexclusion
+        && one.exclusion_operators(parent.oid) == other.exclusion_operators(own.oid)
         && parent.row.indimmediate == own.row.indimmediate
         && parent.row.indnullsnotdistinct == own.row.indnullsnotdistinct
         && expressions(parent, &one)? == expressions(own, &other)?)

@@ -7,11 +7,11 @@ use super::foreign_key::{key_query, key_text};
 use super::inheritance::locked_tree;
 use super::partition_foreign_key::{columns_in, counterpart, reference_of};
 use super::row_check::{query_latest, schema_of};
+use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{
     Behavior, Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class,
 };
 use redoubt_catalog::rows::PgConstraint;
-use redoubt_catalog::{Relation, TriggerEvent};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
@@ -21,6 +21,11 @@ use std::sync::Arc;
 
 /// Gives a foreign key its parts, if the table that it refers to is partitioned.
 pub(super) fn refer_to_partitions(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
+    add_parts(tx, constraint, None)
+}
+
+/// The parts' names are derived from `name`, or else from the constraint's.
+fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let key = scope.catalog().constraint_by_oid(constraint)?;
     let key = key.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
@@ -34,7 +39,7 @@ pub(super) fn refer_to_partitions(tx: Transaction<'_>, constraint: Oid) -> PgRes
         .sort_by_key(|table| referenced.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid));
     for partition in partitions {
         tx.lock_relation(&scope, partition.oid, LockMode::ShareRowExclusive)?;
-        refer_to_partition(tx, &key, partition.oid)?;
+        refer_to_partition(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
     }
     Ok(())
 }
@@ -44,12 +49,12 @@ pub(super) fn inherit_references(tx: Transaction<'_>, partition: Oid, parent: &R
     let scope = StatementScope::current(tx)?;
     for key in keys_to(&scope, parent)? {
         tx.lock_relation(&scope, key.conrelid, LockMode::ShareRowExclusive)?;
-        refer_to_partition(tx, &key, partition)?;
+        refer_to_partition(tx, &key, partition, &key.conname)?;
     }
     Ok(())
 }
 
-fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid) -> PgResult<()> {
+fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid, name: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let (table, partition) = (scope.relation(key.conrelid)?, scope.relation(partition)?);
@@ -62,13 +67,13 @@ fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid) -
         parent: key.oid,
         is_local: false,
         inherited_count: 1,
-        ..counterpart(&ddl, key, &table, key.conkey.clone().unwrap_or_default(), foreign)?
+        ..counterpart(&ddl, key, name, &table, key.conkey.clone().unwrap_or_default(), foreign)?
     })?;
     let [address, whole] = [part, key.oid].map(|oid| ObjectAddress::new(class::CONSTRAINT, oid));
     ddl.record_dependency(address, whole, DependencyKind::Internal)?;
     ddl.create_action_triggers(part)?;
     ddl.set_parent_triggers(part, key.oid)?;
-    refer_to_partitions(tx, part)
+    add_parts(tx, part, Some(name))
 }
 
 /// Drops the parts for a partition that is being detached.
@@ -111,13 +116,9 @@ pub(super) fn check_not_referenced(
     Ok(())
 }
 
-/// The foreign keys, and parts of such, that act on changes of a table.
+/// The foreign keys, and parts of such, that refer to a table.
 fn keys_to(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Arc<PgConstraint>>> {
-    let acting = table
-        .triggers
-        .iter()
-        .filter(|trigger| trigger.acts_for_foreign_key() && trigger.is_for(TriggerEvent::Delete));
-    acting.filter_map(|trigger| scope.catalog().constraint_by_oid(trigger.tgconstraint).transpose()).collect()
+    Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)
 }
 
 /// Drops a part, and the parts below it, without the foreign key.

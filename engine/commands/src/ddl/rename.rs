@@ -106,7 +106,7 @@ fn rename_constraint(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         let message = format!("constraint \"{}\" for table \"{}\" does not exist", old.name, relation.name);
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
     };
-    if constraint.contype == 'c' && !constraint.connoinherit {
+    if constraint.is_inheritable() {
         drop(scope);
         return rename_check_in_tree(tx, relation.oid, old, rename.new_name.as_str(), rename.only);
     }

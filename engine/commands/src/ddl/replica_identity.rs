@@ -73,7 +73,7 @@ fn nullable_column<'a>(table: &'a Relation, index: &Index) -> Option<&'a str> {
     let mut keys = index.columns[..index.key_columns].iter();
     let nullable = keys.find_map(|key| {
         let column = &table.desc.attrs[key.attnum as usize - 1];
-        (!column.not_null).then_some(column)
+        (!table.is_never_null(key.attnum)).then_some(column)
     })?;
     Some(&nullable.name)
 }

@@ -134,9 +134,9 @@ fn move_rows(
 }
 
 fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row: &[Datum]) -> PgResult<()> {
-    let mut columns = desc.attrs.iter().zip(row).filter(|(column, _)| !column.is_virtual());
-    let lacking = columns.find(|(column, value)| column.not_null && !column.dropped && value.is_null());
-    let Some((column, _)) = lacking else { return Ok(()) };
+    let mut columns = desc.attrs.iter().zip(row).zip(1..).filter(|((column, _), _)| !column.is_virtual());
+    let lacking = columns.find(|((_, value), attnum)| value.is_null() && relation.is_never_null(*attnum));
+    let Some(((column, _), _)) = lacking else { return Ok(()) };
     let message =
         format!("column \"{}\" of relation \"{}\" contains null values", column.name, relation.name);
     Err(PgError::new(code::NOT_NULL_VIOLATION, message)

@@ -119,7 +119,7 @@ pub(super) fn constraints_imply(
     let (known, mut parts) = (valid_checks(scope, table)?, Vec::new());
     add_conjuncts(Analyzed::And(bound.to_vec()), &mut parts);
     let is_never_null = |expr: &Analyzed| {
-        matches!(expr, Analyzed::Var(var) if var.attno > 0 && table.desc.attrs[var.attno as usize - 1].not_null)
+        matches!(expr, Analyzed::Var(var) if table.is_never_null(var.attno))
             || known.iter().any(|known| {
                 matches!(known, Analyzed::IsNull { arg, negated: true, .. } if equal::same(arg, expr))
             })

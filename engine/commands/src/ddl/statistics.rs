@@ -35,8 +35,12 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
             .detail(redoubt_statement::object_names::not_for(table.kind)));
     }
     check_owner(&scope, &table)?;
-    let namespace = super::place_for(&scope, &create.name, ast::Persistence::Permanent)?.namespace;
-    if !is_free(&scope, class::STATISTIC_EXT, Some(namespace), create.name.last(), create.if_not_exists)? {
+    let name = match &create.name {
+        Some(name) => name.clone(),
+        None => choose_name(&scope, &table, &create.keys)?,
+    };
+    let namespace = super::place_for(&scope, &name, ast::Persistence::Permanent)?.namespace;
+    if !is_free(&scope, class::STATISTIC_EXT, Some(namespace), name.last(), create.if_not_exists)? {
         return Ok(None);
     }
     if create.keys.len() > MAX_KEYS {
@@ -62,7 +66,7 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
     let row = PgStatisticExt {
         oid: ddl.allocate_oid()?,
         stxrelid: table.oid,
-        stxname: create.name.last().name.clone(),
+        stxname: name.last().name.clone(),
         stxnamespace: namespace,
         stxowner: owner,
         stxstattarget: -1,
@@ -76,6 +80,19 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
         &ObjectTies { namespace, owner, needs: &needs, goes_with: &goes_with, part_of: None },
     )?;
     Ok(Some(row.oid))
+}
+
+/// A free name in the table's schema, made of the table's and the keys'.
+fn choose_name(scope: &StatementScope<'_>, table: &Relation, keys: &[ast::Expr]) -> PgResult<ObjectName> {
+    let words = Vec::from_iter(keys.iter().map(|key| match key {
+        ast::Expr::Column(column) if column.parts.len() == 1 => column.parts[0].as_str(),
+        _ => "expr",
+    }));
+    let catalog = scope.catalog();
+    let name = catalog.choose_name(&table.name, Some(&words.join("_")), "stat", |name| {
+        Ok(catalog.object_named(class::STATISTIC_EXT, Some(table.namespace), &[], name)?.0.is_none())
+    })?;
+    Ok(name_of(&super::row_check::schema_of(scope.tx, table)?, &name))
 }
 
 pub(super) fn set_target(
@@ -104,22 +121,14 @@ pub(super) fn copy_all(
 ) -> PgResult<()> {
     let (scope, schema) = (StatementScope::current(tx)?, super::row_check::schema_of(tx, table)?);
     for row in objects_on(&scope, source.oid)? {
-        let mut words: Vec<&str> =
+        let words: Vec<&str> =
             row.stxkeys.iter().map(|attnum| &*source.desc.attrs[*attnum as usize - 1].name).collect();
         let mut texts: Vec<Arc<str>> =
             words.iter().map(|name| redoubt_catalog::names::quote_identifier(name).into()).collect();
         texts.extend(split_expressions(row.stxexprs.as_deref().unwrap_or_default()));
-        words.resize(texts.len(), "expr");
-        let name = scope.catalog().choose_name(&table.name, Some(&words.join("_")), "stat", |name| {
-            Ok(scope
-                .catalog()
-                .object_named(class::STATISTIC_EXT, Some(table.namespace), &[], name)?
-                .0
-                .is_none())
-        })?;
         let kinds = KINDS.iter().filter(|(_, letter)| row.stxkind.contains(letter));
         let copy = CreateStatistics {
-            name: name_of(&schema, &name),
+            name: None,
             if_not_exists: false,
             kinds: kinds.map(|(word, _)| Ident { name: (*word).into(), pos: 0 }).collect(),
             keys: texts.iter().map(|text| copied(text, source.oid)).collect::<PgResult<_>>()?,

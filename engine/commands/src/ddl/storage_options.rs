@@ -9,6 +9,7 @@ use redoubt_catalog::{BLOOM, BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, parse_bool};
 use redoubt_sql::tree::DefElem;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// What a parameter's value must be.
@@ -52,6 +53,11 @@ const TABLE: &[(&str, Kind)] = &[
     ("log_autovacuum_min_duration", Kind::Only(&Kind::Int(-1, i32::MAX as i64), NEVER)),
 ];
 
+const ADDED_TABLE: &[(&str, Kind)] = &[
+    ("autovacuum_vacuum_max_threshold", Kind::Int(-1, i32::MAX as i64)),
+    ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
+];
+
 const BTREE_OPTIONS: &[(&str, Kind)] =
     &[("fillfactor", Kind::Int(10, 100)), ("deduplicate_items", Kind::Bool)];
 /// An index is built by insertions; to buffer them or not leaves no trace.
@@ -68,6 +74,7 @@ const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
 /// Parameters that TOAST tables have as well.
 fn is_toast_option(name: &str) -> bool {
     name.starts_with("autovacuum_") && !name.contains("analyze")
+        || Behavior::AddedOptions.is_on() && ADDED_TABLE.iter().any(|(known, _)| *known == name)
         || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
 }
 
@@ -79,7 +86,16 @@ pub(crate) fn table_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    merged(before, options, TABLE)
+    merged(before, options, &[TABLE, Behavior::AddedOptions.choose(ADDED_TABLE, &[])].concat())
+}
+
+/// A partitioned table has no storage to have parameters for.
+pub(super) fn check_for_partitioned(options: &[DefElem]) -> PgResult<()> {
+    if !Behavior::RevisedChecks.is_on() || table_options(None, options)?.is_none() {
+        return Ok(());
+    }
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot specify storage parameters for a partitioned table")
+        .hint("Specify storage parameters for its leaf partitions instead."))
 }
 
 /// `reloptions` of an index with this access method.

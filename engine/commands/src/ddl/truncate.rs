@@ -203,17 +203,10 @@ fn refuse_referencing(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult
 /// The tables with foreign keys to a table, in order of OID.
 pub(crate) fn referencing(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
     let mut found = Vec::new();
-    let table = scope.relation(table.oid)?;
-    for trigger in table.triggers.iter().filter(|trigger| trigger.tgconstraint != 0) {
-        let constraint = scope.catalog().constraint_by_oid(trigger.tgconstraint)?;
-        if let Some(row) = constraint
-            && row.contype == 'f'
-            && row.confrelid == table.oid
-        {
-            match scope.relation(row.conrelid)?.kind {
-                'p' => found.extend(scope.catalog().tree_of(row.conrelid)?.iter().map(|(oid, _)| *oid)),
-                _ => found.push(row.conrelid),
-            }
+    for row in Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)? {
+        match scope.relation(row.conrelid)?.kind {
+            'p' => found.extend(scope.catalog().tree_of(row.conrelid)?.iter().map(|(oid, _)| *oid)),
+            _ => found.push(row.conrelid),
         }
     }
     found.sort_unstable();

@@ -11,18 +11,26 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// The relation that holds a composite type's attributes, locked against change.
 pub(super) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
     let found = with_analysis(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
-    let (catalog, oid) = (scope.catalog(), found.map_err(redoubt_analyze::without_position)?.0);
+    let (catalog, oid) = (scope.catalog(), found.map_err(super::revised_position)?.0);
     let Some(relation) =
         catalog.relation_by_oid(catalog.type_must(oid)?.typrelid)?.filter(|found| found.kind == 'c')
     else {
-        let message =
-            format!("type {} is not a composite type", catalog.format_type(oid, None, &scope.path)?);
+        let shown = catalog.format_type(oid, None, &scope.path)?;
+        if catalog.type_must(oid)?.typrelid != 0 && Behavior::RevisedMessages.is_on() {
+            return Err(PgError::new(
+                code::WRONG_OBJECT_TYPE,
+                format!("type {shown} is the row type of another table"),
+            )
+            .detail("A typed table must use a stand-alone composite type created with CREATE TYPE."));
+        }
+        let message = format!("type {shown} is not a composite type");
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     };
     scope.check_type_usage([oid])?;

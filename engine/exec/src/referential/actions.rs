@@ -8,6 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
 use redoubt_plan::facts::{ForeignAction, ForeignKey};
 use redoubt_txn::{Isolation, Snapshot};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Firing<'_> {
@@ -21,8 +22,8 @@ impl Firing<'_> {
         let action = if new.is_some() { key.on_update } else { key.on_delete };
         match action {
             // Another row may have taken the key over.
-            ForeignAction::NoAction if self.key_is_back(key, old)? => Ok(()),
-            ForeignAction::NoAction | ForeignAction::Restrict => self.refuse_if_referenced(key, old),
+            ForeignAction::NoAction if !key.has_period && self.key_is_back(key, old)? => Ok(()),
+            ForeignAction::NoAction | ForeignAction::Restrict => self.refuse_if_referenced(key, old, action),
             ForeignAction::Cascade => match new {
                 None => {
                     let text = format!("DELETE FROM {} WHERE {}", table(key), key.referencing_condition);
@@ -43,24 +44,41 @@ impl Firing<'_> {
             ForeignAction::SetDefault => {
                 self.set_columns(key, old, new.is_none(), "DEFAULT")?;
                 // The default may be the very key that has gone.
-                if self.key_is_back(key, old)? { Ok(()) } else { self.refuse_if_referenced(key, old) }
+                if self.key_is_back(key, old)? { Ok(()) } else { self.refuse_if_referenced(key, old, action) }
             }
         }
     }
 
-    fn refuse_if_referenced(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
-        let text =
-            format!("SELECT 1 FROM {} x WHERE {} FOR KEY SHARE OF x", table(key), key.referencing_condition);
+    fn refuse_if_referenced(
+        &mut self,
+        key: &ForeignKey,
+        old: &[Datum],
+        action: ForeignAction,
+    ) -> PgResult<()> {
+        let mut text = format!("SELECT 1 FROM {} x WHERE {}", table(key), key.referencing_condition);
+        if let Some(condition) = key.same_key_condition.as_ref().filter(|_| key.has_period) {
+            // Other rows may have taken over the part of the period that a referencing row needs.
+            let period = column(&key.desc, key.columns[old.len() - 1]);
+            let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
+            text += &format!(" AND ({}) IS NOT TRUE", is_covered(key, &needed, condition));
+        }
+        text += " FOR KEY SHARE OF x";
         if !self.run_action(key, &text, &referenced_types(key), old)? {
             return Ok(());
         }
+        let (code, setting, still) = match action {
+            ForeignAction::Restrict if Behavior::RevisedMessages.is_on() => {
+                (code::RESTRICT_VIOLATION, "RESTRICT setting of ", "")
+            }
+            _ => (code::FOREIGN_KEY_VIOLATION, "", "still "),
+        };
         let message = format!(
-            "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \"{}\"",
+            "update or delete on table \"{}\" violates {setting}foreign key constraint \"{}\" on table \"{}\"",
             key.referenced_name, key.name, key.table_name
         );
         let text = self.key_text(key.referenced, &key.referenced_desc, &key.referenced_columns, old)?;
-        Err(PgError::new(code::FOREIGN_KEY_VIOLATION, message)
-            .detail(format!("Key {text}is still referenced from table \"{}\".", key.table_name))
+        Err(PgError::new(code, message)
+            .detail(format!("Key {text}is {still}referenced from table \"{}\".", key.table_name))
             .table(&*key.table_schema, &*key.table_name)
             .constraint(&*key.name))
     }
@@ -96,14 +114,15 @@ impl Firing<'_> {
         types: &[Oid],
         values: &[Datum],
     ) -> PgResult<bool> {
-        let (only, snapshot) = match key.referenced_is_partitioned {
+        let snapshot = match key.referenced_is_partitioned {
             // The latest rows at any isolation level, as they are the latest partitions.
-            true => ("", self.ctx.storage.txn.latest_snapshot()?),
-            false => ("ONLY ", self.check_snapshot()?),
+            true => self.ctx.storage.txn.latest_snapshot()?,
+            false => self.check_snapshot()?,
         };
-        let (schema, name) =
-            (quote_identifier(&key.referenced_schema), quote_identifier(&key.referenced_name));
-        let text = format!("SELECT 1 FROM {only}{schema}.{name} x WHERE {condition} FOR KEY SHARE OF x");
+        let text = match key.has_period {
+            true => format!("SELECT 1 WHERE {}", is_covered(key, &format!("${}", values.len()), condition)),
+            false => referenced_rows(key, "1", condition),
+        };
         self.run_at(key.referenced, snapshot, &text, types, values)
     }
 
@@ -154,6 +173,20 @@ impl Firing<'_> {
         outer.txn.advance_command()?;
         Ok(found)
     }
+}
+
+/// A query that locks the referenced rows which satisfy a condition.
+fn referenced_rows(key: &ForeignKey, output: &str, condition: &str) -> String {
+    let only = if key.referenced_is_partitioned { "" } else { "ONLY " };
+    let (schema, name) = (quote_identifier(&key.referenced_schema), quote_identifier(&key.referenced_name));
+    format!("SELECT {output} FROM {only}{schema}.{name} x WHERE {condition} FOR KEY SHARE OF x")
+}
+
+/// The condition that those rows together cover a period; NULL if there are none.
+fn is_covered(key: &ForeignKey, period: &str, condition: &str) -> String {
+    let output = column(&key.referenced_desc, key.referenced_columns[key.columns.len() - 1]);
+    let rows = referenced_rows(key, &output, condition);
+    format!("{period} OPERATOR(pg_catalog.<@) (SELECT pg_catalog.range_agg(p) FROM ({rows}) periods (p))")
 }
 
 /// The referencing table, with its partitions, but without tables that inherit from it.

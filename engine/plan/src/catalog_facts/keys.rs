@@ -40,7 +40,7 @@ impl CatalogFacts<'_> {
         let index = Arc::new(self.index_facts(&referenced, &index)?);
         let (own, other) = (attributes(&table, &row.conkey), attributes(&referenced, &row.confkey));
         let lookup = |operators: &Option<Vec<Oid>>, given: &[&Attribute]| -> PgResult<Option<String>> {
-            if referenced.kind != 'p' && self.are_index_keys(&index, row, &other, given)? {
+            if referenced.kind != 'p' && !row.conperiod && self.are_index_keys(&index, row, &other, given)? {
                 return Ok(None);
             }
             self.key_condition(operators, &other, given, Searched::Referenced).map(Some)
@@ -67,6 +67,7 @@ impl CatalogFacts<'_> {
             on_delete: action(row.confdeltype),
             on_update: action(row.confupdtype),
             delete_set_columns: row.confdelsetcols.clone().unwrap_or_default(),
+            has_period: row.conperiod,
             match_full: row.confmatchtype == 'f',
         })
     }

@@ -26,7 +26,7 @@ impl CatalogFacts<'_> {
         for index in self.view.indexes_of(relation)?.into_iter().filter(|_| relation.kind != 'p') {
             rules.indexes.push(Arc::new(self.index_facts(relation, &index)?));
         }
-        for check in relation.checks() {
+        for check in relation.checks().filter(|row| row.conenforced) {
             let text = check.conbin.as_deref().unwrap_or_default();
             let raw = redoubt_sql::parse_expression(text)?;
             rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analysis())?));
@@ -44,7 +44,7 @@ impl CatalogFacts<'_> {
             let raw = redoubt_sql::parse_expression(&default.expression)?;
             rules.generated.push((attno, analyze_generated(&raw, attribute, &shape, self.analysis())?));
         }
-        for constraint in relation.foreign_keys() {
+        for constraint in relation.foreign_keys().filter(|row| row.conenforced) {
             rules.foreign_keys.push(Arc::new(self.foreign_key(constraint)?));
         }
         rules.referenced_by = self.referencing(relation)?;

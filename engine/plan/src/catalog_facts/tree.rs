@@ -34,13 +34,13 @@ impl CatalogFacts<'_> {
     pub(super) fn constraints_of(&self, table: &Relation) -> PgResult<Vec<TableConstraint>> {
         let shape = self.shape(table);
         let mut constraints = Vec::new();
-        for check in table.checks().filter(|check| check.convalidated) {
+        for check in table.checks().filter(|check| check.convalidated && check.conenforced) {
             let raw = redoubt_sql::parse_expression(check.conbin.as_deref().unwrap_or_default())?;
             let expr = analyze_check(&raw, &shape, self.analysis())?;
             constraints.push(TableConstraint { expr, never_null: false });
         }
         for (at, column) in table.desc.attrs.iter().enumerate() {
-            if column.not_null && !column.dropped {
+            if table.is_never_null(at as i16 + 1) {
                 let var = Var {
                     rt: 0,
                     attno: at as i16 + 1,

@@ -491,6 +491,6 @@ fn note_columns(index: &crate::facts::IndexFacts, indexed: &mut [bool], referabl
     for (at, column) in index.columns.iter().enumerate().filter(|(_, column)| column.attno > 0) {
         let attribute = column.attno as usize - 1;
         indexed[attribute] = true;
-        referable[attribute] |= index.unique && plain && at < index.key_columns;
+        referable[attribute] |= (index.unique || index.period.is_some()) && plain && at < index.key_columns;
     }
 }

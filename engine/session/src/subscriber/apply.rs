@@ -166,7 +166,7 @@ impl Target {
                     .desc
                     .attrs
                     .get((part.attnum as usize).wrapping_sub(1))
-                    .filter(|column| column.not_null)?;
+                    .filter(|_| relation.is_never_null(part.attnum))?;
                 Some((identity().find(|at| columns[*at].name == column.name)?, part.input_type))
             });
             let Some(parts) = parts.collect::<Option<Vec<_>>>() else { continue };

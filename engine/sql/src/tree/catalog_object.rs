@@ -208,7 +208,7 @@ pub struct UserMapping {
 /// CREATE STATISTICS.
 #[derive(Clone, Debug)]
 pub struct CreateStatistics {
-    pub name: ObjectName,
+    pub name: Option<ObjectName>,
     pub if_not_exists: bool,
     pub kinds: Vec<Ident>,
     pub keys: Vec<Expr>,

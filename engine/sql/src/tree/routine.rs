@@ -113,10 +113,18 @@ pub enum AlterDomainCommand {
     SetDefault(Expr),
     DropDefault,
     SetNotNull,
+    /// ADD NOT NULL, with the name of the constraint.
+    AddNotNull(Option<Ident>),
     DropNotNull,
     AddConstraint(TableConstraint),
-    DropConstraint { name: Ident, if_exists: bool, behavior: DropBehavior },
-    ValidateConstraint { name: Ident },
+    DropConstraint {
+        name: Ident,
+        if_exists: bool,
+        behavior: DropBehavior,
+    },
+    ValidateConstraint {
+        name: Ident,
+    },
 }
 
 /// CREATE FUNCTION and CREATE PROCEDURE.

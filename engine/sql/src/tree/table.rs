@@ -87,6 +87,7 @@ pub struct ColumnDef {
     pub name: Ident,
     /// `None` in a typed table or a partition (`col WITH OPTIONS ...`).
     pub type_name: Option<TypeName>,
+    pub storage: Option<Ident>,
     pub compression: Option<Ident>,
     /// OPTIONS of a foreign table's column.
     pub options: Vec<super::ForeignOption>,
@@ -130,13 +131,21 @@ pub enum ColumnConstraintKind {
     References(References),
 }
 
-/// DEFERRABLE, INITIALLY DEFERRED, NOT VALID, NO INHERIT.
+/// DEFERRABLE, INITIALLY DEFERRED, NOT VALID, NO INHERIT, ENFORCED.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConstraintAttributes {
     pub deferrable: Option<bool>,
     pub initially_deferred: Option<bool>,
     pub not_valid: bool,
     pub no_inherit: bool,
+    pub enforced: Option<bool>,
+}
+
+impl ConstraintAttributes {
+    /// False for NOT ENFORCED.
+    pub fn is_enforced(self) -> bool {
+        self.enforced != Some(false)
+    }
 }
 
 /// The index behind UNIQUE or PRIMARY KEY.
@@ -144,6 +153,8 @@ pub struct ConstraintAttributes {
 pub struct IndexConstraint {
     /// UNIQUE NULLS NOT DISTINCT.
     pub nulls_not_distinct: bool,
+    /// The last column is WITHOUT OVERLAPS.
+    pub without_overlaps: bool,
     pub include: Vec<Ident>,
     pub options: Vec<DefElem>,
     pub tablespace: Option<Ident>,
@@ -156,6 +167,10 @@ pub struct IndexConstraint {
 pub struct References {
     pub table: ObjectName,
     pub columns: Vec<Ident>,
+    /// The last referencing column is a PERIOD.
+    pub from_period: bool,
+    /// The last referenced column is.
+    pub to_period: bool,
     pub match_type: MatchType,
     pub on_update: ReferentialAction,
     pub on_delete: ReferentialAction,
@@ -194,6 +209,9 @@ pub struct TableConstraint {
 /// What a table constraint says.
 #[derive(Clone, Debug)]
 pub enum TableConstraintKind {
+    NotNull {
+        column: Ident,
+    },
     Check {
         expr: Expr,
     },
@@ -332,6 +350,7 @@ pub enum AlterTableCommand {
     AddConstraint(TableConstraint),
     AlterConstraint {
         name: Ident,
+        inherit: bool,
         attributes: ConstraintAttributes,
     },
     ValidateConstraint {
@@ -350,7 +369,8 @@ pub enum AlterTableCommand {
     SetLogged,
     SetUnlogged,
     SetWithoutOids,
-    SetAccessMethod(Ident),
+    /// `None` is DEFAULT.
+    SetAccessMethod(Option<Ident>),
     SetTablespace(Ident),
     SetOptions(Vec<DefElem>),
     ResetOptions(Vec<DefElem>),

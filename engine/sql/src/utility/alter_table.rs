@@ -119,7 +119,8 @@ impl Cursor<'_> {
             "unlogged" => C::SetUnlogged,
             "access" => {
                 self.expect("method")?;
-                C::SetAccessMethod(self.col_id()?)
+                let is_default = Behavior::AddedClauses.is_on() && self.eat("default");
+                C::SetAccessMethod(if is_default { None } else { Some(self.col_id()?) })
             }
             _ => match self.expect_one(&["oids", "cluster"])? {
                 "oids" => C::SetWithoutOids,
@@ -131,15 +132,14 @@ impl Cursor<'_> {
     fn alter_table_alter(&mut self) -> PgResult<AlterTableCommand> {
         use AlterTableCommand as C;
         if self.eat("constraint") {
-            let name = self.col_id()?;
-            return Ok(C::AlterConstraint { name, attributes: self.constraint_attributes()? });
+            return self.alter_constraint();
         }
         self.eat("column");
         if let Token::Number(..) = self.peek() {
             let pos = self.pos();
             let number = self.integer()?;
             self.expect_seq(&["set", "statistics"])?;
-            let target = self.signed_integer()?;
+            let target = self.statistics_target()?;
             if !(1..=i32::from(i16::MAX)).contains(&number) {
                 let message = format!("column number must be in range from 1 to {}", i16::MAX);
                 return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(pos)));
@@ -213,15 +213,31 @@ impl Cursor<'_> {
                 C::SetNotNull { name }
             }
             "statistics" => {
-                C::SetStatistics { name: Some(name), number: None, target: self.signed_integer()? }
+                C::SetStatistics { name: Some(name), number: None, target: self.statistics_target()? }
             }
-            "storage" => C::SetStorage { name, storage: self.col_id()? },
+            "storage" => C::SetStorage { name, storage: self.storage_mode()? },
             "compression" => C::SetCompression { name, method: self.compression_method()? },
             _ => {
                 self.expect("type")?;
                 return self.alter_column_type(name);
             }
         })
+    }
+
+    /// Behind SET STATISTICS; DEFAULT is -1.
+    pub(super) fn statistics_target(&mut self) -> PgResult<i32> {
+        if Behavior::AddedClauses.is_on() && self.eat("default") { Ok(-1) } else { self.signed_integer() }
+    }
+
+    fn alter_constraint(&mut self) -> PgResult<AlterTableCommand> {
+        let name = self.col_id()?;
+        let (pos, inherit) = (self.pos(), Behavior::NamedNotNull.is_on() && self.eat("inherit"));
+        let attributes = if inherit { Default::default() } else { self.constraint_attributes()? };
+        if attributes.not_valid && Behavior::RevisedMessages.is_on() {
+            let message = "constraints cannot be altered to be NOT VALID";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(pos)));
+        }
+        Ok(AlterTableCommand::AlterConstraint { name, inherit, attributes })
     }
 
     /// Behind TYPE.

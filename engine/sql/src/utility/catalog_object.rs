@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -72,8 +73,11 @@ impl Cursor<'_> {
 
     pub(super) fn create_statistics(&mut self) -> PgResult<UtilityStatement> {
         self.expect("statistics")?;
-        let (if_not_exists, name, kinds) =
-            (self.if_not_exists()?, self.any_name()?, self.optional_column_list()?);
+        let is_unnamed = Behavior::AddedClauses.is_on()
+            && (self.at("on") || *self.peek() == sqlparser::tokenizer::Token::LParen);
+        let if_not_exists = self.if_not_exists()?;
+        let name = if is_unnamed { None } else { Some(self.any_name()?) };
+        let kinds = self.optional_column_list()?;
         self.expect("on")?;
         let keys = self.comma_list(|c| {
             let key = c.index_element()?;
@@ -106,7 +110,7 @@ impl Cursor<'_> {
         if_exists: bool,
     ) -> PgResult<UtilityStatement> {
         self.expect_seq(&["set", "statistics"])?;
-        Ok(ObjectStatement::AlterStatistics { name, if_exists, target: self.signed_integer()? }.into())
+        Ok(ObjectStatement::AlterStatistics { name, if_exists, target: self.statistics_target()? }.into())
     }
 
     /// What follows the name in ALTER, if it is none of the forms that all objects share.

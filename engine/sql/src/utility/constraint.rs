@@ -21,13 +21,18 @@ impl Cursor<'_> {
                 collation = Some(self.any_name()?);
                 continue;
             }
-            if self.column_constraint_attribute(&mut constraints)? {
+            if self.column_constraint_attribute(&mut constraints)?
+                || self.column_enforcement(&mut constraints)?
+            {
                 continue;
             }
             let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
             match self.column_constraint_kind()? {
                 Some(kind) => {
-                    let attributes = ConstraintAttributes::default();
+                    let no_inherit = matches!(kind, ColumnConstraintKind::NotNull)
+                        && Behavior::NamedNotNull.is_on()
+                        && self.eat_phrase(&["no", "inherit"])?;
+                    let attributes = ConstraintAttributes { no_inherit, ..Default::default() };
                     constraints.push(ColumnConstraint { name, kind, attributes, pos });
                 }
                 None if self.at_any(&["not", "initially"]) => return self.unexpected_nth(1),
@@ -79,6 +84,31 @@ impl Cursor<'_> {
         Ok(true)
     }
 
+    /// ENFORCED or NOT ENFORCED, if one is next.
+    fn enforcement(&mut self) -> Option<bool> {
+        if !Behavior::UnenforcedConstraints.is_on() || !self.at_nth(usize::from(self.at("not")), "enforced") {
+            return None;
+        }
+        let enforced = !self.eat("not");
+        self.advance();
+        Some(enforced)
+    }
+
+    /// They apply to the check or foreign key before them.
+    fn column_enforcement(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
+        use ColumnConstraintKind as K;
+        let pos = self.pos();
+        let Some(enforced) = self.enforcement() else { return Ok(false) };
+        let target = constraints.last_mut().filter(|c| matches!(c.kind, K::Check { .. } | K::References(_)));
+        let message = match target.map(|target| target.attributes.enforced.replace(enforced)) {
+            Some(None) => return Ok(true),
+            Some(Some(_)) => "multiple ENFORCED/NOT ENFORCED clauses not allowed",
+            None if enforced => "misplaced ENFORCED clause",
+            None => "misplaced NOT ENFORCED clause",
+        };
+        Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)))
+    }
+
     fn column_constraint_kind(&mut self) -> PgResult<Option<ColumnConstraintKind>> {
         use ColumnConstraintKind as K;
         let kind = match self.word() {
@@ -113,7 +143,7 @@ impl Cursor<'_> {
                 self.expect("key")?;
                 K::PrimaryKey(self.index_parameters()?)
             }
-            Some("references") => K::References(self.references()?),
+            Some("references") => K::References(self.references(false)?),
             _ => return Ok(None),
         };
         Ok(Some(kind))
@@ -176,14 +206,31 @@ impl Cursor<'_> {
         Ok(IndexConstraint { options, tablespace, ..IndexConstraint::default() })
     }
 
+    /// The columns of a foreign key, and whether the last is a PERIOD.
+    fn columns_and_period(&mut self) -> PgResult<(Vec<Ident>, bool)> {
+        self.expect_lparen()?;
+        let (mut columns, mut period) = (vec![self.col_id()?], false);
+        while !period && self.eat_token(&Token::Comma) {
+            period = Behavior::TemporalKeys.is_on() && self.at_col_id_nth(1) && self.eat("period");
+            columns.push(self.col_id()?);
+        }
+        self.expect_rparen()?;
+        Ok((columns, period))
+    }
+
     /// REFERENCES table (columns) MATCH ... ON ...
-    fn references(&mut self) -> PgResult<References> {
+    fn references(&mut self, allows_period: bool) -> PgResult<References> {
         self.expect("references")?;
         let table = self.qualified_name()?;
-        let columns = self.optional_column_list()?;
+        let (columns, to_period) = match allows_period && *self.peek() == Token::LParen {
+            true => self.columns_and_period()?,
+            false => (self.optional_column_list()?, false),
+        };
         let mut references = References {
             table,
             columns,
+            from_period: false,
+            to_period,
             match_type: MatchType::Simple,
             on_update: ReferentialAction::NoAction,
             on_delete: ReferentialAction::NoAction,
@@ -256,6 +303,7 @@ impl Cursor<'_> {
     pub(super) fn at_table_constraint(&self) -> bool {
         match self.word() {
             Some("constraint" | "check" | "unique" | "primary" | "foreign") => true,
+            Some("not") => Behavior::NamedNotNull.is_on(),
             Some("exclude") => *self.peek_nth(1) == Token::LParen || self.at_nth(1, "using"),
             _ => false,
         }
@@ -266,7 +314,12 @@ impl Cursor<'_> {
         use TableConstraintKind as K;
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
-        let kind = match self.expect_one(&["check", "unique", "primary", "foreign", "exclude"])? {
+        let word = match Behavior::NamedNotNull.is_on() && self.eat_phrase(&["not", "null"])? {
+            true => "not",
+            false => self.expect_one(&["check", "unique", "primary", "foreign", "exclude"])?,
+        };
+        let kind = match word {
+            "not" => K::NotNull { column: self.col_id()? },
             "check" => {
                 self.expect_lparen()?;
                 let expr = self.expr()?;
@@ -285,14 +338,69 @@ impl Cursor<'_> {
             }
             "foreign" => {
                 self.expect("key")?;
-                let columns = self.column_list()?;
-                K::ForeignKey { columns, references: self.references()? }
+                let (columns, from_period) = self.columns_and_period()?;
+                K::ForeignKey { columns, references: References { from_period, ..self.references(true)? } }
             }
             _ => self.exclude()?,
         };
-        let attributes = self.constraint_attributes()?;
-        check_attributes(&kind, attributes)?;
+        let attributes = match kind {
+            K::NotNull { .. } => self.attributes_of("NOT NULL", &["NOT VALID", "NO INHERIT"]),
+            K::Check { .. } => {
+                self.attributes_of("CHECK", &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"])
+            }
+            K::Unique { .. } => self.attributes_of("UNIQUE", &["DEFERRABLE"]),
+            K::PrimaryKey { .. } => self.attributes_of("PRIMARY KEY", &["DEFERRABLE"]),
+            K::ForeignKey { .. } => {
+                self.attributes_of("FOREIGN KEY", &["DEFERRABLE", "NOT VALID", "ENFORCED", "NOT ENFORCED"])
+            }
+            K::Exclude { .. } => self.attributes_of("EXCLUDE", &["DEFERRABLE"]),
+        }?;
         Ok(TableConstraint { name, kind, attributes, pos })
+    }
+
+    /// Behind ALTER DOMAIN ... ADD.
+    pub(super) fn domain_constraint(&mut self) -> PgResult<AlterDomainCommand> {
+        if !Behavior::NamedNotNull.is_on() {
+            return self.table_constraint().map(AlterDomainCommand::AddConstraint);
+        }
+        let pos = self.pos();
+        let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
+        if self.eat_phrase(&["not", "null"])? {
+            self.attributes_of("NOT NULL", &[])?;
+            return Ok(AlterDomainCommand::AddNotNull(name));
+        }
+        self.expect("check")?;
+        self.expect_lparen()?;
+        let kind = TableConstraintKind::Check { expr: self.expr()? };
+        self.expect_rparen()?;
+        let attributes = self.attributes_of("CHECK", &["NOT VALID", "NO INHERIT"])?;
+        Ok(AlterDomainCommand::AddConstraint(TableConstraint { name, kind, attributes, pos }))
+    }
+
+    /// Those of a constraint trigger.
+    pub(super) fn trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
+        match Behavior::RevisedChecks.is_on() {
+            true => self.attributes_of("TRIGGER", &["DEFERRABLE"]),
+            false => self.constraint_attributes(),
+        }
+    }
+
+    /// Reads attributes, and refuses those that a kind of constraint cannot have.
+    fn attributes_of(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
+        let position = Behavior::RevisedMessages.is_on().then_some(self.pos());
+        let found = self.constraint_attributes()?;
+        let marks = [
+            ("DEFERRABLE", found.deferrable == Some(true)),
+            ("NOT VALID", found.not_valid),
+            ("NO INHERIT", found.no_inherit),
+            ("NOT ENFORCED", found.enforced == Some(false)),
+            ("ENFORCED", found.enforced == Some(true)),
+        ];
+        let Some((mark, _)) = marks.iter().find(|(mark, is_set)| *is_set && !allowed.contains(mark)) else {
+            return Ok(found);
+        };
+        let message = format!("{kind} constraints cannot be marked {mark}");
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(position))
     }
 
     /// `(columns) INCLUDE ...` or `USING INDEX name`.
@@ -301,9 +409,12 @@ impl Cursor<'_> {
             let existing_index = Some(self.col_id()?);
             return Ok((Vec::new(), IndexConstraint { existing_index, ..IndexConstraint::default() }));
         }
-        let columns = self.column_list()?;
+        self.expect_lparen()?;
+        let columns = self.comma_list(Self::col_id)?;
+        let without_overlaps = Behavior::TemporalKeys.is_on() && self.eat_phrase(&["without", "overlaps"])?;
+        self.expect_rparen()?;
         let include = if self.eat("include") { self.column_list()? } else { Vec::new() };
-        Ok((columns, IndexConstraint { include, ..self.index_parameters()? }))
+        Ok((columns, IndexConstraint { include, without_overlaps, ..self.index_parameters()? }))
     }
 
     fn exclude(&mut self) -> PgResult<TableConstraintKind> {
@@ -338,13 +449,15 @@ impl Cursor<'_> {
         Ok(TableConstraintKind::Exclude { method, elements, index, where_clause })
     }
 
-    /// Any of DEFERRABLE, INITIALLY, NOT VALID, NO INHERIT.
+    /// Any of DEFERRABLE, INITIALLY, NOT VALID, NO INHERIT, ENFORCED.
     pub(super) fn constraint_attributes(&mut self) -> PgResult<ConstraintAttributes> {
         let mut found = ConstraintAttributes::default();
         loop {
             let pos = self.pos();
             let before = found;
-            if self.eat("deferrable") {
+            if let Some(enforced) = self.enforcement() {
+                found.enforced = Some(enforced);
+            } else if self.eat("deferrable") {
                 found.deferrable = Some(true);
             } else if self.eat("not") {
                 match self.expect_one(&["deferrable", "valid"])? {
@@ -364,6 +477,7 @@ impl Cursor<'_> {
                 return refuse("constraint declared INITIALLY DEFERRED must be DEFERRABLE");
             }
             if flips(before.deferrable, found.deferrable)
+                || flips(before.enforced, found.enforced)
                 || flips(before.initially_deferred, found.initially_deferred)
             {
                 return refuse("conflicting constraint properties");
@@ -374,30 +488,4 @@ impl Cursor<'_> {
         }
         Ok(found)
     }
-}
-
-/// Refuses attributes that the kind of constraint cannot have; PostgreSQL gives no position.
-fn check_attributes(kind: &TableConstraintKind, found: ConstraintAttributes) -> PgResult<()> {
-    use TableConstraintKind as K;
-    let (name, deferrable, not_valid, no_inherit) = match kind {
-        K::Check { .. } => ("CHECK", false, true, true),
-        K::Unique { .. } => ("UNIQUE", true, false, false),
-        K::PrimaryKey { .. } => ("PRIMARY KEY", true, false, false),
-        K::ForeignKey { .. } => ("FOREIGN KEY", true, true, false),
-        K::Exclude { .. } => ("EXCLUDE", true, false, false),
-    };
-    let refuse = |what: &str| {
-        let message = format!("{name} constraints cannot be marked {what}");
-        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
-    };
-    if !deferrable && (found.deferrable == Some(true) || found.initially_deferred == Some(true)) {
-        return refuse("DEFERRABLE");
-    }
-    if !not_valid && found.not_valid {
-        return refuse("NOT VALID");
-    }
-    if !no_inherit && found.no_inherit {
-        return refuse("NO INHERIT");
-    }
-    Ok(())
 }

@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -171,10 +172,17 @@ impl Cursor<'_> {
         let name = self.col_id()?;
         let pos = name.pos;
         let type_name = Some(self.type_name()?);
+        let has_storage = Behavior::AddedClauses.is_on() && self.eat("storage");
+        let storage = if has_storage { Some(self.storage_mode()?) } else { None };
         let compression = if self.eat("compression") { Some(self.compression_method()?) } else { None };
         let options = self.foreign_options(false)?;
         let (collation, constraints) = self.column_qualifiers()?;
-        Ok(ColumnDef { name, type_name, compression, options, collation, constraints, pos })
+        Ok(ColumnDef { name, type_name, storage, compression, options, collation, constraints, pos })
+    }
+
+    /// What follows STORAGE.
+    pub(super) fn storage_mode(&mut self) -> PgResult<Ident> {
+        if Behavior::AddedClauses.is_on() && self.at("default") { self.col_label() } else { self.col_id() }
     }
 
     /// A compression method, or DEFAULT.
@@ -198,6 +206,7 @@ impl Cursor<'_> {
             let column = ColumnDef {
                 name,
                 type_name: None,
+                storage: None,
                 compression: None,
                 options: Vec::new(),
                 collation,

@@ -291,6 +291,7 @@ impl Cursor<'_> {
         Ok(ColumnDef {
             name,
             type_name,
+            storage: None,
             compression: None,
             options: Vec::new(),
             collation,
@@ -331,7 +332,7 @@ impl Cursor<'_> {
                     C::DropConstraint { name, if_exists, behavior: self.drop_behavior() }
                 }
             },
-            "add" => C::AddConstraint(self.table_constraint()?),
+            "add" => self.domain_constraint()?,
             _ => {
                 self.expect("constraint")?;
                 C::ValidateConstraint { name: self.col_id()? }

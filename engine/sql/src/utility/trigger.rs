@@ -35,7 +35,7 @@ impl Cursor<'_> {
         self.expect("on")?;
         let relation = self.qualified_name()?;
         let referenced = if is_constraint && self.eat("from") { Some(self.qualified_name()?) } else { None };
-        let attributes = if is_constraint { self.constraint_attributes()? } else { Default::default() };
+        let attributes = if is_constraint { self.trigger_attributes()? } else { Default::default() };
         let transitions = self.transition_tables()?;
         let mut for_each_row = false;
         if self.eat("for") {

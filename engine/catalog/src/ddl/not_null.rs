@@ -1,0 +1,165 @@
+//! The rows of NOT NULL constraints, also for tables and domains that were made without them.
+
+use super::{Ddl, NewConstraint};
+use crate::Relation;
+use crate::memory::FIRST_NORMAL_OID;
+use crate::rows::{PgAttribute, PgClass, PgType};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+impl Ddl<'_> {
+    /// Describes a valid, local NOT NULL constraint of a column. Without a name, one is chosen.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn new_not_null(
+        &self,
+        table: &Relation,
+        column: &PgAttribute,
+        name: Option<Arc<str>>,
+    ) -> PgResult<NewConstraint> {
+        let name = match name {
+            Some(name) => name,
+            None => self
+                .view()
+                .choose_constraint_name(&table.name, Some(&column.attname), "not_null", table.namespace, &[])?
+                .into(),
+        };
+        Ok(NewConstraint {
+            columns: vec![column.attnum],
+            ..NewConstraint::new('n', table.namespace, table.oid, name)
+        })
+    }
+
+    /// The names of the NOT NULL constraints that a column inherits, one for each parent that has one.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn inherited_not_nulls(&self, table: &Relation, column: &str) -> PgResult<Vec<Arc<str>>> {
+        let mut names = Vec::new();
+        for parent in &table.parents {
+            let parent = self.existing_table(*parent)?;
+            names.extend(
+                parent
+                    .not_null_constraint(column)
+                    .filter(|row| !row.connoinherit)
+                    .map(|row| row.conname.clone()),
+            );
+        }
+        Ok(names)
+    }
+
+    /// As [`Ddl::new_not_null`], for one that the statement does not declare. It has its first parent's name if that is free.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn implied_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<NewConstraint> {
+        let inherited = self.inherited_not_nulls(table, &column.attname)?;
+        let name = match inherited.first() {
+            Some(name) if self.find_constraint(table.oid, 0, name)?.is_none() => Some(name.clone()),
+            _ => None,
+        };
+        Ok(NewConstraint {
+            is_local: inherited.is_empty(),
+            inherited_count: inherited.len() as i32,
+            ..self.new_not_null(table, column, name)?
+        })
+    }
+
+    /// Adds the row of a domain's NOT NULL constraint.
+    ///
+    /// # Errors
+    /// `42710` when the name is taken.
+    pub fn create_domain_not_null(&self, domain: &PgType, name: Option<Arc<str>>) -> PgResult<()> {
+        let name = match name {
+            Some(name) => name,
+            None => self
+                .view()
+                .choose_constraint_name(&domain.typname, None, "not_null", domain.typnamespace, &[])?
+                .into(),
+        };
+        self.create_constraint(&NewConstraint {
+            domain: domain.oid,
+            ..NewConstraint::new('n', domain.typnamespace, 0, name)
+        })
+        .map(drop)
+    }
+
+    /// For a major upgrade: gives users' NOT NULL columns and domains the constraints that they lack, and partitions
+    /// their parents' identity columns. Reads no table's rows.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn name_not_null_constraints(&self) -> PgResult<()> {
+        let mut classes = self.view().scan::<PgClass>()?;
+        classes.retain(|row| row.oid >= FIRST_NORMAL_OID && matches!(row.relkind, 'r' | 'p' | 'f'));
+        let (mut stack, mut done) = (Vec::from_iter(classes.iter().map(|row| row.oid)), HashSet::new());
+        stack.sort_unstable_by(|a, b| b.cmp(a));
+        while let Some(oid) = stack.pop() {
+            let table = self.existing_table(oid)?;
+            if let Some(parent) = table.parents.iter().find(|parent| !done.contains(*parent)) {
+                stack.extend([oid, *parent]);
+            } else if done.insert(oid) {
+                for column in table.attributes.iter().filter(|column| column.attnotnull) {
+                    if table.not_null_constraint(&column.attname).is_none() {
+                        self.name_not_null(&table, column)?;
+                    }
+                }
+                self.inherit_identities(oid)?;
+            }
+        }
+        for domain in
+            self.view().scan::<PgType>()?.iter().filter(|row| row.oid >= FIRST_NORMAL_OID && row.typnotnull)
+        {
+            if self.view().domain_constraints(domain.oid)?.iter().all(|row| row.contype != 'n') {
+                self.create_domain_not_null(domain, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn name_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<()> {
+        let mut new = self.implied_not_null(table, column)?;
+        new.is_local |= column.attislocal;
+        // A descendant was free to drop NOT NULL, and may hold NULLs.
+        for (oid, _) in &self.view().tree_of(table.oid)?[1..] {
+            let below = self.existing_table(*oid)?;
+            new.no_inherit |=
+                below.attributes.iter().any(|own| own.attname == column.attname && !own.attnotnull);
+        }
+        self.create_constraint(&new).map(drop)
+    }
+
+    /// Makes a table's columns identity columns as far as they are in the table that it is a partition of.
+    /// Those that have a sequence of their own, from before an upgrade, are left alone.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn inherit_identities(&self, table: Oid) -> PgResult<()> {
+        let table = self.existing_table(table)?;
+        let parent = table.parents.first().filter(|_| table.class.relispartition);
+        let parent = parent.map(|oid| self.existing_table(*oid)).transpose()?;
+        for column in table.attributes.iter().filter(|column| !column.attisdropped) {
+            let above =
+                parent.iter().flat_map(|parent| &parent.attributes).find(|row| row.attname == column.attname);
+            let letter = above.map_or('\0', |row| row.attidentity);
+            if letter != column.attidentity
+                && !self
+                    .sequences_of_column(table.oid, column.attnum)?
+                    .iter()
+                    .any(|(_, is_identity)| *is_identity)
+            {
+                self.change_column(table.oid, column.attnum, |row| row.attidentity = letter)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn existing_table(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+        self.view()
+            .relation_by_oid(oid)?
+            .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
+    }
+}
