@@ -397,8 +397,8 @@ where
         self.session.on_notice(self.output.notices());
     }
 
-    /// Tells a new client that it is in.
-    pub fn greet(&mut self) {
+    /// Tells a new client that it is in; false if a login trigger has turned it away.
+    pub async fn greet(&mut self) -> bool {
         self.session.log_connection();
         self.session.report_connected();
         self.output.set_encoding(self.session.client_encoding());
@@ -412,7 +412,12 @@ where
             body.put_i32(pid);
             body.put_i32(secret);
         });
+        if let Err(error) = self.session.fire_login_triggers() {
+            self.farewell(&error).await;
+            return false;
+        }
         self.ready_for_query();
+        true
     }
 
     fn ready_for_query(&mut self) {

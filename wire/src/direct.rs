@@ -58,7 +58,8 @@ impl Host {
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
-            let session = Session::start(&self.instance, visitor.session_start(parameters.collect()))?;
+            let mut session = Session::start(&self.instance, visitor.session_start(parameters.collect()))?;
+            session.fire_login_triggers()?;
             Ok(DirectSession { session, credential, instance: self.instance.clone() })
         };
         start().inspect_err(|error| self.instance.log(visitor.origin.peer(), error))

@@ -78,8 +78,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Guest<S> {
     async fn stay(self, socket: &Socket, instance: Arc<Instance>, ticket: Ticket, movable: Option<&Socket>) {
         socket.serves(&self.session);
         let mut connection = Connection::new(self.stream, self.input, self.session, instance, ticket);
-        connection.greet();
-        connection.run(movable).await;
+        if connection.greet().await {
+            connection.run(movable).await;
+        }
     }
 }
 

@@ -2,13 +2,30 @@
 
 use crate::session::Session;
 use crate::utility::defines_nothing;
-use redoubt_commands::ddl::event_trigger::Watch;
+use redoubt_commands::ddl::event_trigger::{Watch, on_login};
 use redoubt_error::PgResult;
 use redoubt_sql::tree::UtilityStatement;
 use redoubt_statement::client::Client;
 use redoubt_statement::run::Bound;
 
 impl Session {
+    /// Fires the database's login triggers for a new client, in a transaction of their own.
+    ///
+    /// # Errors
+    /// Those of the triggers. The client must be turned away then.
+    pub fn fire_login_triggers(&mut self) -> PgResult<()> {
+        if !self.may_have_login_triggers {
+            return Ok(());
+        }
+        self.begin_message();
+        let result = on_login(self.tx()).and_then(|()| self.commit());
+        if result.is_err() {
+            self.abort();
+        }
+        self.report_waiting();
+        result.map(drop)
+    }
+
     /// Runs a utility statement inside the transaction that is open.
     pub(crate) fn run_bound_utility(
         &self,
@@ -22,7 +39,8 @@ impl Session {
             self.tx().check_not_restricted(action)?;
         }
         let freeing = frees_space(utility).then(redoubt_buffer::FreeingSpace::begin);
-        let watch = if defines_nothing(utility) { None } else { Watch::begin(self.tx(), utility)? };
+        let is_watched = !defines_nothing(utility) || matches!(utility, UtilityStatement::Reindex { .. });
+        let watch = if is_watched { Watch::begin(self.tx(), utility)? } else { None };
         let result = self.carry_out(utility, text, bound, client);
         if freeing.is_some() && result.is_ok() {
             self.freeing_xid.set(self.facts.backend.top_xid());

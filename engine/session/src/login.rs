@@ -21,6 +21,7 @@ pub(crate) struct Found {
     pub user: Oid,
     pub superuser: bool,
     pub may_replicate: bool,
+    pub may_have_login_triggers: bool,
     /// The database's LC_COLLATE and LC_CTYPE, and its default collation.
     locale: (String, String, redoubt_functions::collation::Collation),
     /// What ALTER DATABASE and ALTER ROLE ... SET keep for them, the weakest first.
@@ -101,6 +102,7 @@ pub(crate) fn find(
         user: role.oid,
         superuser: role.rolsuper,
         may_replicate: role.rolsuper || role.rolreplication,
+        may_have_login_triggers: row.dathasloginevt,
         locale,
         kept,
     })

@@ -93,6 +93,8 @@ pub struct Session {
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
     /// Whether a client waits for its answers. The server's own sessions get no messages.
     pub(crate) has_client: bool,
+    /// `dathasloginevt` when it began.
+    pub(crate) may_have_login_triggers: bool,
     /// Whom its lines in the log are about.
     pub(crate) subject: Arc<crate::log::Subject>,
 }
@@ -197,6 +199,7 @@ impl Session {
             routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,
             has_client: false,
+            may_have_login_triggers: found.may_have_login_triggers,
             statement_timer: None,
             transaction_timer: RefCell::default(),
             origin: RefCell::default(),

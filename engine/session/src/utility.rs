@@ -50,8 +50,9 @@ impl Session {
             UtilityStatement::Reindex { kind, options, name: Some(name) }
                 if ddl::ReindexOptions::read(options)?.concurrently =>
             {
-                ddl::reindex_concurrently(&mut self.steps(), *kind, name, options)?;
-                return Ok(utility.tag());
+                return self.run_in_steps(utility, |s| {
+                    ddl::reindex_concurrently(&mut s.steps(), *kind, name, options)
+                });
             }
             UtilityStatement::AlterTable(alter) if ddl::detach_concurrently(&mut self.steps(), alter)? => {
                 return Ok(utility.tag());

@@ -11,6 +11,8 @@ pub struct Journal {
     pub written: Vec<(ObjectAddress, bool)>,
     /// Each object before those that depended on it.
     pub dropped: Vec<DroppedObject>,
+    /// The indexes that REINDEX has rebuilt.
+    pub reindexed: Vec<ObjectAddress>,
 }
 
 /// An object that is gone.

@@ -17,8 +17,10 @@ use redoubt_sql::tree::{Ident, ObjectName, ObjectStatement, ObjectType, TriggerS
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
+const LOGIN: &str = "login";
 const START: &str = "ddl_command_start";
 /// The event whose rows `pg_event_trigger_ddl_commands` returns.
 pub const END: &str = "ddl_command_end";
@@ -87,7 +89,8 @@ fn object_of(tag: &str) -> Option<&str> {
 /// The catalog of the object that a command is about, if it is a command that fires event triggers.
 fn class_of(tag: &str) -> Option<Oid> {
     let found = object_of(tag).and_then(|object| OBJECTS.iter().find(|(_, words)| words.contains(&object)));
-    found.map(|(class, _)| *class).or(OTHER_TAGS.contains(&tag).then_some(class::RELATION))
+    let is_other = OTHER_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::AddedOptions.is_on();
+    found.map(|(class, _)| *class).or(is_other.then_some(class::RELATION))
 }
 
 pub(super) fn create(
@@ -99,7 +102,8 @@ pub(super) fn create(
 ) -> PgResult<()> {
     check_superuser(tx, "create", "an event trigger", name)?;
     let wrong = |message| Err(PgError::new(code::SYNTAX_ERROR, message));
-    if ![START, END, DROP, REWRITE].contains(&event.as_str()) {
+    let is_login = event.as_str() == LOGIN && Behavior::AddedOptions.is_on();
+    if !is_login && ![START, END, DROP, REWRITE].contains(&event.as_str()) {
         return wrong(format!("unrecognized event name \"{}\"", event.name));
     }
     if let Some((variable, _)) = filters.iter().find(|(variable, _)| variable.as_str() != "tag") {
@@ -107,6 +111,12 @@ pub(super) fn create(
     }
     let evttags = match filters {
         [] => None,
+        [_] if is_login => {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "tag filtering is not supported for login event triggers",
+            ));
+        }
         [(_, tags)] => {
             Some(tags.iter().map(|tag| checked_tag(tag, event.as_str())).collect::<PgResult<_>>()?)
         }
@@ -116,6 +126,9 @@ pub(super) fn create(
     is_free(&scope, class::EVENT_TRIGGER, None, name, false)?;
     let evtfoid = super::trigger::trigger_function(&scope, function, types::EVENT_TRIGGER)?.oid;
     let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    if is_login {
+        ddl.change_database(tx.facts.database, |row| row.dathasloginevt = true)?;
+    }
     let row = PgEventTrigger {
         oid: ddl.allocate_oid()?,
         evtname: name.name.clone(),
@@ -204,6 +217,7 @@ impl Watch {
             UtilityStatement::AlterTable(alter) => {
                 alter.commands.iter().any(|command| pass_of(command) == Pass::Drop)
             }
+            UtilityStatement::Reindex { .. } => false,
             _ => !journal.tag.starts_with("CREATE"),
         };
         if means_to_drop && !journal.dropped.is_empty() {
@@ -212,6 +226,15 @@ impl Watch {
         fire(tx, END, &journal.tag, || commands(&StatementScope::current(tx)?, statement, &journal))?;
         result
     }
+}
+
+/// Fires `login`.
+///
+/// # Errors
+/// Those of the triggers' functions.
+pub fn on_login(tx: Transaction<'_>) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    fire(tx, LOGIN, "LOGIN", || Ok(Vec::new()))
 }
 
 /// Fires `table_rewrite`.
@@ -313,6 +336,9 @@ fn steps(
     statement: &UtilityStatement,
     journal: &Journal,
 ) -> PgResult<Vec<(String, ObjectAddress)>> {
+    if matches!(statement, UtilityStatement::Reindex { .. }) {
+        return Ok(journal.reindexed.iter().map(|index| (journal.tag.clone(), *index)).collect());
+    }
     let Some(subject) = subject(scope, statement, journal)? else { return Ok(Vec::new()) };
     let (mut before, mut after, mut last) = (Vec::new(), Vec::new(), Vec::new());
     let creates = journal.tag.starts_with("CREATE") && journal.tag != "CREATE INDEX";

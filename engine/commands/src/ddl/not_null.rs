@@ -112,9 +112,8 @@ pub(super) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Co
     let scope = StatementScope::current(tx)?;
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let in_key = constraints.keys.iter().filter(|key| key.primary).flat_map(|key| &key.columns);
-    // A partition's key makes nothing local that it inherits. Unknown columns are for the key to report.
-    let is_declared = |at: usize| !(table.class.relispartition && table.attributes[at].attnotnull);
-    let in_key = in_key.filter(|column| table.desc.position(column.as_str()).is_some_and(is_declared));
+    // Unknown columns are for the key to report.
+    let in_key = in_key.filter(|column| table.desc.position(column.as_str()).is_some());
     let mut specs: Vec<NotNullSpec> = Vec::new();
     for spec in
         constraints.not_nulls.iter().cloned().chain(in_key.map(|column| NotNullSpec::plain(&column.name)))

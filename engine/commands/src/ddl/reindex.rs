@@ -220,6 +220,9 @@ impl ReindexOptions {
 
     pub(super) fn finish(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         let Some(found) = StatementScope::current(tx)?.catalog().index_by_oid(index)? else { return Ok(()) };
+        if let Some(journal) = &mut *tx.catalog.journal().lock() {
+            journal.reindexed.push(ObjectAddress::relation(index));
+        }
         self.tablespace.iter().try_for_each(|name| super::tablespace::place(tx, index, Some(name)))?;
         if self.verbose {
             crate::vacuum::inform(tx, format!("index \"{}\" was reindexed", found.name));

@@ -182,7 +182,8 @@ fn add_referencing(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgRe
 /// RESTRICT: what refers to a table must be emptied by the same statement.
 fn refuse_referencing(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    for table in tables {
+    // Keys that were never enforced are not in the way.
+    for table in tables.iter().filter(|table| table.class.relhastriggers || table.kind == 'p') {
         for oid in referencing(&scope, table)? {
             if tables.iter().any(|known| known.oid == oid) {
                 continue;
