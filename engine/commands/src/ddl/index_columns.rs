@@ -9,7 +9,7 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::ddl::NewIndexColumn;
 use redoubt_catalog::rows::PgOpclass;
-use redoubt_catalog::{BTREE, HNSW, IVFFLAT, IndexMethod, Relation};
+use redoubt_catalog::{HNSW, IVFFLAT, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
