@@ -58,7 +58,8 @@ impl Host {
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
-            let mut session = Session::start(&self.instance, visitor.session_start(parameters.collect()))?;
+            let start = visitor.session_start(parameters.collect(), visitor.system_user(method, user));
+            let mut session = Session::start(&self.instance, start)?;
             session.fire_login_triggers()?;
             Ok(DirectSession { session, credential, instance: self.instance.clone() })
         };

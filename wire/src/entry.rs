@@ -165,6 +165,7 @@ impl Threshold<'_> {
     {
         let method = self.method(&packet)?;
         let user = packet.get("user").unwrap_or_default();
+        let system_user = self.visitor.system_user(method, user);
         if matches!(method, Method::Token | Method::Password) {
             send(stream, CLEARTEXT_PASSWORD, b"").await?;
             let said = read_response(stream, input).await?;
@@ -182,7 +183,7 @@ impl Threshold<'_> {
                 _ => self.scram(stream, input, user, found).await?,
             }
         }
-        Session::start(self.instance, self.visitor.session_start(packet.parameters))
+        Session::start(self.instance, self.visitor.session_start(packet.parameters, system_user))
     }
 
     /// Applies `pg_hba.conf`.

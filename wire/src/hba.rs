@@ -69,7 +69,7 @@ pub enum Method {
     Peer,
 }
 
-const METHODS: [(&str, Method); 8] = [
+pub(crate) const METHODS: [(&str, Method); 8] = [
     ("trust", Method::Trust),
     ("reject", Method::Reject),
     ("scram-sha-256", Method::ScramSha256),

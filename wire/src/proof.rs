@@ -2,7 +2,7 @@
 
 use crate::certificate::{Name, names, serial};
 use crate::door::Rules;
-use crate::hba::{CertificateRule, Method, Origin, Request};
+use crate::hba::{CertificateRule, METHODS, Method, Origin, Request};
 use crate::tls::version_and_cipher;
 use crate::token;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -69,7 +69,29 @@ impl Visitor {
         self.encryption.is_some()
     }
 
-    pub(crate) fn session_start(&self, parameters: Vec<(String, String)>) -> SessionStart {
+    /// The operating system's name of the user behind a Unix-domain socket.
+    fn peer_name(&self) -> Option<String> {
+        let account =
+            self.peer_uid.and_then(|uid| redoubt_session::blocking(|| uzers::get_user_by_uid(uid)))?;
+        account.name().to_str().map(String::from)
+    }
+
+    /// `SYSTEM_USER` of a login that has passed.
+    pub(crate) fn system_user(&self, method: Method, user: &str) -> Option<String> {
+        let identity = match method {
+            Method::Trust | Method::Reject => return None,
+            Method::Peer => self.peer_name()?,
+            Method::Cert => self.subject.as_ref()?.with_commas(),
+            Method::ScramSha256 | Method::Md5 | Method::Token | Method::Password => user.into(),
+        };
+        METHODS.iter().find(|(_, known)| *known == method).map(|(name, _)| format!("{name}:{identity}"))
+    }
+
+    pub(crate) fn session_start(
+        &self,
+        parameters: Vec<(String, String)>,
+        system_user: Option<String>,
+    ) -> SessionStart {
         let server_address = match self.origin {
             Origin::Local => None,
             Origin::Host { accepted_on, .. } => accepted_on.map(|server| (server.ip(), server.port())),
@@ -78,6 +100,7 @@ impl Visitor {
             parameters,
             client_address: self.origin.peer(),
             server_address,
+            system_user,
             encryption: self.encryption.clone(),
         }
     }
@@ -115,9 +138,8 @@ impl Rules {
     }
 
     fn check_peer(&self, visitor: &Visitor, rule: &CertificateRule, user: &str) -> PgResult<()> {
-        let account =
-            visitor.peer_uid.and_then(|uid| redoubt_session::blocking(|| uzers::get_user_by_uid(uid)));
-        let name = account.as_ref().and_then(|account| account.name().to_str());
+        let name = visitor.peer_name();
+        let name = name.as_deref();
         if name.is_some_and(|name| self.stands_for(rule, name, user)) {
             return Ok(());
         }

@@ -120,6 +120,8 @@ impl Analyzer<'_> {
         let mut args = self.xml_args(&call.args[..2], &[XML, BOOL], "XMLSERIALIZE")?;
         let ty = self.xml_type(&call.args[2])?;
         args.extend([constant(Datum::Oid(ty.type_oid), OID), constant(Datum::Int4(ty.typmod), INT4)]);
+        // A further argument stands for INDENT.
+        args.extend(call.args.get(3).map(|_| constant(Datum::Bool(true), BOOL)));
         let text = self.xml_call(call, args, TEXT)?;
         let message = format!("cannot cast XMLSERIALIZE result to {}", self.type_name(ty.type_oid)?);
         self.coerce_to_target(text, ty.type_oid, ty.typmod, Coercion::Implicit, false, None)?

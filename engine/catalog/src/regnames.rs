@@ -7,6 +7,7 @@ use crate::type_names::parse_type_name;
 use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, RegKind};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Splits a possibly qualified name: parts separated by dots, each folded to lower case unless quoted.
@@ -137,7 +138,7 @@ impl CatalogView<'_> {
         let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);
         let name = text.split_once('(').filter(|_| has_arguments).map_or(text, |(name, _)| name);
         let parts = split_name(name).unwrap_or_default();
-        if kind != RegKind::Operator
+        if Behavior::RevisedInput.choose(kind == RegKind::Type, kind != RegKind::Operator)
             && let [.., schema, _] = &parts[..]
             && let Ok(None) = self.namespace_by_name(schema)
         {

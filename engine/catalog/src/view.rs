@@ -126,6 +126,16 @@ impl SessionCatalog {
         self.local.touched.store(!local.keys.is_empty(), Ordering::Release);
     }
 
+    /// Notes an enumeration that the transaction has created outside all subtransactions.
+    pub fn note_new_enum(&self, type_oid: Oid) {
+        self.local.state.lock().new_enums.push(type_oid);
+    }
+
+    /// Whether an enumeration ends with the transaction if that is rolled back.
+    pub fn is_new_enum(&self, type_oid: Oid) -> bool {
+        self.local.state.lock().new_enums.contains(&type_oid)
+    }
+
     /// Notes a label that the transaction has added to an enumeration.
     pub fn note_new_label(&self, label: Oid) {
         self.local.state.lock().new_labels.push(label);
@@ -168,6 +178,7 @@ impl SessionCatalog {
             let mut local = self.local.state.lock();
             local.keys.clear();
             local.new_labels.clear();
+            local.new_enums.clear();
             local.answers.clear();
             self.local.touched.store(false, Ordering::Release);
         }
@@ -200,6 +211,7 @@ struct LocalState {
     answers: HashMap<Key, Answer, FxBuildHasher>,
     /// Labels that the transaction has added to enumerations.
     new_labels: Vec<Oid>,
+    new_enums: Vec<Oid>,
 }
 
 impl LocalCatalog {

@@ -85,6 +85,8 @@ pub struct Report {
     pub constraint: Option<String>,
     /// The statement of the server's own (a function's) that the report is about, and where in it, in bytes.
     pub internal_query: Option<(String, Option<usize>)>,
+    /// It must end the statement even where bad input is tolerated.
+    pub is_hard: bool,
     /// Where in the server's source it was made.
     pub source: Source,
 }
@@ -144,6 +146,7 @@ impl PgError {
             data_type: None,
             constraint: None,
             internal_query: None,
+            is_hard: false,
             source: Source { location: Location::caller(), routine: None },
         }))
     }
@@ -250,6 +253,12 @@ impl PgError {
     /// Names the constraint concerned.
     pub fn constraint(mut self, constraint: impl Into<String>) -> Self {
         self.0.constraint = Some(constraint.into());
+        self
+    }
+
+    /// Marks an error that arose while a value was read, and is no verdict on that value.
+    pub fn hard(mut self) -> Self {
+        self.0.is_hard = true;
         self
     }
 

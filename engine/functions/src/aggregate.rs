@@ -11,6 +11,7 @@
 
 pub(crate) mod collect;
 pub(crate) mod float;
+mod interval;
 pub(crate) mod numeric;
 pub(crate) mod simple;
 
@@ -127,8 +128,9 @@ pub(crate) type Finals = &'static [(&'static str, FinalFn)];
 pub(crate) type Combines = &'static [(&'static str, CombineFn)];
 
 static TRANSITIONS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|| {
-    let families: [Transitions; 6] = [
+    let families: [Transitions; _] = [
         crate::aggregate::simple::TRANSITIONS,
+        crate::aggregate::interval::TRANSITIONS,
         crate::aggregate::numeric::TRANSITIONS,
         crate::aggregate::float::TRANSITIONS,
         crate::aggregate::collect::TRANSITIONS,
@@ -139,8 +141,9 @@ static TRANSITIONS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|
 });
 
 static FINALS: LazyLock<FxHashMap<&'static str, FinalFn>> = LazyLock::new(|| {
-    let families: [Finals; 6] = [
+    let families: [Finals; _] = [
         crate::aggregate::simple::FINALS,
+        crate::aggregate::interval::FINALS,
         crate::aggregate::numeric::FINALS,
         crate::aggregate::float::FINALS,
         crate::aggregate::collect::FINALS,

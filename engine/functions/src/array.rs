@@ -3,4 +3,5 @@
 pub(crate) mod fixed;
 pub(crate) mod io;
 pub(crate) mod ops;
+pub(crate) mod reorder;
 pub(crate) mod search;

@@ -6,6 +6,7 @@ use crate::args::builtins;
 use crate::bytea::encoding::{decode, encode, hex_decode, hex_encode};
 use crate::io::TypeIo;
 use crate::text::ops::substring_range;
+use crate::types::{INT2, INT4, INT8};
 use crate::{ByteaOutput, Datum};
 use md5::Md5;
 use redoubt_error::{PgError, PgResult, code};
@@ -234,7 +235,65 @@ fn ge(a: &[u8], b: &[u8]) -> bool {
     a >= b
 }
 
+/// An integer in two's complement, the highest byte first, which is its binary form too.
+fn from_integer<const TYPE: crate::Oid>(ctx: &crate::CallContext<'_>, value: &Datum) -> PgResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    crate::io::send(value, TYPE, ctx.env, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Zeros stand for the bytes that are missing on the left.
+fn widened<const BYTES: usize>(bytes: &[u8], type_name: &str) -> PgResult<[u8; BYTES]> {
+    let start = BYTES.checked_sub(bytes.len()).ok_or_else(|| crate::integer::ops::out_of_range(type_name))?;
+    let mut all = [0; BYTES];
+    all[start..].copy_from_slice(bytes);
+    Ok(all)
+}
+
+fn to_int2(bytes: &[u8]) -> PgResult<i16> {
+    widened(bytes, "smallint").map(i16::from_be_bytes)
+}
+
+fn to_int4(bytes: &[u8]) -> PgResult<i32> {
+    widened(bytes, "integer").map(i32::from_be_bytes)
+}
+
+fn to_int8(bytes: &[u8]) -> PgResult<i64> {
+    widened(bytes, "bigint").map(i64::from_be_bytes)
+}
+
+fn reverse(bytes: &[u8]) -> Vec<u8> {
+    bytes.iter().rev().copied().collect()
+}
+
+fn crc32(bytes: &[u8]) -> i64 {
+    crc32fast::hash(bytes).into()
+}
+
+fn crc32c(bytes: &[u8]) -> i64 {
+    crc32c::crc32c(bytes).into()
+}
+
+fn larger(a: &Datum, b: &Datum) -> PgResult<Datum> {
+    Ok(if a.as_bytes()? > b.as_bytes()? { a.clone() } else { b.clone() })
+}
+
+fn smaller(a: &Datum, b: &Datum) -> PgResult<Datum> {
+    Ok(if a.as_bytes()? < b.as_bytes()? { a.clone() } else { b.clone() })
+}
+
 builtins! {
+    "int2_bytea" = from_integer::<INT2>: (ctx, 1);
+    "bytea_int2" = to_int2: 1;
+    "int4_bytea" = from_integer::<INT4>: (ctx, 1);
+    "bytea_int4" = to_int4: 1;
+    "int8_bytea" = from_integer::<INT8>: (ctx, 1);
+    "bytea_int8" = to_int8: 1;
+    "bytea_reverse" = reverse: 1;
+    "crc32_bytea" = crc32: 1;
+    "crc32c_bytea" = crc32c: 1;
+    "bytea_larger" = larger: 2;
+    "bytea_smaller" = smaller: 2;
     "byteaeq" = eq: 2;
     "byteane" = ne: 2;
     "bytealt" = lt: 2;

@@ -3,11 +3,14 @@
 //! `compare`, `hash` and `key` know code points only. Under a [`Collator`] they are given a *stand-in*: the value with
 //! each string replaced by its sort key. `C` and `C.UTF-8` have no collator and need no stand-ins.
 
+mod case;
 mod locale;
 pub(crate) mod ops;
 mod padding;
+pub(crate) mod search;
 
 pub(crate) use locale::collator;
+pub use locale::{builtin_locale, language_tag};
 pub use ops::{greatest, least, stand_in_call};
 pub use padding::{nests_bpchar_domain, without_nested_padding};
 
@@ -22,6 +25,10 @@ use std::cmp::Ordering;
 
 /// Names the sort keys that this program makes. Indexes store them: see `docs/decisions/0030-collations.md`.
 pub const VERSION: &str = "icu4x-2.4";
+/// The version of Unicode that those keys cover.
+pub(crate) const UNICODE_VERSION: &str = "18.0";
+/// The version of the provider `builtin`, whose order is that of code points.
+pub const BUILTIN_VERSION: &str = "1";
 /// `pg_collation.oid` of the database's collation.
 pub const DEFAULT: Oid = 100;
 /// `pg_collation.oid` of `"C"`.
@@ -65,16 +72,23 @@ pub struct Collation {
     full_case: bool,
     /// `I` goes with `ı`, and `İ` with `i`.
     turkic: bool,
+    /// Its provider is `builtin`.
+    is_builtin: bool,
 }
 
 impl Collation {
     /// `"C"`.
-    pub const C: Collation =
-        Collation { collator: None, letters: Letters::Ascii, full_case: false, turkic: false };
+    pub const C: Collation = Collation {
+        collator: None,
+        letters: Letters::Ascii,
+        full_case: false,
+        turkic: false,
+        is_builtin: false,
+    };
 
-    /// The version of its order; that of code points has none.
+    /// The version of its order; `"C"` and `"C.utf8"` have none.
     pub fn version(self) -> Option<std::sync::Arc<str>> {
-        self.collator.map(|_| VERSION.into())
+        self.collator.map(|_| VERSION).or(self.is_builtin.then_some(BUILTIN_VERSION)).map(Into::into)
     }
 
     /// One of those that are known without the catalog.
@@ -105,7 +119,7 @@ impl Collation {
         }
         let text = if self.turkic { &text.replace('I', "ı").replace('İ', "i") } else { text };
         if self.full_case {
-            Letters::map_known(text, str::to_lowercase)
+            self.letters.map_known(text, str::to_lowercase)
         } else {
             self.letters.lower_text(text)
         }
@@ -117,7 +131,7 @@ impl Collation {
         }
         let text = if self.turkic { &text.replace('i', "İ") } else { text };
         if self.full_case {
-            Letters::map_known(text, str::to_uppercase)
+            self.letters.map_known(text, str::to_uppercase)
         } else {
             self.letters.upper_text(text)
         }
@@ -196,7 +210,7 @@ pub fn for_equality(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static C
     Ok(for_order(env, collation)?.filter(|collator| !collator.deterministic))
 }
 
-/// Patterns and substrings have no meaning where different strings are equal.
+/// For what has no meaning where different strings are equal.
 #[inline]
 pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgResult<()> {
     if for_equality(ctx.env, ctx.collation)?.is_none() {

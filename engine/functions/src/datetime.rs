@@ -7,6 +7,7 @@ pub(crate) mod date_ops;
 pub(crate) mod decode;
 pub(crate) mod fields;
 pub(crate) mod format;
+mod infinity;
 pub(crate) mod interval;
 pub(crate) mod interval_ops;
 pub(crate) mod interval_parse;

@@ -354,6 +354,18 @@ builtins! {
     "hash_record_extended" = hash_extended;
     "hashbpchar" = hash_bpchar;
     "hashbpcharextended" = hash_bpchar_extended;
+    "hashbool" = hash;
+    "hashboolextended" = hash_extended;
+    "hashbytea" = hash;
+    "hashbyteaextended" = hash_extended;
+    "hashcid" = hash;
+    "hashcidextended" = hash_extended;
+    "hashdate" = hash;
+    "hashdateextended" = hash_extended;
+    "hashxid" = hash;
+    "hashxidextended" = hash_extended;
+    "hashxid8" = hash;
+    "hashxid8extended" = hash_extended;
     "hashchar" = hash;
     "hashcharextended" = hash_extended;
     "hashenum" = hash;
@@ -394,6 +406,8 @@ builtins! {
     "time_hash_extended" = hash_extended;
     "timestamp_hash" = hash;
     "timestamp_hash_extended" = hash_extended;
+    "timestamptz_hash" = hash;
+    "timestamptz_hash_extended" = hash_extended;
     "timetz_hash" = hash;
     "timetz_hash_extended" = hash_extended;
     "uuid_hash" = hash;

@@ -2,6 +2,7 @@
 //!
 //! Their operators are in [`crate::integer_ops`].
 
+pub(crate) mod notation;
 pub(crate) mod ops;
 
 use crate::io::binary::BinaryReader;
@@ -9,6 +10,7 @@ use crate::io::{TypeIo, invalid_syntax};
 use crate::text::is_c_space;
 use crate::{Datum, Oid};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 macro_rules! integer_io {
     ($(#[$doc:meta])* $io:ident, $variant:ident, $type:ty, $name:literal) => {
@@ -47,9 +49,9 @@ integer_io!(/** `int8`. */ INT8_IO, Int8, i64, "bigint");
 /// `oid`.
 pub(crate) static OID_IO: TypeIo = oid_like(|text, _, _| parse_oid(text).map(Datum::Oid));
 /// `xid`, the low 32 bits of a transaction id.
-pub(crate) static XID_IO: TypeIo = oid_like(|text, _, _| Ok(Datum::Oid(lenient_unsigned(text) as u32)));
+pub(crate) static XID_IO: TypeIo = oid_like(|text, _, _| parse_unsigned32(text, "xid").map(Datum::Oid));
 /// `cid`.
-pub(crate) static CID_IO: TypeIo = oid_like(|text, _, _| Ok(Datum::Oid(lenient_unsigned(text) as u32)));
+pub(crate) static CID_IO: TypeIo = oid_like(|text, _, _| parse_unsigned32(text, "cid").map(Datum::Oid));
 
 /// The formats that `oid`, `xid` and `cid` share; only their input functions differ.
 const fn oid_like(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> TypeIo {
@@ -72,7 +74,7 @@ const fn oid_like(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> T
 
 /// `xid8`, a whole transaction id.
 pub(crate) static XID8_IO: TypeIo = TypeIo {
-    input: |text, _, _| Ok(Datum::Xid8(lenient_unsigned(text))),
+    input: |text, _, _| parse_unsigned(text, "xid8").map(Datum::Xid8),
     output: |datum, _, out| match datum {
         Datum::Xid8(value) => {
             write_uint(*value, out);
@@ -134,6 +136,14 @@ pub(crate) fn parse_signed(text: &str, type_name: &str) -> PgResult<i64> {
         rest => (false, rest),
     };
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+        if let Some((radix, digits)) = notation::plain_digits(digits)
+            && digits.iter().all(|digit| char::from(*digit).is_digit(radix))
+        {
+            let value = notation::value_of(&digits, radix).map(|value| if negative { -value } else { value });
+            return value
+                .and_then(|value| value.try_into().ok())
+                .ok_or_else(|| value_out_of_range(text, type_name));
+        }
         return Err(overflow_before_garbage(digits, text, type_name));
     }
     // Accumulated negatively, because the negative range is the larger one.
@@ -173,6 +183,9 @@ fn overflow_before_garbage(digits: &[u8], text: &str, type_name: &str) -> PgErro
 /// # Errors
 /// `22P02` for anything but an integer between blanks, `22003` when it does not fit in 32 bits.
 pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
+    if Behavior::RevisedInput.is_on() {
+        return parse_unsigned32(text, "oid");
+    }
     let trimmed = text.trim_matches(is_c_space);
     let (negative, digits) = match trimmed.as_bytes() {
         [b'-', rest @ ..] => (true, rest),
@@ -191,19 +204,24 @@ pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
     if run != digits.len() {
         return Err(invalid_syntax("oid", text));
     }
-    // A value is fine when it is the same number as a signed or as an unsigned 32-bit integer.
-    let wide = if negative { magnitude.wrapping_neg() } else { magnitude };
-    let narrow = wide as u32;
-    if wide == u64::from(narrow) || wide as i64 == i64::from(narrow as i32) {
-        Ok(narrow)
-    } else {
-        Err(out_of_range())
-    }
+    narrowed(if negative { magnitude.wrapping_neg() } else { magnitude }).ok_or_else(out_of_range)
 }
 
-/// Parses a transaction id as C's `strtoul` with base 0 does: leading blanks, a sign, decimal,
-/// `0x` or octal digits; what follows is ignored, and so is the lack of any digits.
-fn lenient_unsigned(text: &str) -> u64 {
+/// A value is fine when it is the same number as a signed or as an unsigned 32-bit integer.
+fn narrowed(wide: u64) -> Option<u32> {
+    (u32::try_from(wide).is_ok() || i32::try_from(wide as i64).is_ok()).then_some(wide as u32)
+}
+
+fn parse_unsigned32(text: &str, type_name: &str) -> PgResult<u32> {
+    let wide = parse_unsigned(text, type_name)?;
+    Behavior::RevisedInput
+        .choose(narrowed(wide), Some(wide as u32))
+        .ok_or_else(|| value_out_of_range(text, type_name))
+}
+
+/// Parses an identifier as C's `strtoul` with base 0 does: leading blanks, a sign, decimal, `0x` or octal digits.
+/// Without [`Behavior::RevisedInput`] nothing is an error.
+fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     let trimmed = text.trim_start_matches(is_c_space);
     let (negative, body) = match trimmed.as_bytes() {
         [b'-', ..] => (true, &trimmed[1..]),
@@ -219,8 +237,13 @@ fn lenient_unsigned(text: &str) -> u64 {
     for digit in digits.chars().map_while(|c| c.to_digit(radix)) {
         match value.checked_mul(u64::from(radix)).and_then(|v| v.checked_add(u64::from(digit))) {
             Some(next) => value = next,
-            None => return u64::MAX,
+            None if Behavior::RevisedInput.is_on() => return Err(value_out_of_range(text, type_name)),
+            None => return Ok(u64::MAX),
         }
     }
-    if negative { value.wrapping_neg() } else { value }
+    let digits = digits.trim_end_matches(is_c_space);
+    if Behavior::RevisedInput.is_on() && (digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix))) {
+        return Err(invalid_syntax(type_name, text));
+    }
+    Ok(if negative { value.wrapping_neg() } else { value })
 }

@@ -384,3 +384,13 @@ pub(crate) fn invalid_syntax(type_name: &str, text: &str) -> PgError {
         format!("invalid input syntax for type {type_name}: \"{text}\""),
     )
 }
+
+/// Whether an error of [`input`] says only that the text is no value of the type, so that the caller may go on.
+pub fn is_soft(error: &PgError) -> bool {
+    let is_about_value = match &error.code().as_str()[..2] {
+        "22" | "23" | "3F" => true,
+        "42" => error.code() != code::INSUFFICIENT_PRIVILEGE,
+        _ => error.code() == code::PROGRAM_LIMIT_EXCEEDED,
+    };
+    is_about_value && !error.fields().is_hard
+}

@@ -57,6 +57,7 @@ pub mod text;
 pub mod text_search;
 pub mod timezone;
 pub mod types;
+mod uuid_time;
 pub mod xml;
 
 pub use aggregate::{AggState, CombineFn, FinalFn, InternalState, TransFn};

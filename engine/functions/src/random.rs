@@ -1,5 +1,7 @@
 //! The session's random generator: xoroshiro128**, as PostgreSQL 15's `pg_prng.c`.
 
+pub(crate) mod distributions;
+
 /// Generator state. Equal seeds give the same `random()` sequence as PostgreSQL.
 #[derive(Clone, Debug)]
 pub struct Prng {
@@ -49,6 +51,19 @@ impl Prng {
         self.s0 = s0.rotate_left(24) ^ sx ^ (sx << 16);
         self.s1 = sx.rotate_left(37);
         value
+    }
+
+    /// An integer from 0 to `most`, each as likely.
+    pub(crate) fn up_to(&mut self, most: u64) -> u64 {
+        if most == 0 {
+            return 0;
+        }
+        loop {
+            let value = self.next_u64() >> most.leading_zeros();
+            if value <= most {
+                return value;
+            }
+        }
     }
 
     /// A double in [0, 1).

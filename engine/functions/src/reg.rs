@@ -4,6 +4,7 @@ use crate::args::{OidArg, builtins};
 use crate::io::TypeIo;
 use crate::{CallContext, Datum, Env, RegKind};
 use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_version::Behavior;
 
 macro_rules! reg_io {
     ($($(#[$doc:meta])* $name:ident = $kind:ident;)*) => {$(
@@ -58,7 +59,21 @@ fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
     if text.starts_with(|c: char| c.is_ascii_digit()) && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return crate::integer::parse_oid(text);
     }
-    env.reg_lookup(kind, text)?.ok_or_else(|| env.reg_missing(kind, text))
+    let found = env.reg_lookup(kind, text).map_err(|error| {
+        let is_malformed = error.code() == code::SYNTAX_ERROR && !text.trim().is_empty();
+        if is_malformed || error.code() == code::INVALID_PARAMETER_VALUE { error.hard() } else { error }
+    });
+    found?.ok_or_else(|| env.reg_missing(kind, text))
+}
+
+fn soft_input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
+    if !Behavior::RevisedInput.is_on() {
+        return env.reg_lookup(kind, text);
+    }
+    match input(kind, text, env) {
+        Err(error) if crate::io::is_soft(&error) => Ok(None),
+        found => found.map(Some),
+    }
 }
 
 /// The error of a name that stands for nothing.
@@ -110,7 +125,7 @@ macro_rules! soft_lookups {
     ($($name:ident = $kind:ident;)*) => {$(
         /// NULL instead of an error when there is no such object.
         fn $name(ctx: &CallContext<'_>, text: &str) -> PgResult<Option<OidArg>> {
-            ctx.env.reg_lookup(RegKind::$kind, text).map(|found| found.map(OidArg))
+            soft_input(RegKind::$kind, text, ctx.env).map(|found| found.map(OidArg))
         }
     )*};
 }

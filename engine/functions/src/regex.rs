@@ -362,7 +362,8 @@ impl Division<'_> {
                 Ok(matched.is_some_and(|range| self.same_text(range, start..end)))
             }
             Node::Boundary(holds) => {
-                let in_word = |c| c == '_' || Letters::Unicode.is_alphanumeric(c);
+                let letters = self.regex.tree.word_letters.unwrap_or(Letters::Ascii);
+                let in_word = |c| c == '_' || letters.is_alphanumeric(c);
                 Ok(start == end
                     && holds(self.text[..start].ends_with(in_word), self.text[start..].starts_with(in_word)))
             }

@@ -52,7 +52,7 @@ fn parse_uuid(text: &str) -> Option<[u8; 16]> {
 }
 
 /// A random UUID (version 4, RFC 4122).
-fn gen_random_uuid() -> PgResult<UuidArg> {
+pub(crate) fn gen_random_uuid() -> PgResult<UuidArg> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|_| PgError::internal("could not generate random values"))?;
     bytes[6] = bytes[6] & 0x0F | 0x40;

@@ -129,6 +129,11 @@ impl Zone {
         &self.name
     }
 
+    /// Every kind of local time that it has had.
+    pub(crate) fn kinds(&self) -> &[LocalKind] {
+        &self.kinds
+    }
+
     fn from_rule(name: &str, rule: &PosixZone) -> Zone {
         let mut zone = Zone {
             name: name.into(),

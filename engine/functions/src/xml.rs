@@ -1,6 +1,7 @@
 //! `xml`: the text itself, once it has been found well-formed. Nothing outside the text is ever read.
 
 pub(crate) mod forms;
+mod indent;
 mod parse;
 pub(crate) mod query;
 mod tree;
@@ -116,7 +117,12 @@ fn concat(_: &CallContext<'_>, parts: &[Datum]) -> PgResult<Datum> {
     common.map(|common| common.written() + &all).into_datum()
 }
 
+fn text_node(text: &str) -> String {
+    quick_xml::escape::partial_escape(text).replace('"', "&quot;").replace('\r', "&#13;")
+}
+
 builtins! {
+    "xmltext" = text_node: 1;
     "texttoxml" = from_text: (ctx, 1);
     "xmltotext" = Datum::clone: 1;
     "xml_is_well_formed" = is_well_formed: (ctx, 1);

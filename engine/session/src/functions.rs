@@ -37,6 +37,7 @@ mod sizes;
 mod statistics;
 mod text_search;
 mod type_facts;
+mod type_input;
 mod visibility;
 mod xml_mapping;
 
@@ -129,6 +130,7 @@ static FAMILIES: &[Family] = &[
     statistics::COUNTERS,
     text_search::BUILTINS,
     type_facts::BUILTINS,
+    type_input::BUILTINS,
     visibility::BUILTINS,
     xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
@@ -191,6 +193,7 @@ const SESSION_FUNCTIONS: Family = &[
     ("current_database", current_database),
     ("current_user", current_user),
     ("session_user", session_user),
+    ("system_user", |context, _| Ok(text_or_null(facts(context)?.system_user.as_deref()))),
     ("pg_backend_pid", backend_pid),
 ];
 

@@ -19,6 +19,7 @@ use std::sync::Arc;
 #[derive(Serialize, Deserialize)]
 pub struct MovedSession {
     parameters: Vec<(String, String)>,
+    system_user: Option<String>,
     client_address: Option<(IpAddr, u16)>,
     server_address: Option<(IpAddr, u16)>,
     cancel_key: (i32, i32),
@@ -151,6 +152,7 @@ impl Session {
             parameters: self.parameters.clone(),
             client_address: self.facts.client_address,
             server_address: self.facts.server_address,
+            system_user: self.facts.system_user.clone(),
             cancel_key: (self.process_id(), self.secret()),
             identity: self.identity(),
             settings: known.chain(custom).collect(),
@@ -183,8 +185,9 @@ impl Session {
     /// # Errors
     /// Those of [`Session::start`] and of SET ROLE.
     pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
-        let MovedSession { parameters, client_address, server_address, .. } = moved;
-        let start = SessionStart { parameters, client_address, server_address, encryption: None };
+        let MovedSession { parameters, client_address, server_address, system_user, .. } = moved;
+        let start =
+            SessionStart { parameters, client_address, server_address, system_user, encryption: None };
         let mut session = Session::start_as(instance, start, false, Some(moved.cancel_key))?;
         for (name, value, was_set) in &moved.settings {
             if *was_set || session.settings.show(name)? != *value {

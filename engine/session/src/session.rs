@@ -31,6 +31,8 @@ pub struct SessionStart {
     pub client_address: Option<(IpAddr, u16)>,
     /// Address and port it was accepted on; `None` for the Unix-domain socket.
     pub server_address: Option<(IpAddr, u16)>,
+    /// `SYSTEM_USER`: the authentication method and the identity that it proved.
+    pub system_user: Option<String>,
     /// How the connection is encrypted, if it is.
     pub encryption: Option<EncryptionFacts>,
 }
@@ -176,6 +178,7 @@ impl Session {
                 }),
                 client_address: start.client_address,
                 server_address: start.server_address,
+                system_user: start.system_user.clone(),
                 transaction_timestamp_us: Cell::new(now),
                 statement_timestamp_us: now,
             },

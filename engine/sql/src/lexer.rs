@@ -11,6 +11,7 @@ mod strings;
 pub use backslashes::Backslashes;
 
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_version::Behavior;
 use sqlparser::ast::DollarQuotedString;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
@@ -264,6 +265,9 @@ impl Lexer<'_> {
                 return Err(self.error_from(start, "trailing junk after parameter"));
             }
             let number = self.text[start..self.at].to_string();
+            if Behavior::ExtendedNumbers.is_on() && number[1..].parse::<i32>().is_err() {
+                return Err(self.error_from(start, "parameter number too large"));
+            }
             self.push(Token::Placeholder(number), start);
             return Ok(());
         }
@@ -294,23 +298,55 @@ impl Lexer<'_> {
         self.text[self.at..].chars().next().map_or(0, char::len_utf8)
     }
 
-    fn digits(&mut self) {
-        while self.peek(0).is_ascii_digit() {
+    /// Steps over digits and the single underscores between them.
+    fn digits(&mut self, radix: u32) {
+        let is_digit = |byte: u8| char::from(byte).is_digit(radix);
+        while is_digit(self.peek(0)) {
             self.at += 1;
+            if self.peek(0) == b'_' && is_digit(self.peek(1)) && Behavior::ExtendedNumbers.is_on() {
+                self.at += 1;
+            }
         }
     }
 
+    /// An integer after `0x`, `0o` or `0b`. Its token is decimal, unless only `numeric` can hold it.
+    fn prefixed_integer(&mut self, start: usize, radix: u32, name: &str) -> PgResult<()> {
+        self.at += 2 + usize::from(self.peek(2) == b'_');
+        let first = self.at;
+        self.digits(radix);
+        let end = self.at;
+        self.skip_ident_part();
+        if self.at > end {
+            return Err(self.error_from(start, "trailing junk after numeric literal"));
+        }
+        if first == end {
+            return Err(self.error_from(start, &format!("invalid {name} integer")));
+        }
+        let value = u128::from_str_radix(&self.text[first..end].replace('_', ""), radix);
+        let digits = value.map_or_else(|_| self.text[start..end].to_string(), |value| value.to_string());
+        self.push(Token::Number(digits, false), start);
+        Ok(())
+    }
+
     fn number(&mut self, start: usize) -> PgResult<()> {
-        self.digits();
+        if self.peek(0) == b'0' && Behavior::ExtendedNumbers.is_on() {
+            match self.peek(1) {
+                b'x' | b'X' => return self.prefixed_integer(start, 16, "hexadecimal"),
+                b'o' | b'O' => return self.prefixed_integer(start, 8, "octal"),
+                b'b' | b'B' => return self.prefixed_integer(start, 2, "binary"),
+                _ => {}
+            }
+        }
+        self.digits(10);
         if self.peek(0) == b'.' && self.peek(1) != b'.' {
             self.at += 1;
-            self.digits();
+            self.digits(10);
         }
         if matches!(self.peek(0), b'e' | b'E') {
             let signed = matches!(self.peek(1), b'+' | b'-');
             if self.peek(1 + usize::from(signed)).is_ascii_digit() {
                 self.at += 1 + usize::from(signed);
-                self.digits();
+                self.digits(10);
             } else if signed {
                 self.at += 2;
                 return Err(self.error_from(start, "trailing junk after numeric literal"));
@@ -320,7 +356,8 @@ impl Lexer<'_> {
             self.skip_ident_part();
             return Err(self.error_from(start, "trailing junk after numeric literal"));
         }
-        let digits = self.text[start..self.at].to_string();
+        let mut digits = self.text[start..self.at].to_string();
+        digits.retain(|c| c != '_');
         self.push(Token::Number(digits, false), start);
         Ok(())
     }

@@ -76,7 +76,7 @@ impl StatementEnv<'_> {
         let context = ExecContext { env: self, storage: &storage };
         let failed = first_violated(&mut checks, &context, value);
         rules.lock().checks = Some(checks);
-        match failed? {
+        match failed.map_err(PgError::hard)? {
             None => Ok(()),
             Some(at) => {
                 let name = rules.lock().names[at].clone();

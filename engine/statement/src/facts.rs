@@ -31,6 +31,8 @@ pub struct SessionFacts {
     pub client_address: Option<(IpAddr, u16)>,
     /// Address and port it was accepted on.
     pub server_address: Option<(IpAddr, u16)>,
+    /// `SYSTEM_USER`: the authentication method and the identity that it proved.
+    pub system_user: Option<String>,
     /// Start of the transaction, microseconds since 2000-01-01 UTC.
     pub transaction_timestamp_us: Cell<i64>,
     /// Arrival of the statement.

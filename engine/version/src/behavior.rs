@@ -51,6 +51,10 @@ behaviors! {
         ExtendedNumbers,
         /// Intervals may be infinite.
         InfiniteIntervals,
+        /// The scale of a whole power follows its size, and `width_bucket` never rounds beyond the last bucket.
+        RevisedArithmetic,
+        /// Normal forms are those of Unicode 16.0, not 14.0.
+        NewerUnicode,
         /// The collation provider `builtin`, and more operations under nondeterministic collations.
         ExtendedCollations,
         /// Protocol 3.2, and TLS without an SSLRequest.

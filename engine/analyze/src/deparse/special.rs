@@ -16,6 +16,12 @@ impl Printer<'_> {
                 self.paren(zone, false, whole)?;
                 self.text(")");
             }
+            ("timezone", [time]) => {
+                self.text("(");
+                self.paren(time, false, whole)?;
+                self.text(" AT LOCAL)");
+            }
+            ("system_user", []) => self.text("SYSTEM_USER"),
             ("overlaps", [a, b, c, d]) => {
                 self.text("((");
                 self.list(&[a, b], |p, arg| p.expr(arg, false))?;

@@ -5,6 +5,7 @@ use crate::query::{Call, Expr};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_of, name_of};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
@@ -59,9 +60,15 @@ impl Printer<'_> {
                     Some(Some(false)) => ", STANDALONE NO",
                 });
             }
-            ("xmlserialize", [value, kind, type_oid, Expr::Const { value: Datum::Int4(typmod), .. }]) => {
+            (
+                "xmlserialize",
+                [value, kind, type_oid, Expr::Const { value: Datum::Int4(typmod), .. }, indent @ ..],
+            ) => {
                 self.between(option(kind), value, " AS ")?;
                 self.type_name(datum(type_oid).as_oid()?, *typmod)?;
+                if Behavior::AddedClauses.is_on() {
+                    self.text(if indent.is_empty() { " NO INDENT" } else { " INDENT" });
+                }
             }
             ("xmlexists", [path, document]) => self.xml_passing(path, document)?,
             ("xmltable", [path, document, prefixes, rest @ ..]) => {

@@ -19,6 +19,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// CREATE TYPE.
 pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
@@ -28,7 +29,11 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
         CreateType::Enum { name, labels } => {
             let place = place_for(&scope, name, Persistence::Permanent)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
-            ddl.create_enum(place.namespace, &place.name, tx.facts.user_oid(), labels).map(|_| ())
+            let oid = ddl.create_enum(place.namespace, &place.name, tx.facts.user_oid(), labels)?;
+            if tx.subtransactions() == 0 && Behavior::RevisedChecks.is_on() {
+                tx.catalog.note_new_enum(oid);
+            }
+            Ok(())
         }
         CreateType::Composite { name, columns } => create_composite(&scope, name, columns),
         CreateType::Range { name, options } => create_range(&scope, name, options),
@@ -102,7 +107,9 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
                 Some((neighbour, true)) => NewEnumLabel::After(neighbour),
             };
             ddl.add_enum_label(address.object, label, place)?;
-            if let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
+            // No index can outlive a label that is taken back only together with its type.
+            let ends_with_type = tx.subtransactions() == 0 && tx.catalog.is_new_enum(address.object);
+            if !ends_with_type && let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
                 tx.catalog.note_new_label(added.oid);
             }
             Ok(())

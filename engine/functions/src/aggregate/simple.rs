@@ -267,6 +267,7 @@ fn count_pairs_called(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
 }
 
 builtins! {
+    "any_value_transfn" = Datum::clone: 1;
     "int2_sum" = sum_called: 2;
     "int4_sum" = sum_called: 2;
     "int8_sum" = numeric_sum_called: 2;

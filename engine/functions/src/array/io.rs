@@ -6,6 +6,10 @@ use crate::io::{self, TypeIo};
 use crate::text::is_c_space;
 use crate::{ArrayValue, Datum, Env, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
+
+const UNDECLARED: &str = "Specified array dimensions do not match array contents.";
+const UNEVEN: &str = "Multidimensional arrays must have sub-arrays with matching dimensions.";
 
 fn malformed(shown: &str, detail: &str) -> PgError {
     let error =
@@ -29,14 +33,19 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
             },
         ));
     }
-    let parsed = Parser::new(body, elem.delim).run()?;
+    let parsed = Parser::new(body, elem.delim).run().map_err(|error| match &error.fields().detail {
+        Some(detail) if Behavior::RevisedInput.is_on() => {
+            malformed(text, if detail == UNEVEN && !declared.is_empty() { UNDECLARED } else { detail })
+        }
+        _ => error,
+    })?;
     let lengths = parsed.lengths;
     let dims: Vec<Dimension> = if declared.is_empty() {
         lengths.iter().map(|&len| Dimension { len, lower: 1 }).collect()
     } else {
         if declared.len() != lengths.len() || declared.iter().zip(&lengths).any(|(dim, len)| dim.len != *len)
         {
-            return Err(malformed(text, "Specified array dimensions do not match array contents."));
+            return Err(malformed(text, UNDECLARED));
         }
         declared
     };
@@ -82,10 +91,10 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
             if end == 0 {
                 return Err(malformed(text, "Missing array dimension value."));
             }
-            lower = c_integer(upper);
+            lower = bound(upper, text)?;
             (upper, tail) = (&after[..end], &after[end..]);
         }
-        let upper = c_integer(upper);
+        let upper = bound(upper, text)?;
         rest = tail
             .strip_prefix(']')
             .ok_or_else(|| malformed(text, "Missing \"]\" after array dimensions."))?
@@ -96,6 +105,10 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
                 "upper bound cannot be less than lower bound",
             ));
         }
+        if upper == i32::MAX && Behavior::RevisedInput.is_on() {
+            let message = format!("array upper bound is too large: {upper}");
+            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+        }
         let len = i64::from(upper) - i64::from(lower) + 1;
         dims.push(Dimension { len: i32::try_from(len).map_err(|_| crate::composite::size_limit())?, lower });
     }
@@ -105,6 +118,17 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
     let body =
         rest.strip_prefix('=').ok_or_else(|| malformed(text, "Missing \"=\" after array dimensions."))?;
     Ok((dims, body.trim_start_matches(is_c_space)))
+}
+
+fn bound(digits: &str, whole: &str) -> PgResult<i32> {
+    match digits.parse::<i32>() {
+        Ok(bound) => Ok(bound),
+        Err(_) if !Behavior::RevisedInput.is_on() => Ok(c_integer(digits)),
+        Err(error) if *error.kind() == std::num::IntErrorKind::InvalidDigit => {
+            Err(malformed(whole, "Missing \"]\" after array dimensions."))
+        }
+        Err(_) => Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "array bound is out of integer range")),
+    }
 }
 
 /// C's `atoi`: a sign, digits, whatever follows; too many digits wrap around.
@@ -184,6 +208,14 @@ impl<'a> Parser<'a> {
         self.fail(&format!("Unexpected \"{c}\" character."))
     }
 
+    fn misplaced_element(&self) -> PgError {
+        self.fail(match (Behavior::RevisedInput.is_on(), self.state) {
+            (true, State::InElement | State::AfterQuotes) => "Incorrectly quoted array element.",
+            (true, State::AfterLevelDelimiter) => UNEVEN,
+            _ => "Unexpected array element.",
+        })
+    }
+
     fn run(mut self) -> PgResult<Parsed> {
         let mut chars = self.body.char_indices();
         let end = loop {
@@ -230,7 +262,7 @@ impl<'a> Parser<'a> {
 
     fn escape(&mut self, escaped: char) -> PgResult<()> {
         if !self.may_start_element() && !matches!(self.state, State::InElement | State::InQuotes) {
-            return Err(self.unexpected('\\'));
+            return Err(Behavior::RevisedInput.choose(self.misplaced_element(), self.unexpected('\\')));
         }
         if self.state != State::InQuotes {
             self.state = State::InElement;
@@ -248,7 +280,7 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         if !self.may_start_element() {
-            return Err(self.fail("Unexpected array element."));
+            return Err(self.misplaced_element());
         }
         self.state = State::InQuotes;
         self.item.quoted = true;
@@ -257,7 +289,7 @@ impl<'a> Parser<'a> {
 
     fn character(&mut self, c: char) -> PgResult<()> {
         if !self.may_start_element() && self.state != State::InElement {
-            return Err(self.fail("Unexpected array element."));
+            return Err(self.misplaced_element());
         }
         self.state = State::InElement;
         self.item.text.push(c);
@@ -266,6 +298,10 @@ impl<'a> Parser<'a> {
     }
 
     fn open(&mut self) -> PgResult<()> {
+        let is_too_deep = self.may_start_element() && self.leaf_depth == Some(self.counts.len());
+        if is_too_deep && Behavior::RevisedInput.is_on() {
+            return Err(self.fail(UNEVEN));
+        }
         if !matches!(self.state, State::NoLevel | State::LevelStarted | State::AfterLevelDelimiter) {
             return Err(self.unexpected('{'));
         }
@@ -286,6 +322,9 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         let depth = self.counts.len();
+        if depth != self.lengths.len() && Behavior::RevisedInput.is_on() {
+            return Err(self.fail(UNEVEN));
+        }
         if *self.leaf_depth.get_or_insert(depth) != depth {
             return Err(self.fail(""));
         }
@@ -311,7 +350,8 @@ impl<'a> Parser<'a> {
 
     /// Ends a level; true when it was the outermost.
     fn close(&mut self) -> PgResult<bool> {
-        let empty_array = self.counts.len() == 1 && self.state == State::LevelStarted;
+        let empty_array =
+            (self.counts.len() == 1 || Behavior::RevisedInput.is_on()) && self.state == State::LevelStarted;
         if !empty_array
             && !matches!(self.state, State::InElement | State::AfterQuotes | State::LevelCompleted)
         {
@@ -322,7 +362,7 @@ impl<'a> Parser<'a> {
         let Some(count) = self.counts.pop() else { return Err(self.fail("Unmatched \"}\" character.")) };
         let depth = self.counts.len();
         if self.lengths[depth].is_some_and(|len| len != count) {
-            return Err(self.fail("Multidimensional arrays must have sub-arrays with matching dimensions."));
+            return Err(self.fail(UNEVEN));
         }
         self.lengths[depth] = Some(count);
         match self.counts.last_mut() {

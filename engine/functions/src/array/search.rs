@@ -1,7 +1,8 @@
 //! Arrays: comparison, containment, search and replacement, conversion from and to text.
 
 use crate::args::{arg, builtins};
-use crate::collation::ValueOrder;
+use crate::collation::search::for_search;
+use crate::collation::{Collator, ValueOrder};
 use crate::limits::{push_text, reserve_elements};
 use crate::text::ops::value_text;
 use crate::{ArrayValue, CallContext, Datum, Env, compare, types};
@@ -252,8 +253,12 @@ pub(crate) fn split_text(
     text: &str,
     separator: Option<&str>,
     null_text: Option<&str>,
+    collator: Option<&Collator>,
 ) -> PgResult<Vec<Datum>> {
-    let field = |part: &str| if Some(part) == null_text { Datum::Null } else { Datum::text(part) };
+    let equal = |a: &str, b: &str| collator.map_or(a == b, |collator| collator.compare(a, b).is_eq());
+    let field = |part: &str| {
+        if null_text.is_some_and(|null| equal(part, null)) { Datum::Null } else { Datum::text(part) }
+    };
     let mut fields = Vec::new();
     match separator {
         None => {
@@ -262,6 +267,9 @@ pub(crate) fn split_text(
         }
         _ if text.is_empty() => {}
         Some("") => fields.push(field(text)),
+        Some(separator) if let Some(collator) = collator => {
+            fields.extend(collator.split(text, separator)?.into_iter().map(field))
+        }
         Some(separator) => {
             reserve_elements(&mut fields, text.split(separator).count())?;
             fields.extend(text.split(separator).map(field));
@@ -271,10 +279,10 @@ pub(crate) fn split_text(
 }
 
 fn from_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    crate::collation::check_deterministic(ctx, "substring searches")?;
+    let collator = for_search(ctx, "substring searches")?;
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Datum::Null) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };
-    let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text)?;
+    let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text, collator)?;
     Ok(Datum::Array(ArrayValue::from_elems(types::TEXT, elems).into()))
 }
 

@@ -26,6 +26,7 @@ impl Collation {
             collator: libc_language(collate)?.map(|name| collator(name, true)).transpose()?,
             letters: if matches!(ctype, "C" | "POSIX") { Letters::Ascii } else { Letters::Unicode },
             full_case: false,
+            is_builtin: false,
             turkic: libc_language(ctype)?.is_some_and(is_turkic),
         })
     }
@@ -36,8 +37,58 @@ impl Collation {
     /// `22023` for a wrong value of a keyword, `0A000` for a keyword that the library lacks.
     pub fn icu(locale: &str, deterministic: bool) -> PgResult<Collation> {
         let collator = Some(collator(locale, deterministic)?);
-        Ok(Collation { collator, letters: Letters::Unicode, full_case: true, turkic: is_turkic(locale) })
+        Ok(Collation {
+            collator,
+            letters: Letters::Unicode,
+            full_case: true,
+            turkic: is_turkic(locale),
+            is_builtin: false,
+        })
     }
+
+    /// That of provider `builtin`.
+    ///
+    /// # Errors
+    /// As [`builtin_locale`].
+    pub fn builtin(locale: &str) -> PgResult<Collation> {
+        let letters = match builtin_locale(locale)? {
+            "C" => Letters::Ascii,
+            "C.UTF-8" => Letters::BuiltinPosix,
+            _ => Letters::BuiltinStandard,
+        };
+        Ok(Collation {
+            letters,
+            full_case: letters == Letters::BuiltinStandard,
+            is_builtin: true,
+            ..Collation::C
+        })
+    }
+}
+
+/// The standard spelling of a locale of provider `builtin`.
+///
+/// # Errors
+/// `42809` when it has no such locale.
+pub fn builtin_locale(name: &str) -> PgResult<&str> {
+    match name {
+        "C" | "C.UTF-8" | "PG_UNICODE_FAST" => Ok(name),
+        "C.UTF8" => Ok("C.UTF-8"),
+        _ => Err(PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("invalid locale name \"{name}\" for builtin provider"),
+        )),
+    }
+}
+
+/// The name of an ICU locale in BCP 47, if it has one.
+pub fn language_tag(name: &str) -> Option<String> {
+    let tag = parse(name)?.to_string();
+    // A language of five letters or more is well-formed, though none exists.
+    let language = name.split(['-', '_', '@', '.']).next().filter(|language| language.len() > 4);
+    Some(match language {
+        Some(language) => tag.replacen("und", &language.to_ascii_lowercase(), 1),
+        None => tag,
+    })
 }
 
 /// `de_DE` of `de_DE.UTF-8`; nothing for the locales that sort by code point.

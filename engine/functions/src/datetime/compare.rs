@@ -182,8 +182,8 @@ fn timestamp_finite(a: AnyTimestamp) -> bool {
     !crate::datetime::timestamp::is_infinite(a.0)
 }
 
-fn interval_finite(_: Interval) -> bool {
-    true
+fn interval_finite(a: Interval) -> bool {
+    !a.is_infinite()
 }
 
 /// SQL's OVERLAPS: two periods, each given by its ends in any order, NULL for unknown.

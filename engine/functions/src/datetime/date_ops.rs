@@ -66,7 +66,7 @@ fn date_pl_interval(date: DateArg, span: Interval) -> PgResult<TimestampArg> {
 }
 
 fn date_mi_interval(date: DateArg, span: Interval) -> PgResult<TimestampArg> {
-    timestamp_plus(to_timestamp(date.0)?, flipped(span)).map(TimestampArg)
+    timestamp_plus(to_timestamp(date.0)?, flipped(span)?).map(TimestampArg)
 }
 
 /// The date part of a timestamp.
@@ -121,8 +121,16 @@ fn time_interval(time: TimeArg) -> Interval {
     Interval { usecs: time.0, ..Default::default() }
 }
 
-fn interval_time(span: Interval) -> TimeArg {
-    TimeArg(span.usecs.rem_euclid(USECS_PER_DAY))
+/// The part of an interval that counts for a time of day.
+fn time_part(span: Interval, refusal: &str) -> PgResult<i64> {
+    if span.is_infinite() {
+        return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, refusal));
+    }
+    Ok(span.usecs)
+}
+
+fn interval_time(span: Interval) -> PgResult<TimeArg> {
+    Ok(TimeArg(time_part(span, "cannot convert infinite interval to time")?.rem_euclid(USECS_PER_DAY)))
 }
 
 /// `date + time`.
@@ -151,24 +159,26 @@ fn datetimetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
 }
 
 /// Time of day wraps around midnight.
-fn time_pl_interval(time: TimeArg, span: Interval) -> TimeArg {
-    TimeArg(time.0.wrapping_add(span.usecs).rem_euclid(USECS_PER_DAY))
+fn time_pl_interval(time: TimeArg, span: Interval) -> PgResult<TimeArg> {
+    let span_us = time_part(span, "cannot add infinite interval to time")?;
+    Ok(TimeArg(time.0.wrapping_add(span_us).rem_euclid(USECS_PER_DAY)))
 }
 
-fn time_mi_interval(time: TimeArg, span: Interval) -> TimeArg {
-    TimeArg(time.0.wrapping_sub(span.usecs).rem_euclid(USECS_PER_DAY))
+fn time_mi_interval(time: TimeArg, span: Interval) -> PgResult<TimeArg> {
+    let span_us = time_part(span, "cannot subtract infinite interval from time")?;
+    Ok(TimeArg(time.0.wrapping_sub(span_us).rem_euclid(USECS_PER_DAY)))
 }
 
 fn time_mi_time(a: TimeArg, b: TimeArg) -> Interval {
     Interval { usecs: a.0 - b.0, ..Default::default() }
 }
 
-fn timetz_pl_interval(time: TimeTz, span: Interval) -> TimeTz {
-    TimeTz { time_us: time.time_us.wrapping_add(span.usecs).rem_euclid(USECS_PER_DAY), ..time }
+fn timetz_pl_interval(time: TimeTz, span: Interval) -> PgResult<TimeTz> {
+    Ok(TimeTz { time_us: time_pl_interval(TimeArg(time.time_us), span)?.0, ..time })
 }
 
-fn timetz_mi_interval(time: TimeTz, span: Interval) -> TimeTz {
-    TimeTz { time_us: time.time_us.wrapping_sub(span.usecs).rem_euclid(USECS_PER_DAY), ..time }
+fn timetz_mi_interval(time: TimeTz, span: Interval) -> PgResult<TimeTz> {
+    Ok(TimeTz { time_us: time_mi_interval(TimeArg(time.time_us), span)?.0, ..time })
 }
 
 /// Cast functions that apply a type modifier.
@@ -181,9 +191,8 @@ fn timetz_scale(time: TimeTz, typmod: i32) -> TimeTz {
 }
 
 fn in_range_date(value: DateArg, base: DateArg, offset: Interval, sub: bool, less: bool) -> PgResult<bool> {
-    let span = if sub { flipped(offset) } else { offset };
     let (value, base) = (to_timestamp(value.0)?, to_timestamp(base.0)?);
-    in_range(value, offset, less, || timestamp_plus(base, span))
+    in_range(value, base, offset, sub, less, timestamp_plus)
 }
 
 /// Only the time of the offset counts, and it does not wrap around midnight.

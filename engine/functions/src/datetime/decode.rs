@@ -5,11 +5,10 @@ use crate::datetime::number::{self as number, NumberContext, time_overflows};
 use crate::datetime::scan::{
     DateWord, Field, FieldKind, Refusal, Special, Unit, date_word, fraction, fractional_second, leading_int,
 };
-use crate::datetime::zone::{current_time, numeric_zone, west_of, west_of_abbreviation};
+use crate::datetime::zone::{NamedZone, current_time, numeric_zone, west_of};
 use crate::timezone::Zone;
-use crate::timezone::abbreviations::{Meaning, lookup};
 use crate::{DateOrder, Env};
-use std::sync::Arc;
+use redoubt_version::Behavior;
 
 /// Which fields have been seen.
 pub(crate) mod seen {
@@ -51,13 +50,6 @@ pub(crate) struct Decoded {
     pub(crate) west_s: i32,
 }
 
-/// A zone that is resolved when the date is known.
-enum PendingZone {
-    None,
-    Named(Arc<Zone>),
-    Abbreviation(String, Arc<Zone>),
-}
-
 /// The state of decoding one text.
 struct Decoder<'a> {
     env: &'a dyn Env,
@@ -74,7 +66,8 @@ struct Decoder<'a> {
     /// A label that gives the next number its meaning (`y2001m02d04`, `T` before a time).
     label: Option<Unit>,
     west_s: i32,
-    pending_zone: PendingZone,
+    /// A zone that is resolved when the date is known.
+    pending_zone: Option<NamedZone>,
     kind: Kind,
     /// Only a time is wanted, as for `time` and `timetz`.
     time_only: bool,
@@ -87,7 +80,9 @@ struct Decoder<'a> {
 pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, Refusal> {
     let mut decoder = Decoder::new(fields, env, false);
     decoder.run()?;
-    decoder.finish_date()?;
+    if decoder.kind == Kind::Civil || !Behavior::RevisedInput.is_on() {
+        decoder.finish_date()?;
+    }
     decoder.apply_meridian()?;
     if decoder.kind == Kind::Civil {
         if decoder.mask & seen::DATE != seen::DATE {
@@ -133,7 +128,7 @@ impl<'a> Decoder<'a> {
             has_text_month: false,
             label: None,
             west_s: 0,
-            pending_zone: PendingZone::None,
+            pending_zone: None,
             kind: Kind::Civil,
             time_only,
         }
@@ -160,7 +155,11 @@ impl<'a> Decoder<'a> {
             }
             self.mask |= new;
         }
-        Ok(())
+        if self.has_unused_label() { Err(Refusal::BadFormat) } else { Ok(()) }
+    }
+
+    fn has_unused_label(&self) -> bool {
+        self.label.is_some() && Behavior::RevisedInput.is_on()
     }
 
     /// A number without delimiters: date or time run together.
@@ -227,7 +226,7 @@ impl<'a> Decoder<'a> {
 
     fn named_zone(&mut self, text: &str) -> Result<u32, Refusal> {
         let zone = Zone::load(text).ok_or_else(|| Refusal::UnknownZone(text.to_owned()))?;
-        self.pending_zone = PendingZone::Named(zone);
+        self.pending_zone = Some(NamedZone::Zone(zone));
         Ok(seen::ZONE)
     }
 
@@ -280,7 +279,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn time_field(&mut self, text: &str) -> Result<u32, Refusal> {
-        if self.label.is_some() && !self.time_only && self.label.take() != Some(Unit::Time) {
+        let takes_label = !self.time_only || Behavior::RevisedInput.is_on();
+        if self.label.is_some() && takes_label && self.label.take() != Some(Unit::Time) {
             return Err(Refusal::BadFormat);
         }
         let time = number::clock_time(text, false)?;
@@ -334,6 +334,7 @@ impl<'a> Decoder<'a> {
         let decimal = rest.starts_with('.');
         if decimal && !matches!(label, Unit::Julian | Unit::Time | Unit::Second)
             || !decimal && !rest.is_empty()
+            || !matches!(label, Unit::Julian | Unit::Time) && Behavior::RevisedInput.is_on()
         {
             return Err(Refusal::BadFormat);
         }
@@ -398,13 +399,12 @@ impl<'a> Decoder<'a> {
 
     /// A word: zone abbreviations take precedence over other words. `None` for filler words.
     fn word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, Refusal> {
-        let abbreviation = text.get(..10).unwrap_or(text);
-        if let Some(meaning) = lookup(abbreviation) {
-            return self.abbreviation(text, meaning).map(Some);
+        if let Some(zone) = NamedZone::abbreviated(text, &self.env.settings().timezone) {
+            return Ok(Some(self.abbreviation(zone)));
         }
         let Some(word) = date_word(text) else {
             let zone = Zone::load(text).ok_or(Refusal::BadFormat)?;
-            self.pending_zone = PendingZone::Named(zone);
+            self.pending_zone = Some(NamedZone::Zone(zone));
             return Ok(Some(seen::ZONE));
         };
         Ok(Some(match word {
@@ -425,6 +425,9 @@ impl<'a> Decoder<'a> {
                 self.is_bc = is_bc;
                 seen::ERA
             }
+            DateWord::Unit(_) | DateWord::IsoTime if self.has_unused_label() => {
+                return Err(Refusal::BadFormat);
+            }
             DateWord::Unit(unit) => {
                 self.label = Some(unit);
                 0
@@ -441,18 +444,13 @@ impl<'a> Decoder<'a> {
         }))
     }
 
-    fn abbreviation(&mut self, text: &str, meaning: Meaning) -> Result<u32, Refusal> {
-        match meaning {
-            Meaning::Fixed(offset_s, is_dst) => {
-                self.west_s = -offset_s;
-                Ok(seen::ZONE | if is_dst { seen::DAYLIGHT } else { 0 })
-            }
-            Meaning::Dynamic(zone) => {
-                let zone = Zone::load(zone).ok_or_else(|| Refusal::UnknownZone(zone.to_owned()))?;
-                self.pending_zone = PendingZone::Abbreviation(text.to_ascii_uppercase(), zone);
-                Ok(seen::ZONE)
-            }
+    fn abbreviation(&mut self, zone: NamedZone) -> u32 {
+        if let NamedZone::Fixed(offset_s, is_dst) = zone {
+            self.west_s = -offset_s;
+            return seen::ZONE | if is_dst { seen::DAYLIGHT } else { 0 };
         }
+        self.pending_zone = Some(zone);
+        seen::ZONE
     }
 
     /// A month by name may turn an earlier number, taken for the month, into the day.
@@ -503,7 +501,7 @@ impl<'a> Decoder<'a> {
             Special::Late => self.kind = Kind::Late,
         }
         if matches!(special, Special::Epoch | Special::Early | Special::Late) {
-            return Ok(seen::SPECIAL);
+            return Ok(Behavior::RevisedInput.choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL));
         }
         self.kind = Kind::Civil;
         Ok(seen::DATE)
@@ -559,13 +557,10 @@ impl<'a> Decoder<'a> {
     fn resolve_zone(&mut self, moment: CivilTime) -> Result<(), Refusal> {
         let modified = self.mask & seen::DAYLIGHT_MODIFIER != 0;
         match &self.pending_zone {
-            PendingZone::None if self.mask & seen::ZONE != 0 => return Ok(()),
+            None if self.mask & seen::ZONE != 0 => return Ok(()),
             _ if modified => return Err(Refusal::BadFormat),
-            PendingZone::None => self.west_s = west_of(&self.env.settings().timezone, &moment),
-            PendingZone::Named(zone) => self.west_s = west_of(zone, &moment),
-            PendingZone::Abbreviation(abbreviation, zone) => {
-                self.west_s = west_of_abbreviation(abbreviation, zone, &moment);
-            }
+            None => self.west_s = west_of(&self.env.settings().timezone, &moment),
+            Some(zone) => self.west_s = zone.west_at_local(&moment),
         }
         Ok(())
     }
@@ -574,7 +569,7 @@ impl<'a> Decoder<'a> {
     /// by name needs a date unless it has only ever had one offset.
     fn resolve_time_zone(&mut self) -> Result<(), Refusal> {
         let has_date = self.mask & seen::DATE == seen::DATE;
-        if let PendingZone::Named(zone) = &self.pending_zone
+        if let Some(NamedZone::Zone(zone)) = &self.pending_zone
             && self.mask & seen::DAYLIGHT_MODIFIER == 0
         {
             if let Some(offset_s) = zone.constant_offset_s() {
@@ -589,9 +584,7 @@ impl<'a> Decoder<'a> {
         if self.mask & seen::DATE == 0 {
             let (now, _) = current_time(self.env);
             moment.set_date(now.julian());
-        } else if !has_date
-            && (self.mask & seen::ZONE == 0 || !matches!(self.pending_zone, PendingZone::None))
-        {
+        } else if !has_date && (self.mask & seen::ZONE == 0 || self.pending_zone.is_some()) {
             return Err(Refusal::BadFormat);
         }
         self.resolve_zone(moment)

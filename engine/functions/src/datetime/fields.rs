@@ -17,6 +17,7 @@ use crate::text::truncate_name;
 use crate::timezone::Zone;
 use crate::{CallContext, Datum, Interval, TimeTz, datetime::date};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// An extracted field.
 enum Part {
@@ -291,7 +292,7 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<Part> {
     let Some(unit) = unit else { return Err(unknown(&lower, "interval")) };
     let fields = Fields::of(value);
     let usecs = i64::from(fields.seconds) * USECS_PER_SEC + i64::from(fields.usecs);
-    Ok(match unit {
+    let part = match unit {
         Unit::Microsecond => Part::Integer(usecs),
         Unit::Millisecond => Part::Scaled(usecs, 3),
         Unit::Second => Part::Scaled(usecs, 6),
@@ -299,6 +300,10 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<Part> {
         Unit::Hour => Part::Integer(fields.hours),
         Unit::Day => Part::Integer(fields.days.into()),
         Unit::Month => Part::Integer(fields.months.into()),
+        Unit::Week if Behavior::RevisedInput.is_on() => Part::Integer(i64::from(fields.days / 7)),
+        Unit::Quarter if value.months < 0 && Behavior::RevisedInput.is_on() => {
+            Part::Integer(i64::from(fields.months / 3 - 1))
+        }
         Unit::Quarter => Part::Integer(i64::from(fields.months / 3 + 1)),
         Unit::Year => Part::Integer(fields.years.into()),
         Unit::Decade => Part::Integer(i64::from(fields.years / 10)),
@@ -316,6 +321,11 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<Part> {
             Part::Epoch(quarters * i128::from(USECS_PER_DAY / 4) + i128::from(value.usecs), seconds)
         }
         _ => return Err(unsupported(&lower, "interval")),
+    };
+    Ok(match unit {
+        _ if !value.is_infinite() => part,
+        Unit::Hour | Unit::Day => Part::Infinite(value.months < 0),
+        _ => infinite_field(unit, value.months < 0).unwrap_or(Part::Null),
     })
 }
 
@@ -364,6 +374,10 @@ fn truncate(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
 
 fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
+        if Behavior::RevisedInput.is_on() {
+            // The unit must be one that a finite value could be truncated to.
+            timestamp_trunc(name, TimestampArg(0))?;
+        }
         return Ok(value);
     }
     let (lower, unit) = trunc_unit(name);
@@ -380,6 +394,9 @@ fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
 
 fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg> {
     if is_infinite(value) {
+        if Behavior::RevisedInput.is_on() {
+            trunc_in_zone(name, 0, zone)?;
+        }
         return Ok(TimestampTzArg(value));
     }
     let (lower, unit) = trunc_unit(name);
@@ -400,11 +417,16 @@ fn timestamptz_trunc(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -
     trunc_in_zone(name, value.0, &ctx.env.settings().timezone)
 }
 
-fn timestamptz_trunc_zone(name: &str, value: TimestampTzArg, zone: &str) -> PgResult<TimestampTzArg> {
-    if is_infinite(value.0) {
+fn timestamptz_trunc_zone(
+    ctx: &CallContext<'_>,
+    name: &str,
+    value: TimestampTzArg,
+    zone: &str,
+) -> PgResult<TimestampTzArg> {
+    if is_infinite(value.0) && !Behavior::RevisedInput.is_on() {
         return Ok(value);
     }
-    let zone = crate::datetime::timestamp_ops::zone_by_name(zone)?;
+    let zone = crate::datetime::zone::zone_by_name(zone, ctx.env)?;
     trunc_in_zone(name, value.0, &zone)
 }
 
@@ -419,7 +441,7 @@ fn interval_trunc(name: &str, value: Interval) -> PgResult<Interval> {
     let months =
         |unit_months: i32| Interval { months: value.months / unit_months * unit_months, days: 0, usecs: 0 };
     let time = |unit_us: i64| Interval { usecs: value.usecs / unit_us * unit_us, ..value };
-    Ok(match unit {
+    let truncated = match unit {
         Unit::Millennium => months(12_000),
         Unit::Century => months(1200),
         Unit::Decade => months(120),
@@ -436,7 +458,8 @@ fn interval_trunc(name: &str, value: Interval) -> PgResult<Interval> {
             return Err(unsupported(&lower, "interval").detail("Months usually have fractional weeks."));
         }
         _ => return Err(unsupported(&lower, "interval")),
-    })
+    };
+    Ok(if value.is_infinite() { value } else { truncated })
 }
 
 /// `date_bin(stride, timestamp, origin)`: the start of the bin that holds the timestamp.
@@ -447,6 +470,9 @@ fn bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<
     }
     if is_infinite(origin.0) {
         return Err(bad("origin out of range"));
+    }
+    if stride.is_infinite() {
+        return Err(bad("timestamps cannot be binned into infinite intervals"));
     }
     if stride.months != 0 {
         return Err(PgError::new(
@@ -488,7 +514,7 @@ builtins! {
     "interval_part" = interval_part: 2;
     "timestamp_trunc" = timestamp_trunc: 2;
     "timestamptz_trunc" = timestamptz_trunc: (ctx, 2);
-    "timestamptz_trunc_zone" = timestamptz_trunc_zone: 3;
+    "timestamptz_trunc_zone" = timestamptz_trunc_zone: (ctx, 3);
     "interval_trunc" = interval_trunc: 2;
     "timestamp_bin" = timestamp_bin: 3;
     "timestamptz_bin" = timestamptz_bin: 3;

@@ -13,6 +13,7 @@ use crate::types::modifiers::{
 };
 use crate::{Datum, Env, Interval, IntervalStyle};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// Bytes that fields of an input may take together.
 const INPUT_BUFFER: usize = 256;
@@ -67,7 +68,7 @@ fn parse(text: &str, typmod: i32, env: &dyn Env) -> PgResult<Interval> {
 /// # Errors
 /// `XX000` and `22023` for a type modifier that cannot be.
 pub(crate) fn coerce(mut value: Interval, typmod: i32) -> PgResult<Interval> {
-    if typmod < 0 {
+    if typmod < 0 || value.is_infinite() {
         return Ok(value);
     }
     let range = interval_range(typmod);
@@ -97,6 +98,10 @@ pub(crate) fn coerce(mut value: Interval, typmod: i32) -> PgResult<Interval> {
                 code::INVALID_PARAMETER_VALUE,
                 format!("interval({precision}) precision must be between 0 and 6"),
             ));
+        }
+        let half_us = value.usecs.signum() * 10_i64.pow(6 - precision as u32) / 2;
+        if value.usecs.checked_add(half_us).is_none() && Behavior::InfiniteIntervals.is_on() {
+            return Err(out_of_range());
         }
         value.usecs = round_usecs(value.usecs, precision);
     }
@@ -167,6 +172,9 @@ fn clock(fields: &Fields, hour_width: usize, out: &mut Vec<u8>) {
 
 /// Appends the text form in a style.
 pub(crate) fn write(value: &Interval, style: IntervalStyle, out: &mut Vec<u8>) {
+    if value.is_infinite() {
+        return out.extend_from_slice(if value.months < 0 { b"-infinity" } else { b"infinity" });
+    }
     let fields = Fields::of(value);
     match style {
         IntervalStyle::Postgres => write_postgres(&fields, out),

@@ -3,13 +3,15 @@
 use crate::args::builtins;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in_month};
 use crate::datetime::compare::AnyTimestamp;
+use crate::datetime::infinity::{infinite_difference, infinite_sum, timestamp_sign};
 use crate::datetime::interval::out_of_range;
 use crate::datetime::timestamp::{checked, from_civil, from_local, is_infinite, to_civil, to_local};
-use crate::datetime::zone::west_of;
+use crate::datetime::zone::{west_of, zone_by_name};
 use crate::integer::ops::{division_by_zero, invalid_frame_offset};
 use crate::timezone::Zone;
 use crate::{ArrayValue, CallContext, Datum, Interval, types};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 const DAYS_PER_MONTH: i32 = 30;
 
@@ -18,6 +20,9 @@ const DAYS_PER_MONTH: i32 = 30;
 /// # Errors
 /// `22008` when a field overflows.
 pub(crate) fn add(a: Interval, b: Interval) -> PgResult<Interval> {
+    if a.is_infinite() || b.is_infinite() {
+        return Interval::infinity(a.infinite_sign() + b.infinite_sign());
+    }
     let sum = || {
         Some(Interval {
             months: a.months.checked_add(b.months)?,
@@ -25,7 +30,7 @@ pub(crate) fn add(a: Interval, b: Interval) -> PgResult<Interval> {
             usecs: a.usecs.checked_add(b.usecs)?,
         })
     };
-    sum().ok_or_else(out_of_range)
+    sum().ok_or_else(out_of_range)?.finite()
 }
 
 /// `a - b`, field by field.
@@ -33,6 +38,9 @@ pub(crate) fn add(a: Interval, b: Interval) -> PgResult<Interval> {
 /// # Errors
 /// As [`add`].
 pub(crate) fn sub(a: Interval, b: Interval) -> PgResult<Interval> {
+    if a.is_infinite() || b.is_infinite() {
+        return Interval::infinity(a.infinite_sign() - b.infinite_sign());
+    }
     let difference = || {
         Some(Interval {
             months: a.months.checked_sub(b.months)?,
@@ -40,7 +48,7 @@ pub(crate) fn sub(a: Interval, b: Interval) -> PgResult<Interval> {
             usecs: a.usecs.checked_sub(b.usecs)?,
         })
     };
-    difference().ok_or_else(out_of_range)
+    difference().ok_or_else(out_of_range)?.finite()
 }
 
 /// The negation.
@@ -79,10 +87,18 @@ fn scale(a: Interval, by: impl Fn(f64) -> f64) -> PgResult<Interval> {
     if !(-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&usecs) {
         return Err(out_of_range());
     }
-    Ok(Interval { months, days, usecs: usecs as i64 })
+    Interval { months, days, usecs: usecs as i64 }.finite()
+}
+
+/// Zero for NaN too.
+fn sign(value: f64) -> i32 {
+    i32::from(value > 0.0) - i32::from(value < 0.0)
 }
 
 pub(crate) fn mul(a: Interval, factor: f64) -> PgResult<Interval> {
+    if a.is_infinite() || factor.is_infinite() && Behavior::InfiniteIntervals.is_on() {
+        return Interval::infinity(a.sort_key().signum() as i32 * sign(factor));
+    }
     scale(a, |value| value * factor)
 }
 
@@ -90,9 +106,12 @@ fn mul_reversed(factor: f64, a: Interval) -> PgResult<Interval> {
     mul(a, factor)
 }
 
-fn div(a: Interval, divisor: f64) -> PgResult<Interval> {
+pub(crate) fn div(a: Interval, divisor: f64) -> PgResult<Interval> {
     if divisor == 0.0 {
         return Err(division_by_zero());
+    }
+    if a.is_infinite() {
+        return Interval::infinity(if divisor.is_finite() { a.infinite_sign() * sign(divisor) } else { 0 });
     }
     scale(a, |value| value / divisor)
 }
@@ -113,6 +132,9 @@ fn align_days(a: &mut Interval) {
 /// # Errors
 /// `22008`.
 pub(crate) fn justify_hours(mut a: Interval) -> PgResult<Interval> {
+    if a.is_infinite() {
+        return Ok(a);
+    }
     let whole = a.usecs / USECS_PER_DAY;
     a.usecs -= whole * USECS_PER_DAY;
     a.days = a.days.checked_add(whole as i32).ok_or_else(out_of_range)?;
@@ -122,6 +144,9 @@ pub(crate) fn justify_hours(mut a: Interval) -> PgResult<Interval> {
 
 /// Turns 30 days into a month.
 fn justify_days(mut a: Interval) -> PgResult<Interval> {
+    if a.is_infinite() {
+        return Ok(a);
+    }
     let whole = a.days / DAYS_PER_MONTH;
     a.days -= whole * DAYS_PER_MONTH;
     a.months = a.months.checked_add(whole).ok_or_else(out_of_range)?;
@@ -137,6 +162,9 @@ fn justify_days(mut a: Interval) -> PgResult<Interval> {
 
 /// Both, with all fields of one sign in the end.
 fn justify_interval(mut a: Interval) -> PgResult<Interval> {
+    if a.is_infinite() {
+        return Ok(a);
+    }
     let carry_months = |a: &mut Interval| {
         let whole = a.days / DAYS_PER_MONTH;
         a.days -= whole * DAYS_PER_MONTH;
@@ -184,8 +212,8 @@ fn add_days(civil: &mut CivilTime, days: i32) -> PgResult<()> {
 /// # Errors
 /// `22008`.
 pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
-    if is_infinite(value) {
-        return Ok(value);
+    if is_infinite(value) || span.is_infinite() {
+        return infinite_sum(value, span);
     }
     let mut value = value;
     if span.months != 0 {
@@ -206,8 +234,8 @@ pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
 /// # Errors
 /// `22008`.
 pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgResult<i64> {
-    if is_infinite(value) {
-        return Ok(value);
+    if is_infinite(value) || span.is_infinite() {
+        return infinite_sum(value, span);
     }
     let mut value = value;
     let resolve = |civil: &CivilTime| {
@@ -226,14 +254,17 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
     checked(value.checked_add(span.usecs))
 }
 
-/// The negation as PostgreSQL applies it to spans: without a check, because fields that overflow
+/// The negation of a span. Without infinite intervals it needs no check, because fields that overflow
 /// leave the range of timestamps anyway.
-pub(crate) fn flipped(span: Interval) -> Interval {
-    Interval {
+pub(crate) fn flipped(span: Interval) -> PgResult<Interval> {
+    if Behavior::InfiniteIntervals.is_on() {
+        return negate(span);
+    }
+    Ok(Interval {
         months: span.months.wrapping_neg(),
         days: span.days.wrapping_neg(),
         usecs: span.usecs.wrapping_neg(),
-    }
+    })
 }
 
 fn timestamp_pl(value: crate::args::TimestampArg, span: Interval) -> PgResult<Datum> {
@@ -241,7 +272,7 @@ fn timestamp_pl(value: crate::args::TimestampArg, span: Interval) -> PgResult<Da
 }
 
 fn timestamp_mi(value: crate::args::TimestampArg, span: Interval) -> PgResult<Datum> {
-    timestamp_plus(value.0, flipped(span)).map(Datum::Timestamp)
+    timestamp_plus(value.0, flipped(span)?).map(Datum::Timestamp)
 }
 
 fn timestamptz_pl(
@@ -257,13 +288,15 @@ fn timestamptz_mi(
     value: crate::args::TimestampTzArg,
     span: Interval,
 ) -> PgResult<Datum> {
-    timestamptz_plus(value.0, flipped(span), &ctx.env.settings().timezone).map(Datum::TimestampTz)
+    timestamptz_plus(value.0, flipped(span)?, &ctx.env.settings().timezone).map(Datum::TimestampTz)
 }
 
 /// `timestamp - timestamp`, in days and time.
 fn difference(a: AnyTimestamp, b: AnyTimestamp) -> PgResult<Interval> {
     if is_infinite(a.0) || is_infinite(b.0) {
-        return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "cannot subtract infinite timestamps"));
+        return infinite_difference(a.0, b.0)?.ok_or_else(|| {
+            PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "cannot subtract infinite timestamps")
+        });
     }
     let usecs = a.0.checked_sub(b.0).ok_or_else(out_of_range)?;
     justify_hours(Interval { usecs, ..Default::default() })
@@ -272,19 +305,25 @@ fn difference(a: AnyTimestamp, b: AnyTimestamp) -> PgResult<Interval> {
 /// Window frame test with an interval: the bound is computed by `shift`.
 pub(crate) fn in_range(
     value: i64,
+    base: i64,
     offset: Interval,
+    sub: bool,
     less: bool,
-    shift: impl FnOnce() -> PgResult<i64>,
+    shift: impl FnOnce(i64, Interval) -> PgResult<i64>,
 ) -> PgResult<bool> {
     if offset.sort_key() < 0 {
         return Err(invalid_frame_offset());
     }
-    let bound = shift()?;
+    if spans_everything(timestamp_sign(base), offset, sub) {
+        return Ok(true);
+    }
+    let bound = shift(base, if sub { flipped(offset)? } else { offset })?;
     Ok(if less { value <= bound } else { value >= bound })
 }
 
-fn directed(offset: Interval, sub: bool) -> Interval {
-    if sub { flipped(offset) } else { offset }
+/// An infinite offset that leads back from an infinity gives no bound, and every value is in the frame.
+fn spans_everything(base_sign: i32, offset: Interval, sub: bool) -> bool {
+    offset.is_infinite() && base_sign == if sub { 1 } else { -1 }
 }
 
 fn in_range_timestamp(
@@ -294,7 +333,7 @@ fn in_range_timestamp(
     sub: bool,
     less: bool,
 ) -> PgResult<bool> {
-    in_range(value.0, offset, less, || timestamp_plus(base.0, directed(offset, sub)))
+    in_range(value.0, base.0, offset, sub, less, timestamp_plus)
 }
 
 fn in_range_timestamptz(
@@ -306,7 +345,7 @@ fn in_range_timestamptz(
     less: bool,
 ) -> PgResult<bool> {
     let zone = ctx.env.settings().timezone.clone();
-    in_range(value.0, offset, less, || timestamptz_plus(base.0, directed(offset, sub), &zone))
+    in_range(value.0, base.0, offset, sub, less, |base, span| timestamptz_plus(base, span, &zone))
 }
 
 fn in_range_interval(
@@ -318,6 +357,9 @@ fn in_range_interval(
 ) -> PgResult<bool> {
     if offset.sort_key() < 0 {
         return Err(invalid_frame_offset());
+    }
+    if spans_everything(base.infinite_sign(), offset, sub_) {
+        return Ok(true);
     }
     let bound = if sub_ { sub(base, offset)? } else { add(base, offset)? }.sort_key();
     Ok(if less { value.sort_key() <= bound } else { value.sort_key() >= bound })
@@ -361,12 +403,25 @@ fn combine(a: &Datum, b: &Datum) -> PgResult<Datum> {
     Ok(pair_datum(add(sum1, sum2)?, add(count1, count2)?))
 }
 
-fn average(state: &Datum) -> PgResult<Option<Interval>> {
+pub(crate) fn average(state: &Datum) -> PgResult<Option<Interval>> {
     let (sum, count) = pair(state)?;
     if count.usecs == 0 { Ok(None) } else { div(sum, count.usecs as f64).map(Some) }
 }
 
+/// `date_add` and `date_subtract` with a zone.
+fn shift_in_zone<const SUBTRACT: bool>(
+    ctx: &CallContext<'_>,
+    value: AnyTimestamp,
+    span: Interval,
+    zone: &str,
+) -> PgResult<Datum> {
+    let zone = zone_by_name(zone, ctx.env)?;
+    timestamptz_plus(value.0, if SUBTRACT { flipped(span)? } else { span }, &zone).map(Datum::TimestampTz)
+}
+
 builtins! {
+    "timestamptz_pl_interval_at_zone" = shift_in_zone::<false>: (ctx, 3);
+    "timestamptz_mi_interval_at_zone" = shift_in_zone::<true>: (ctx, 3);
     "interval_pl" = add: 2;
     "interval_mi" = sub: 2;
     "interval_um" = negate: 1;

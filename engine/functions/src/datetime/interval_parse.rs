@@ -5,6 +5,7 @@ use crate::datetime::number::clock_time;
 use crate::datetime::scan::{Field, FieldKind, Refusal, Unit, UnitWord, fraction, leading_int, unit_word};
 use crate::types::modifiers::{INTERVAL_FULL_RANGE, field};
 use crate::{Interval, IntervalStyle};
+use redoubt_version::Behavior;
 
 /// Fields accumulated while reading; years and months are kept apart so that each may overflow.
 #[derive(Default)]
@@ -122,6 +123,18 @@ pub(crate) type Parsed = Result<Option<Interval>, Refusal>;
 /// Interprets fields from the right, so that units come before their values. `range` is the
 /// type modifier's field restriction, which gives a bare number its unit.
 pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Parsed {
+    if let [only] = fields
+        && Behavior::InfiniteIntervals.is_on()
+    {
+        match only.text.as_str() {
+            "infinity" | "+infinity" => return Ok(Some(Interval::INFINITY)),
+            "-infinity" => return Ok(Some(Interval::NEG_INFINITY)),
+            _ => {}
+        }
+    }
+    if Behavior::RevisedInput.is_on() && has_stray_word(fields) {
+        return Err(Refusal::BadFormat);
+    }
     let mut parts = Parts::default();
     let mut mask = 0;
     let mut unit: Option<Unit> = None;
@@ -174,6 +187,15 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Pars
         parts.negate()?;
     }
     Ok(parts.finish())
+}
+
+/// Whether a unit follows no value, or `ago` is not the last word.
+fn has_stray_word(fields: &[Field]) -> bool {
+    fields.iter().enumerate().any(|(at, field)| match unit_word(&field.text) {
+        Some(UnitWord::Unit(_)) => at == 0 || fields[at - 1].kind == FieldKind::Word,
+        Some(UnitWord::Ago) => at + 1 < fields.len(),
+        _ => false,
+    })
 }
 
 /// A unit's name; `None` for a filler.

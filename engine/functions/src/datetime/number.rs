@@ -4,6 +4,7 @@ use crate::DateOrder;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY};
 use crate::datetime::decode::seen;
 use crate::datetime::scan::{Refusal, fractional_second, leading_int};
+use redoubt_version::Behavior;
 
 /// What is known when a number is looked at.
 #[derive(Clone, Copy)]
@@ -111,6 +112,9 @@ pub(crate) fn run_together(
     civil: &mut CivilTime,
     two_digit_year: &mut bool,
 ) -> Result<u32, Refusal> {
+    if Behavior::RevisedInput.is_on() && !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return Err(Refusal::BadFormat);
+    }
     let mut digits = text;
     if let Some(point) = text.find('.') {
         let fraction = &text[point..];

@@ -6,6 +6,7 @@
 
 use crate::text::is_c_space;
 use redoubt_error::{PgError, code};
+use redoubt_version::Behavior;
 
 /// Why a date, time or interval was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +37,10 @@ impl Refusal {
                 code::DATETIME_FIELD_OVERFLOW,
                 format!("date/time field value out of range: \"{text}\""),
             ),
-            Refusal::MonthOrDayOverflow => Refusal::FieldOverflow
-                .report(text, type_name)
-                .hint("Perhaps you need a different \"datestyle\" setting."),
+            Refusal::MonthOrDayOverflow => Refusal::FieldOverflow.report(text, type_name).hint(format!(
+                "Perhaps you need a different \"{}\" setting.",
+                Behavior::RevisedMessages.choose("DateStyle", "datestyle")
+            )),
             Refusal::IntervalOverflow => PgError::new(
                 code::INTERVAL_FIELD_OVERFLOW,
                 format!("interval field value out of range: \"{text}\""),
@@ -285,6 +287,7 @@ pub(crate) fn date_word(word: &str) -> Option<DateWord> {
     Some(match token(word) {
         "-infinity" => Special(self::Special::Early),
         "infinity" => Special(self::Special::Late),
+        "+infinity" if Behavior::RevisedInput.is_on() => Special(self::Special::Late),
         "epoch" => Special(self::Special::Epoch),
         "now" => Special(self::Special::Now),
         "today" => Special(self::Special::Today),

@@ -2,20 +2,22 @@
 
 use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, arg, builtins};
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in_month, is_valid_julian};
+use crate::datetime::infinity::infinite_difference;
 use crate::datetime::interval_ops::{timestamp_plus, timestamptz_plus};
 use crate::datetime::scan::Refusal;
 use crate::datetime::timestamp::{
     self, EARLY, LATE, UNIX_TO_POSTGRES_EPOCH_S, apply_precision, from_civil, is_infinite, out_of_range,
     to_civil, to_local, unix_of, utc_to_local,
 };
-use crate::datetime::zone::{numeric_zone, west_of, west_of_abbreviation};
+use crate::datetime::zone::{named_zone, numeric_zone, zone_by_name};
 use crate::float::general_string;
 use crate::series::zero_step;
 use crate::set_returning::{Family, Rows};
 use crate::timezone::Zone;
-use crate::timezone::abbreviations::{Meaning, lookup};
+use crate::timezone::abbreviations::Meaning;
 use crate::{Attribute, CallContext, Datum, Interval, RecordValue, TimeTz, TupleDesc, datetime::date, types};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 fn now(ctx: &CallContext<'_>) -> TimestampTzArg {
@@ -72,99 +74,36 @@ fn timestamptz_scale(value: TimestampTzArg, typmod: i32) -> PgResult<TimestampTz
     apply_precision(value.0, typmod).map(TimestampTzArg)
 }
 
-/// What a zone's name or abbreviation stands for.
-enum NamedZone {
-    /// Seconds east of UTC.
-    Fixed(i32),
-    Abbreviation(String, Arc<Zone>),
-    Zone(Arc<Zone>),
-}
-
-/// Zone names are cut to this many bytes.
-const MAX_ZONE_NAME: usize = 255;
-
-fn named_zone(name: &str) -> PgResult<NamedZone> {
-    let name = &name[..name.floor_char_boundary(MAX_ZONE_NAME.min(name.len()))];
-    let lower = name.to_ascii_lowercase();
-    match lookup(lower.get(..10).unwrap_or(&lower)) {
-        Some(Meaning::Fixed(offset_s, _)) => return Ok(NamedZone::Fixed(offset_s)),
-        Some(Meaning::Dynamic(zone)) => {
-            if let Some(zone) = Zone::load(zone) {
-                return Ok(NamedZone::Abbreviation(lower.to_ascii_uppercase(), zone));
-            }
-        }
-        None => {}
-    }
-    Zone::load(name).map(NamedZone::Zone).ok_or_else(|| {
-        PgError::new(code::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))
-    })
-}
-
-/// A zone given by name or abbreviation, for functions that work in it. An abbreviation stands
-/// for its zone, or for its one offset.
-///
-/// # Errors
-/// `22023` when there is none.
-pub(crate) fn zone_by_name(name: &str) -> PgResult<Arc<Zone>> {
-    Ok(match named_zone(name)? {
-        NamedZone::Fixed(offset_s) => Zone::fixed(offset_s),
-        NamedZone::Abbreviation(_, zone) | NamedZone::Zone(zone) => zone,
-    })
-}
-
-impl NamedZone {
-    /// Seconds west of UTC at a local time.
-    fn west_at_local(&self, local: &CivilTime) -> i32 {
-        match self {
-            NamedZone::Fixed(offset_s) => -offset_s,
-            NamedZone::Abbreviation(name, zone) => west_of_abbreviation(name, zone, local),
-            NamedZone::Zone(zone) => west_of(zone, local),
-        }
-    }
-
-    /// Seconds west of UTC at a moment.
-    fn west_at(&self, value: i64) -> i32 {
-        let unix_s = unix_of(value);
-        match self {
-            NamedZone::Fixed(offset_s) => -offset_s,
-            NamedZone::Abbreviation(name, zone) => match zone.interpret(name, unix_s) {
-                Some(kind) => -kind.offset_s,
-                None => {
-                    let (local, _) = to_local(value, zone);
-                    west_of(zone, &local)
-                }
-            },
-            NamedZone::Zone(zone) => -zone.at(unix_s).offset_s,
-        }
-    }
-}
-
 fn shifted(value: i64, west_s: i32) -> PgResult<i64> {
     timestamp::checked(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
 }
 
 /// `timestamp AT TIME ZONE name`.
-fn timestamp_zone(zone: &str, value: TimestampArg) -> PgResult<TimestampTzArg> {
+fn timestamp_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampArg) -> PgResult<TimestampTzArg> {
     if is_infinite(value.0) {
         return Ok(TimestampTzArg(value.0));
     }
-    let zone = named_zone(zone)?;
+    let zone = named_zone(zone, ctx.env)?;
     shifted(value.0, zone.west_at_local(&to_civil(value.0))).map(TimestampTzArg)
 }
 
 /// `timestamptz AT TIME ZONE name`.
-fn timestamptz_zone(zone: &str, value: TimestampTzArg) -> PgResult<TimestampArg> {
+fn timestamptz_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampTzArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
         return Ok(TimestampArg(value.0));
     }
-    let zone = named_zone(zone)?;
+    let zone = named_zone(zone, ctx.env)?;
     shifted(value.0, -zone.west_at(value.0)).map(TimestampArg)
 }
 
 /// `timetz AT TIME ZONE name`: the zone's offset now counts.
 fn timetz_zone(ctx: &CallContext<'_>, zone: &str, time: TimeTz) -> PgResult<TimeTz> {
-    let zone_s = named_zone(zone)?.west_at(ctx.env.transaction_timestamp_us());
+    let zone_s = named_zone(zone, ctx.env)?.west_at(ctx.env.transaction_timestamp_us());
     Ok(moved(time, zone_s))
+}
+
+fn timetz_at_local(ctx: &CallContext<'_>, time: TimeTz) -> PgResult<TimeTz> {
+    timetz_zone(ctx, ctx.env.settings().timezone.name(), time)
 }
 
 fn moved(time: TimeTz, zone_s: i32) -> TimeTz {
@@ -175,14 +114,12 @@ fn moved(time: TimeTz, zone_s: i32) -> TimeTz {
 /// The offset that an interval stands for, in seconds east.
 fn interval_zone(ctx: &CallContext<'_>, zone: Interval) -> PgResult<i32> {
     if zone.months != 0 || zone.days != 0 {
+        let rule = if zone.is_infinite() { "be finite" } else { "not include months or days" };
         let mut text = Vec::new();
         crate::datetime::interval::write(&zone, ctx.env.settings().interval_style, &mut text);
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
-            format!(
-                "interval time zone \"{}\" must not include months or days",
-                String::from_utf8_lossy(&text)
-            ),
+            format!("interval time zone \"{}\" must {rule}", String::from_utf8_lossy(&text)),
         ));
     }
     Ok((zone.usecs / USECS_PER_SEC) as i32)
@@ -232,14 +169,14 @@ fn symbolic_age(a: &CivilTime, b: &CivilTime, a_is_earlier: bool) -> Interval {
 
 fn timestamp_age(a: TimestampArg, b: TimestampArg) -> PgResult<Interval> {
     if is_infinite(a.0) || is_infinite(b.0) {
-        return Err(out_of_range());
+        return infinite_difference(a.0, b.0)?.ok_or_else(out_of_range);
     }
     Ok(symbolic_age(&to_civil(a.0), &to_civil(b.0), a.0 < b.0))
 }
 
 fn timestamptz_age(ctx: &CallContext<'_>, a: TimestampTzArg, b: TimestampTzArg) -> PgResult<Interval> {
     if is_infinite(a.0) || is_infinite(b.0) {
-        return Err(out_of_range());
+        return infinite_difference(a.0, b.0)?.ok_or_else(out_of_range);
     }
     let zone = &ctx.env.settings().timezone;
     let ((first, _), (second, _)) = (to_local(a.0, zone), to_local(b.0, zone));
@@ -364,7 +301,7 @@ fn make_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     timestamp::local_to_utc(local.0, &ctx.env.settings().timezone).map(Datum::TimestampTz)
 }
 
-fn make_timestamptz_at(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn make_timestamptz_at(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let local = make_timestamp(
         arg(args, 0)?,
         arg(args, 1)?,
@@ -382,7 +319,7 @@ fn make_timestamptz_at(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let west_s = match numeric_zone(zone) {
         Ok(west_s) => west_s,
         Err(Refusal::ZoneOverflow) => return Err(bad(format!("numeric time zone \"{zone}\" out of range"))),
-        Err(_) => named_zone(zone)?.west_at_local(&to_civil(local.0)),
+        Err(_) => named_zone(zone, ctx.env)?.west_at_local(&to_civil(local.0)),
     };
     shifted(local.0, west_s).map(Datum::TimestampTz)
 }
@@ -393,11 +330,23 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if !seconds.is_finite() {
         return Err(crate::datetime::interval::out_of_range());
     }
-    // Fields wrap around when they overflow, as PostgreSQL 15's do.
     let usecs = (seconds * USECS_PER_SEC as f64).round_ties_even();
-    let time_us = i64::from(field(4)?)
-        .wrapping_mul(3600 * USECS_PER_SEC)
-        .wrapping_add(i64::from(field(5)?) * 60 * USECS_PER_SEC);
+    let time_us = i64::from(field(4)?) * 3600 * USECS_PER_SEC + i64::from(field(5)?) * 60 * USECS_PER_SEC;
+    if Behavior::InfiniteIntervals.is_on() {
+        if usecs.is_infinite() {
+            return Err(crate::float::ops::overflow());
+        }
+        let [years, months, weeks, days] = [field(0)?, field(1)?, field(2)?, field(3)?];
+        let sum = || {
+            Some(Interval {
+                months: years.checked_mul(12)?.checked_add(months)?,
+                days: weeks.checked_mul(7)?.checked_add(days)?,
+                usecs: time_us.checked_add((usecs as i128).try_into().ok()?)?,
+            })
+        };
+        return sum().ok_or_else(crate::datetime::interval::out_of_range)?.finite().map(Datum::Interval);
+    }
+    // Fields wrap around when they overflow, as PostgreSQL 15's do.
     let usecs = if usecs.abs() < 9.2e18 { usecs as i64 } else { i64::MIN };
     Ok(Datum::Interval(Interval {
         months: field(0)?.wrapping_mul(12).wrapping_add(field(1)?),
@@ -446,6 +395,9 @@ fn series(start: i64, stop: i64, step: Interval, zone: Option<Arc<Zone>>) -> PgR
     if sign == 0 {
         return Err(zero_step());
     }
+    if step.is_infinite() {
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "step size cannot be infinite"));
+    }
     Ok(Box::new(Series { next: start, stop, step, ascending: sign > 0, zone, done: false }))
 }
 
@@ -454,7 +406,10 @@ fn series_timestamp(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn series_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let zone = ctx.env.settings().timezone.clone();
+    let zone = match args.get(3) {
+        Some(name) => zone_by_name(name.as_str()?, ctx.env)?,
+        None => ctx.env.settings().timezone.clone(),
+    };
     series(arg::<TimestampTzArg>(args, 0)?.0, arg::<TimestampTzArg>(args, 1)?.0, arg(args, 2)?, Some(zone))
 }
 
@@ -514,14 +469,40 @@ fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(crate::timezone::abbreviations::all().iter().filter_map(row)))
 }
 
+/// The abbreviations of the session's zone that are made of letters, and what they mean now.
+fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc =
+        zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
+    let (zone, now_s) = (&ctx.env.settings().timezone, unix_of(ctx.env.transaction_timestamp_us()));
+    let (mut seen, mut rows) = (Vec::new(), Vec::new());
+    for kind in zone.kinds() {
+        let name = &*kind.abbreviation;
+        if name.bytes().all(|byte| byte.is_ascii_uppercase()) && !seen.contains(&name) {
+            seen.push(name);
+            let kind = zone.interpret(name, now_s).unwrap_or(kind);
+            rows.push(zone_row(
+                &desc,
+                vec![Datum::text(name), offset(kind.offset_s), Datum::Bool(kind.is_dst)],
+            ));
+        }
+    }
+    Ok(Box::new(rows.into_iter().map(Ok)))
+}
+
 pub(crate) static SET_RETURNING: Family = &[
     ("generate_series_timestamp", series_timestamp),
     ("generate_series_timestamptz", series_timestamptz),
     ("pg_timezone_names", timezone_names),
     ("pg_timezone_abbrevs", timezone_abbrevs),
+    ("pg_timezone_abbrevs_abbrevs", timezone_abbrevs),
+    ("pg_timezone_abbrevs_zone", session_abbrevs),
+    ("generate_series_timestamptz_at_zone", series_timestamptz),
 ];
 
 builtins! {
+    "timetz_at_local" = timetz_at_local: (ctx, 1);
+    "timestamp_at_local" = timestamp_timestamptz: (ctx, 1);
+    "timestamptz_at_local" = timestamptz_timestamp: (ctx, 1);
     "now" = now: (ctx, 0);
     "statement_timestamp" = statement_timestamp: (ctx, 0);
     "clock_timestamp" = clock_timestamp: (ctx, 0);
@@ -530,8 +511,8 @@ builtins! {
     "timestamptz_timestamp" = timestamptz_timestamp: (ctx, 1);
     "timestamp_scale" = timestamp_scale: 2;
     "timestamptz_scale" = timestamptz_scale: 2;
-    "timestamp_zone" = timestamp_zone: 2;
-    "timestamptz_zone" = timestamptz_zone: 2;
+    "timestamp_zone" = timestamp_zone: (ctx, 2);
+    "timestamptz_zone" = timestamptz_zone: (ctx, 2);
     "timetz_zone" = timetz_zone: (ctx, 2);
     "timestamp_izone" = timestamp_izone: (ctx, 2);
     "timestamptz_izone" = timestamptz_izone: (ctx, 2);

@@ -3,11 +3,97 @@
 use crate::Env;
 use crate::datetime::calendar::CivilTime;
 use crate::datetime::scan::{Refusal, leading_int};
+use crate::datetime::timestamp::{to_local, unix_of};
 use crate::timezone::Zone;
+use crate::timezone::abbreviations::{Meaning, lookup};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// What a zone's name or abbreviation stands for.
+pub(crate) enum NamedZone {
+    /// Seconds east of UTC, and whether that is daylight saving time.
+    Fixed(i32, bool),
+    Abbreviation(String, Arc<Zone>),
+    Zone(Arc<Zone>),
+}
+
+/// Zone names are cut to this many bytes.
+const MAX_ZONE_NAME: usize = 255;
+/// And abbreviations to this many.
+pub(crate) const MAX_ABBREVIATION: usize = 10;
+
+pub(crate) fn named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
+    let name = &name[..name.floor_char_boundary(MAX_ZONE_NAME.min(name.len()))];
+    if let Some(found) = NamedZone::abbreviated(name, &env.settings().timezone) {
+        return Ok(found);
+    }
+    Zone::load(name).map(NamedZone::Zone).ok_or_else(|| {
+        PgError::new(code::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))
+    })
+}
+
+/// A zone given by name or abbreviation, for functions that work in it. An abbreviation stands
+/// for its zone, or for its one offset.
+///
+/// # Errors
+/// `22023` when there is none.
+pub(crate) fn zone_by_name(name: &str, env: &dyn Env) -> PgResult<Arc<Zone>> {
+    Ok(match named_zone(name, env)? {
+        NamedZone::Fixed(offset_s, _) => Zone::fixed(offset_s),
+        NamedZone::Abbreviation(_, zone) | NamedZone::Zone(zone) => zone,
+    })
+}
+
+impl NamedZone {
+    /// What an abbreviation means, in any case. Those of the session's zone come before the general ones.
+    pub(crate) fn abbreviated(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
+        let mut own = session.kinds().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
+        let zone = if Behavior::RevisedInput.is_on()
+            && let Some(first) = own.next()
+        {
+            if own.all(|kind| kind == first) {
+                return Some(NamedZone::Fixed(first.offset_s, first.is_dst));
+            }
+            session.clone()
+        } else {
+            match lookup(&name.get(..MAX_ABBREVIATION).unwrap_or(name).to_ascii_lowercase())? {
+                Meaning::Fixed(offset_s, is_dst) => return Some(NamedZone::Fixed(offset_s, is_dst)),
+                Meaning::Dynamic(zone) => Zone::load(zone)?,
+            }
+        };
+        Some(NamedZone::Abbreviation(name.to_ascii_uppercase(), zone))
+    }
+
+    /// Seconds west of UTC at a local time.
+    pub(crate) fn west_at_local(&self, local: &CivilTime) -> i32 {
+        match self {
+            NamedZone::Fixed(offset_s, _) => -offset_s,
+            NamedZone::Abbreviation(name, zone) => west_of_abbreviation(name, zone, local),
+            NamedZone::Zone(zone) => west_of(zone, local),
+        }
+    }
+
+    /// Seconds west of UTC at a moment.
+    pub(crate) fn west_at(&self, value: i64) -> i32 {
+        let unix_s = unix_of(value);
+        match self {
+            NamedZone::Fixed(offset_s, _) => -offset_s,
+            NamedZone::Abbreviation(name, zone) => match zone.interpret(name, unix_s) {
+                Some(kind) => -kind.offset_s,
+                None => {
+                    let (local, _) = to_local(value, zone);
+                    west_of(zone, &local)
+                }
+            },
+            NamedZone::Zone(zone) => -zone.at(unix_s).offset_s,
+        }
+    }
+}
 
 /// The transaction's time in the session's zone, and that zone's offset.
 pub(crate) fn current_time(env: &dyn Env) -> (CivilTime, i32) {
-    crate::datetime::timestamp::to_local(env.transaction_timestamp_us(), &env.settings().timezone)
+    to_local(env.transaction_timestamp_us(), &env.settings().timezone)
 }
 
 /// Seconds west of UTC of a zone at a local time.
@@ -19,7 +105,7 @@ pub(crate) fn west_of(zone: &Zone, moment: &CivilTime) -> i32 {
 }
 
 /// Seconds west of UTC of an abbreviation whose meaning in a zone depends on the moment.
-pub(crate) fn west_of_abbreviation(abbreviation: &str, zone: &Zone, moment: &CivilTime) -> i32 {
+fn west_of_abbreviation(abbreviation: &str, zone: &Zone, moment: &CivilTime) -> i32 {
     let west_s = west_of(zone, moment);
     let unix_s = crate::datetime::timestamp::unix_seconds(moment) + i64::from(west_s);
     zone.interpret(abbreviation, unix_s).map_or(west_s, |kind| -kind.offset_s)

@@ -2,6 +2,7 @@
 
 use crate::float::ops::{div, mul, overflow, underflow};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use std::f64::consts::PI;
 
 const RADIANS_PER_DEGREE: f64 = 0.017_453_292_519_943_295;
@@ -183,6 +184,19 @@ pub(crate) fn atanh(x: f64) -> PgResult<f64> {
         return Ok(f64::INFINITY.copysign(x));
     }
     Ok(libm::atanh(x))
+}
+
+pub(crate) fn gamma(x: f64) -> PgResult<f64> {
+    match libm::tgamma(x) {
+        _ if x.is_nan() || x == f64::INFINITY => Ok(x),
+        0.0 => Err(underflow()),
+        result if result.is_finite() => Ok(result),
+        _ => Err(overflow()),
+    }
+}
+
+pub(crate) fn lgamma(x: f64) -> PgResult<f64> {
+    if x.is_finite() { not_infinite(libm::lgamma(x)) } else { Ok(x.abs()) }
 }
 
 pub(crate) fn degrees(x: f64) -> PgResult<f64> {
@@ -370,6 +384,11 @@ pub(crate) fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> PgR
     }
     if above {
         return count.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("integer"));
+    }
+    if Behavior::RevisedArithmetic.is_on() {
+        let unit = if (high - low).is_finite() { 1.0 } else { 2.0 };
+        let fraction = (operand / unit - low / unit) / (high / unit - low / unit);
+        return Ok(((f64::from(count) * fraction) as i32).min(count - 1) + 1);
     }
     let scaled = f64::from(count) * (operand - low) / (high - low);
     if scaled.is_finite() {

@@ -318,6 +318,10 @@ builtins! {
     "i2tof" = int2_to_float4: 1;
     "i4tof" = int4_to_float4: 1;
     "i8tof" = int8_to_float4: 1;
+    "derf" = libm::erf: 1;
+    "derfc" = libm::erfc: 1;
+    "dgamma" = math::gamma: 1;
+    "dlgamma" = math::lgamma: 1;
     "drandom" = random: (ctx, 0);
     "setseed" = setseed: (ctx, 1);
     "dacos" = math::acos: 1;

@@ -327,7 +327,7 @@ fn timestamptz(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> P
 }
 
 fn interval(value: Interval, picture: &str) -> PgResult<Datum> {
-    if picture.is_empty() {
+    if picture.is_empty() || value.is_infinite() {
         return Ok(Datum::Null);
     }
     let fields = Fields::of(&value);

@@ -3,13 +3,17 @@
 
 mod civil;
 mod typed;
+mod zone;
 
 use crate::args::{DateArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{CivilTime, days_in_month, iso_week_to_julian};
-use crate::datetime::zone::west_of;
+use crate::datetime::zone::{NamedZone, west_of};
 use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS};
 use crate::format::picture::{Field, FieldPiece, Piece, cached_datetime_pieces, is_separator};
+use crate::timezone::Zone;
 use crate::{CallContext, datetime::date, datetime::timestamp};
+use redoubt_version::Behavior;
+use std::sync::Arc;
 pub(crate) use typed::parse_datetime;
 
 use civil::{set_clock, set_day_of_year, set_year};
@@ -40,6 +44,7 @@ struct Read {
     julian: i32,
     /// How many digits the year field had.
     year_digits: u32,
+    named_zone: Option<NamedZone>,
     zone_sign: i32,
     zone_hours: i32,
     zone_minutes: i32,
@@ -69,6 +74,7 @@ struct Scanner<'a> {
     rest: &'a str,
     /// The character just passed, for the sign of a zone that was taken for a separator.
     before: Option<char>,
+    session_zone: &'a Arc<Zone>,
 }
 
 impl Scanner<'_> {
@@ -208,9 +214,9 @@ fn near_2020(year: i32) -> i32 {
 
 impl Read {
     /// Reads a text; `strict` is the SQL standard's way, in which every character has to match.
-    fn text(text: &str, pieces: &[Piece], strict: bool) -> PgResult<Read> {
+    fn text(text: &str, pieces: &[Piece], strict: bool, session_zone: &Arc<Zone>) -> PgResult<Read> {
         let mut read = Read::default();
-        let mut scanner = Scanner { rest: text, before: None };
+        let mut scanner = Scanner { rest: text, before: None, session_zone };
         let mut exact = strict;
         // Blanks of the text beyond those of the picture: they may stand for literals to come.
         let mut extra = 0;
@@ -326,10 +332,7 @@ impl Read {
                 let at = s.word(&ROMAN_MONTHS, name)?;
                 return set(&mut self.month, 12 - at as i32, name);
             }
-            Field::Tz | Field::Of => {
-                let message = format!("formatting field \"{name}\" is only supported in to_char");
-                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-            }
+            Field::Tz | Field::Of => return self.whole_zone(piece, s, slurp, extra),
             Field::Tzh => return self.zone_hours(s, slurp, name, extra),
             Field::Tzm => {
                 if self.zone_sign == 0 {
@@ -408,18 +411,6 @@ impl Read {
         Ok(())
     }
 
-    /// A sign may have been taken for a separator before the field.
-    fn zone_hours(&mut self, s: &mut Scanner<'_>, slurp: bool, name: &str, extra: i32) -> PgResult<()> {
-        match s.peek() {
-            Some(c @ ('+' | '-' | ' ')) => {
-                self.zone_sign = if c == '-' { -1 } else { 1 };
-                s.next();
-            }
-            _ => self.zone_sign = if extra > 0 && s.before == Some('-') { -1 } else { 1 },
-        }
-        set(&mut self.zone_hours, s.integer(2, slurp, name)?.0, name)
-    }
-
     fn year_with_comma(&mut self, s: &mut Scanner<'_>, name: &str) -> PgResult<()> {
         let invalid = || bad_format(format!("invalid input string for \"{name}\""));
         let (thousands, used) = leading_integer(s.rest);
@@ -431,7 +422,10 @@ impl Read {
         let small: i32 = rest[..digits].parse().map_err(|_| invalid())?;
         let year =
             thousands.and_then(|value| i32::try_from(value).ok()).and_then(|value| value.checked_mul(1000));
-        let year = year.and_then(|value| value.checked_add(small)).ok_or_else(invalid)?;
+        let year = year.and_then(|value| value.checked_add(small)).ok_or_else(|| {
+            let message = format!("value for \"{name}\" in source string is out of range");
+            Behavior::RevisedMessages.choose(PgError::new(code::DATETIME_FIELD_OVERFLOW, message), invalid())
+        })?;
         set(&mut self.year, year, name)?;
         self.year_digits = 4;
         s.advance(used + 1 + digits);
@@ -459,15 +453,15 @@ struct Moment {
 }
 
 /// Puts the fields together.
-fn moment(text: &str, picture: &str, strict: bool) -> PgResult<Moment> {
-    let read = Read::text(text, &cached_datetime_pieces(picture), strict)?;
+fn moment(text: &str, picture: &str, strict: bool, session_zone: &Arc<Zone>) -> PgResult<Moment> {
+    let read = Read::text(text, &cached_datetime_pieces(picture), strict, session_zone)?;
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message)
     };
     let mut civil = CivilTime { month: 1, day: 1, ..CivilTime::default() };
     set_clock(&read, &mut civil)?;
-    set_year(&read, &mut civil);
+    set_year(&read, &mut civil).ok_or_else(out_of_range)?;
     let mut said = read.year != 0 || read.century != 0 || read.month != 0 || read.day != 0;
     if read.julian != 0 {
         civil.set_date(read.julian);
@@ -532,23 +526,11 @@ fn moment(text: &str, picture: &str, strict: bool) -> PgResult<Moment> {
         return Err(out_of_range());
     }
     civil.usec = micros as i32;
-    Ok(Moment { civil, east_s: zone(&read, text)?, precision: read.precision })
-}
-
-fn zone(read: &Read, text: &str) -> PgResult<Option<i32>> {
-    const MAX_HOURS: i32 = 15;
-    if read.zone_sign == 0 {
-        return Ok(None);
-    }
-    if !(0..=MAX_HOURS).contains(&read.zone_hours) || !(0..60).contains(&read.zone_minutes) {
-        let message = format!("time zone displacement out of range: \"{text}\"");
-        return Err(PgError::new(code::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message));
-    }
-    Ok(Some(read.zone_sign * (read.zone_hours * 3600 + read.zone_minutes * 60)))
+    Ok(Moment { civil, east_s: zone::east_s(&read, &civil, text)?, precision: read.precision })
 }
 
 fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<TimestampTzArg> {
-    let read = moment(text, picture, false)?;
+    let read = moment(text, picture, false, &ctx.env.settings().timezone)?;
     let west_s = match read.east_s {
         Some(east_s) => -east_s,
         None => west_of(&ctx.env.settings().timezone, &read.civil),
@@ -560,8 +542,8 @@ fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Ti
     }
 }
 
-fn to_date(text: &str, picture: &str) -> PgResult<DateArg> {
-    let read = moment(text, picture, false)?;
+fn to_date(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<DateArg> {
+    let read = moment(text, picture, false, &ctx.env.settings().timezone)?;
     let out_of_range =
         || PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("date out of range: \"{text}\""));
     date::from_civil(&read.civil).map(DateArg).ok_or_else(out_of_range)
@@ -569,5 +551,5 @@ fn to_date(text: &str, picture: &str) -> PgResult<DateArg> {
 
 builtins! {
     "to_timestamp" = to_timestamp: (ctx, 2);
-    "to_date" = to_date: 2;
+    "to_date" = to_date: (ctx, 2);
 }

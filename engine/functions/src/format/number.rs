@@ -235,9 +235,10 @@ fn place(picture: &NumberPicture, pre: usize, text: &str, negative: bool) -> Dat
 }
 
 /// Wider than what any Roman number needs.
-const ROMAN_WIDTH: usize = 15;
+pub(super) const ROMAN_WIDTH: usize = 15;
 
-fn roman(picture: &NumberPicture, value: Option<i32>, lower: bool) -> Datum {
+/// The one way to write a number from 1 to 3999 in Roman numerals.
+pub(super) fn roman_numeral(mut left: i32) -> Option<String> {
     const SYMBOLS: [(i32, &str); 13] = [
         (1000, "M"),
         (900, "CM"),
@@ -253,18 +254,21 @@ fn roman(picture: &NumberPicture, value: Option<i32>, lower: bool) -> Datum {
         (4, "IV"),
         (1, "I"),
     ];
+    if !(1..=3999).contains(&left) {
+        return None;
+    }
     let mut text = String::new();
-    match value.filter(|value| (1..=3999).contains(value)) {
-        None => text = "#".repeat(ROMAN_WIDTH),
-        Some(mut left) => {
-            for (worth, symbol) in SYMBOLS {
-                while left >= worth {
-                    text.push_str(symbol);
-                    left -= worth;
-                }
-            }
+    for (worth, symbol) in SYMBOLS {
+        while left >= worth {
+            text.push_str(symbol);
+            left -= worth;
         }
     }
+    Some(text)
+}
+
+fn roman(picture: &NumberPicture, value: Option<i32>, lower: bool) -> Datum {
+    let mut text = value.and_then(roman_numeral).unwrap_or_else(|| "#".repeat(ROMAN_WIDTH));
     if lower {
         text.make_ascii_lowercase();
     }

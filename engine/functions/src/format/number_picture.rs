@@ -2,6 +2,7 @@
 //! (PostgreSQL's src/backend/utils/adt/formatting.c, `NUMDesc_prepare`).
 
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// A piece of a number's picture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +113,12 @@ impl NumberPicture {
                 parsed.items.push(Item::Text(first));
             }
         }
+        let has_sign = parsed.local_sign || parsed.brackets || parsed.minus || parsed.plus;
+        let has_layout = parsed.decimal || parsed.blank || parsed.shift || parsed.items.contains(&Item::Zero);
+        if parsed.roman.is_some() && (has_sign || has_layout) && Behavior::RevisedInput.is_on() {
+            return Err(bad("\"RN\" is incompatible with other formats")
+                .detail("\"RN\" may only be used together with \"FM\"."));
+        }
         Ok(parsed)
     }
 
@@ -194,6 +201,9 @@ impl NumberPicture {
                     return Err(bad("cannot use \"PR\" and \"S\"/\"PL\"/\"MI\"/\"SG\" together"));
                 }
                 self.brackets = true;
+            }
+            Item::Roman { .. } if self.roman.is_some() && Behavior::RevisedInput.is_on() => {
+                return Err(bad("cannot use \"RN\" twice"));
             }
             Item::Roman { lower } => self.roman = Some(lower),
             Item::Shift => {

@@ -3,10 +3,12 @@
 
 use crate::Datum;
 use crate::args::builtins;
+use crate::format::number::{ROMAN_WIDTH, roman_numeral};
 use crate::format::number_picture::{Item, NumberPicture, SignPlace};
 use crate::numeric::Numeric;
 use crate::numeric::io::{pack_typmod, parse};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 struct Reader<'a> {
     picture: &'a NumberPicture,
@@ -126,6 +128,21 @@ impl Reader<'_> {
     }
 }
 
+/// The Roman numeral that a text begins with. It must be written as `to_char` would write it.
+fn read_roman(text: &[u8]) -> PgResult<Datum> {
+    let text = text.trim_ascii_start();
+    let worth = |byte: &u8| {
+        Some([1, 5, 10, 50, 100, 500, 1000][memchr::memchr(byte.to_ascii_uppercase(), b"IVXLCDM")?])
+    };
+    let worths: Vec<i32> = text.iter().take(ROMAN_WIDTH).map_while(worth).collect();
+    let subtracted: i32 = worths.windows(2).filter(|pair| pair[0] < pair[1]).map(|pair| pair[0]).sum();
+    let value = worths.iter().sum::<i32>() - 2 * subtracted;
+    if roman_numeral(value).is_some_and(|own| own.as_bytes().eq_ignore_ascii_case(&text[..worths.len()])) {
+        return Ok(Datum::numeric(Numeric::from(value)));
+    }
+    Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, "invalid Roman numeral"))
+}
+
 fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() {
         return Ok(Datum::Null);
@@ -134,7 +151,7 @@ fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
     if picture.exponent {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
     }
-    if picture.roman.is_some() {
+    if picture.roman.is_some() && !Behavior::RevisedInput.is_on() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"RN\" not supported for input"));
     }
     let mut reader = Reader {
@@ -150,6 +167,9 @@ fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
     for item in &picture.items {
         if reader.at >= text.len() {
             break;
+        }
+        if let Item::Roman { .. } = item {
+            return read_roman(&reader.text[reader.at..]);
         }
         reader.item(*item);
     }

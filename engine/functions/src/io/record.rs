@@ -299,7 +299,19 @@ fn record_ge(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
     row_order(ctx, a, b).map(Ordering::is_ge)
 }
 
+fn record_larger(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let order = row_order(ctx, crate::args::arg(args, 0)?, crate::args::arg(args, 1)?)?;
+    Ok(args[usize::from(order.is_le())].clone())
+}
+
+fn record_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let order = row_order(ctx, crate::args::arg(args, 0)?, crate::args::arg(args, 1)?)?;
+    Ok(args[usize::from(order.is_ge())].clone())
+}
+
 builtins! {
+    "record_larger" = record_larger;
+    "record_smaller" = record_smaller;
     "record_eq" = record_eq: (ctx, 2);
     "record_ne" = record_ne: (ctx, 2);
     "record_lt" = record_lt: (ctx, 2);

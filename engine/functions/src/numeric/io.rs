@@ -1,5 +1,6 @@
 //! `numeric`: text and binary formats, type modifiers, conversions from and to other types.
 
+use crate::integer::notation::{plain_digits, value_of};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::numeric::{
@@ -8,6 +9,7 @@ use crate::numeric::{
 use crate::text::is_c_space;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// `numeric`.
 pub(crate) static NUMERIC_IO: TypeIo = TypeIo {
@@ -156,7 +158,22 @@ pub(crate) fn parse(text: &str) -> PgResult<Numeric> {
     if trimmed.eq_ignore_ascii_case("nan") {
         return Ok(Numeric::nan());
     }
-    parse_digits(body.as_bytes(), negative, text)
+    match plain_digits(body.as_bytes()) {
+        None => parse_digits(body.as_bytes(), negative, text),
+        Some((10, digits)) => parse_digits(&digits, negative, text),
+        Some((radix, digits)) => {
+            from_radix(&digits, radix).map(|value| if negative { value.negated() } else { value })
+        }
+    }
+}
+
+fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
+    const CHUNK_BITS: u32 = 120;
+    digits.chunks((CHUNK_BITS / radix.ilog2()) as usize).try_fold(Numeric::zero(), |value, chunk| {
+        crate::interrupts::check()?;
+        let shifted = value.times(&i128::from(radix).pow(chunk.len() as u32).into())?;
+        shifted.plus(&value_of(chunk, radix).ok_or_else(format_overflow)?.into())
+    })
 }
 
 /// Digits with at most one point and an optional exponent.
@@ -208,7 +225,7 @@ fn parse_exponent(suffix: &[u8]) -> Result<i32, Exponent> {
         return if suffix.is_empty() { Ok(0) } else { Err(Exponent::Malformed) };
     };
     // C's strtol, which reads the exponent, skips blanks before it.
-    let rest = rest.trim_ascii_start();
+    let rest = Behavior::RevisedInput.choose(rest, rest.trim_ascii_start());
     let (negative, digits) = match rest {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] => (false, digits),

@@ -9,6 +9,7 @@ use crate::numeric::{
     DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_WEIGHT, MIN_SIGNIFICANT_DIGITS, Numeric, format_overflow,
 };
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
 
 /// Spare digits in intermediate results.
@@ -274,7 +275,15 @@ impl Numeric {
         if exponent.is_integral()
             && let Some(integer) = exponent.to_i64().and_then(|value| i32::try_from(value).ok())
         {
-            let scale = result_scale(MIN_SIGNIFICANT_DIGITS, self.dscale);
+            let scale = if Behavior::RevisedArithmetic.is_on() {
+                let weight = if self.is_zero() { 0.0 } else { f64::from(integer) * approximate_log10(self) };
+                result_scale(
+                    MIN_SIGNIFICANT_DIGITS.saturating_sub(weight as i32),
+                    self.dscale.max(exponent.dscale),
+                )
+            } else {
+                result_scale(MIN_SIGNIFICANT_DIGITS, self.dscale)
+            };
             return self.power_integer(integer, scale)?.checked();
         }
         if self.is_zero() {

@@ -35,12 +35,37 @@ const UNICODE_CLASSES: &[(&str, &str)] = &[
     ("word", r"\p{Alphabetic}\p{Nd}_"),
 ];
 
+/// The same for the provider `builtin`, which follows annex C of Unicode Technical Standard #18.
+fn builtin_class(name: &str, is_posix: bool) -> Option<&'static str> {
+    Some(match (name, is_posix) {
+        ("alnum", true) => r"\p{Alphabetic}0-9",
+        ("alnum", false) => r"\p{Alphabetic}\p{Nd}",
+        ("alpha", _) => r"\p{Alphabetic}",
+        ("digit", false) => r"\p{Nd}",
+        ("graph", _) => r"^\p{Cc}\p{Cn}\s",
+        ("lower", _) => r"\p{Lowercase}",
+        ("print", _) => r"^\p{Cc}\p{Cn}\p{Zl}\p{Zp}",
+        ("punct", true) => r"\p{P}\p{S}--\p{Alphabetic}",
+        ("punct", false) => r"\p{P}",
+        ("space", _) => r"\s",
+        ("upper", _) => r"\p{Uppercase}",
+        ("word", true) => r"\p{Alphabetic}0-9_",
+        ("word", false) => r"\p{Alphabetic}\p{Nd}_",
+        _ => return None,
+    })
+}
+
 /// A named class: `alpha`, `digit`, ...
 fn named_class(name: &str, letters: Letters) -> Option<ClassUnicode> {
     if letters == Letters::Unicode
         && let Some((_, set)) = UNICODE_CLASSES.iter().find(|(known, _)| *known == name)
     {
-        return Some(class_of(set));
+        return Some(class_of(set, letters));
+    }
+    if letters.is_builtin()
+        && let Some(set) = builtin_class(name, letters == Letters::BuiltinPosix)
+    {
+        return Some(class_of(set, letters));
     }
     Some(match name {
         "alnum" => ranges(&[('0', '9'), ('A', 'Z'), ('a', 'z')]),

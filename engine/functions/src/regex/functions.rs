@@ -10,6 +10,7 @@ use crate::text::ops::char_count;
 use crate::text::unicode::Letters;
 use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use std::rc::Rc;
 
 fn invalid_parameter(message: String) -> PgError {
@@ -53,8 +54,9 @@ const IGNORE_CASE: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
 /// An expression with the letters of the call's collation, to be matched with this text.
 fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
     check_deterministic(ctx, "regular expressions")?;
-    // All locales agree on ASCII, and its rules are the cheapest.
-    let letters = if text.is_ascii() && pattern.is_ascii() {
+    // All locales agree on ASCII, but for punctuation, and its rules are the cheapest.
+    let has_punctuation = Behavior::ExtendedCollations.is_on() && pattern.contains("[:punct:]");
+    let letters = if text.is_ascii() && pattern.is_ascii() && !has_punctuation {
         Letters::Ascii
     } else {
         Collation::of_call(ctx, "regular expression")?.letters

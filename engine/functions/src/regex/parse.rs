@@ -127,7 +127,8 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
     if !parser.tree.is_within_limits(parser.tree.root) {
         return Err(super::too_complex());
     }
-    if flags.letters == Letters::Unicode {
+    if flags.letters != Letters::Ascii {
+        parser.tree.word_letters = Some(flags.letters);
         parser.tree.widen_word_boundaries();
     }
     Ok(parser.tree)

@@ -74,6 +74,8 @@ pub(crate) struct Tree {
     pub(crate) groups: Vec<NodeId>,
     /// The letters whose case back references ignore.
     pub(crate) caseless: Option<Letters>,
+    /// The letters that words are made of, where those go beyond ASCII.
+    pub(crate) word_letters: Option<Letters>,
 }
 
 impl Tree {

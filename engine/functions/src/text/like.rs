@@ -2,6 +2,7 @@
 
 use crate::CallContext;
 use crate::args::builtins;
+use crate::collation::search::for_search;
 use crate::collation::{Collation, check_deterministic};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -20,7 +21,7 @@ enum Outcome<'a> {
 }
 
 #[cold]
-fn dangling_escape() -> PgError {
+pub(crate) fn dangling_escape() -> PgError {
     PgError::new(code::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
@@ -123,8 +124,10 @@ pub(crate) fn like(text: &str, pattern: &str) -> PgResult<bool> {
 }
 
 fn text_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    check_deterministic(ctx, "LIKE")?;
-    like(text, pattern)
+    match for_search(ctx, "LIKE")? {
+        Some(collator) => collator.like(text, pattern),
+        None => like(text, pattern),
+    }
 }
 
 fn not_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {

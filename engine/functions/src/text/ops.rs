@@ -4,6 +4,7 @@
 
 use crate::CallContext;
 use crate::args::builtins;
+use crate::collation::search::for_search;
 use crate::collation::{Collation, check_deterministic};
 use crate::text::{NAME_MAX_BYTES, bpchar_key};
 use crate::{Datum, Oid, types};
@@ -191,9 +192,11 @@ fn right(text: &Arc<str>, count: i32) -> Arc<str> {
 
 /// One-based position of the first occurrence, 0 if there is none.
 fn position(ctx: &CallContext<'_>, text: &str, part: &str) -> PgResult<i32> {
-    check_deterministic(ctx, "substring searches")?;
-    Ok(memchr::memmem::find(text.as_bytes(), part.as_bytes())
-        .map_or(0, |at| char_count(&text[..at]) as i32 + 1))
+    let start = match for_search(ctx, "substring searches")? {
+        Some(collator) if !part.is_empty() => collator.find(text, part)?.map(|found| found.start),
+        _ => memchr::memmem::find(text.as_bytes(), part.as_bytes()),
+    };
+    Ok(start.map_or(0, |at| char_count(&text[..at]) as i32 + 1))
 }
 
 fn starts_with(ctx: &CallContext<'_>, text: &str, prefix: &str) -> PgResult<bool> {
@@ -289,16 +292,12 @@ fn upper(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
     Ok(Collation::of_call(ctx, "upper() function")?.upper(text))
 }
 
-/// First letters of words upper, the rest lower; words are runs of letters and digits.
 fn initcap(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    let collation = Collation::of_call(ctx, "initcap() function")?;
-    let mut in_word = false;
-    let mapped = text.chars().map(|c| {
-        let mapped = collation.in_case(c, !in_word);
-        in_word = collation.letters.is_alphanumeric(c);
-        mapped
-    });
-    Ok(mapped.collect())
+    Ok(Collation::of_call(ctx, "initcap() function")?.title(text))
+}
+
+fn casefold(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
+    Ok(Collation::of_call(ctx, "casefold() function")?.fold(text))
 }
 
 fn reverse(text: &str) -> String {
@@ -306,7 +305,13 @@ fn reverse(text: &str) -> String {
 }
 
 fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
-    check_deterministic(ctx, "substring searches")?;
+    if let Some(collator) = for_search(ctx, "substring searches")?
+        && !from.is_empty()
+    {
+        let kept = collator.split(text, from)?;
+        crate::limits::claim_string(text.len() + (kept.len() - 1) * to.len() + 4)?;
+        return Ok(kept.join(to).into());
+    }
     if from.is_empty() || text.is_empty() || !text.contains(from) {
         return Ok(text.clone());
     }
@@ -330,7 +335,7 @@ fn translate(text: &str, from: &str, to: &str) -> String {
 
 /// The field with this number, counted from the end when negative.
 fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i32) -> PgResult<Arc<str>> {
-    check_deterministic(ctx, "substring searches")?;
+    let collator = for_search(ctx, "substring searches")?;
     if field == 0 {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
@@ -338,7 +343,10 @@ fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i3
         return Ok(if field.abs() == 1 { text.clone() } else { "".into() });
     }
     let index = field.unsigned_abs() as usize - 1;
-    let part = if field > 0 {
+    let part = if let Some(collator) = collator {
+        let mut fields = collator.split(text, separator)?.into_iter();
+        if field > 0 { fields.nth(index) } else { fields.nth_back(index) }
+    } else if field > 0 {
         text.split(separator).nth(index)
     } else {
         // Fields are cut from the left even when they are counted from the right.
@@ -367,6 +375,14 @@ fn chr(code_point: i32) -> PgResult<String> {
     char::from_u32(code_point as u32)
         .map(String::from)
         .ok_or_else(|| limit(format!("requested character not valid for encoding: {code_point}")))
+}
+
+fn to_bin<T: std::fmt::Binary>(value: T) -> String {
+    format!("{value:b}")
+}
+
+fn to_oct<T: std::fmt::Octal>(value: T) -> String {
+    format!("{value:o}")
 }
 
 fn to_hex32(value: i32) -> String {
@@ -465,6 +481,7 @@ builtins! {
     "btrim1" = btrim_blanks: 1;
     "lower" = lower: (ctx, 1);
     "upper" = upper: (ctx, 1);
+    "casefold" = casefold: (ctx, 1);
     "initcap" = initcap: (ctx, 1);
     "text_reverse" = reverse: 1;
     "replace_text" = replace: (ctx, 3);
@@ -472,6 +489,10 @@ builtins! {
     "split_part" = split_part: (ctx, 3);
     "ascii" = ascii: 1;
     "chr" = chr: 1;
+    "to_bin32" = to_bin::<i32>: 1;
+    "to_bin64" = to_bin::<i64>: 1;
+    "to_oct32" = to_oct::<i32>: 1;
+    "to_oct64" = to_oct::<i64>: 1;
     "to_hex32" = to_hex32: 1;
     "to_hex64" = to_hex64: 1;
     "nameconcatoid" = name_concat_oid: 2;

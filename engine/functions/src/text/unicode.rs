@@ -1,7 +1,7 @@
 //! `normalize` and `IS NORMALIZED`: Unicode's normal forms (Unicode Standard Annex #15).
 //!
-//! PostgreSQL 15 knows Unicode 14.0, and the normal form of a character that came later is the character itself.
-//! The crate is therefore held at the version whose tables are those of 14.0.
+//! The normal form of a character that is newer than the cluster's version of Unicode is the character itself. Those
+//! of the others never change, so the library may be newer.
 
 mod letters;
 
@@ -9,8 +9,10 @@ pub use letters::Letters;
 pub(crate) use letters::class_of;
 
 use crate::args::builtins;
+use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 use redoubt_error::{PgError, PgResult, code};
-use unicode_normalization::{UNICODE_VERSION, UnicodeNormalization};
+use redoubt_version::Behavior;
+use unicode_normalization::UNICODE_VERSION;
 
 const _: () = assert!(UNICODE_VERSION.0 == 14 && UNICODE_VERSION.1 == 0, "PostgreSQL 15 has Unicode 14.0");
 
@@ -37,12 +39,20 @@ impl Form {
     }
 
     fn of(self, text: &str) -> String {
-        match self {
-            Form::Nfc => text.nfc().collect(),
-            Form::Nfd => text.nfd().collect(),
-            Form::Nfkc => text.nfkc().collect(),
-            Form::Nfkd => text.nfkd().collect(),
+        let letters = Behavior::NewerUnicode.choose(Letters::BuiltinStandard, Letters::Unicode);
+        let is_newer = |c: char| !letters.is_assigned(c);
+        let mut out = String::with_capacity(text.len());
+        for run in text.split_inclusive(is_newer) {
+            let known = run.trim_end_matches(is_newer);
+            out.push_str(&match self {
+                Form::Nfc => ComposingNormalizerBorrowed::new_nfc().normalize(known),
+                Form::Nfd => DecomposingNormalizerBorrowed::new_nfd().normalize(known),
+                Form::Nfkc => ComposingNormalizerBorrowed::new_nfkc().normalize(known),
+                Form::Nfkd => DecomposingNormalizerBorrowed::new_nfkd().normalize(known),
+            });
+            out.push_str(&run[known.len()..]);
         }
+        out
     }
 }
 
@@ -56,7 +66,22 @@ fn is_normalized(text: &str, form: &str) -> PgResult<bool> {
     Ok(text.is_ascii() || form.of(text) == text)
 }
 
+fn is_assigned(text: &str) -> bool {
+    text.chars().all(|c| Letters::BuiltinStandard.is_assigned(c))
+}
+
+fn version() -> &'static str {
+    letters::BUILTIN_UNICODE
+}
+
+fn icu_version() -> &'static str {
+    crate::collation::UNICODE_VERSION
+}
+
 builtins! {
+    "unicode_assigned" = is_assigned: 1;
+    "unicode_version" = version: 0;
+    "icu_unicode_version" = icu_version: 0;
     "unicode_normalize_func" = normalize: 2;
     "unicode_is_normalized" = is_normalized: 2;
 }

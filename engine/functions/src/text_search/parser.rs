@@ -217,7 +217,7 @@ impl<'a> Tokens<'a> {
 
     fn is_space(&self, c: char) -> bool {
         let breaks = !matches!(c, '\u{85}' | '\u{A0}' | '\u{2007}' | '\u{202F}');
-        c.is_whitespace() && (c.is_ascii() || self.letters == Letters::Unicode && breaks)
+        c.is_whitespace() && (c.is_ascii() || self.letters != Letters::Ascii && breaks)
     }
 
     /// Zero at the end; text holds no such byte.

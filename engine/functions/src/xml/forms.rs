@@ -70,11 +70,13 @@ fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     (Declaration { version, standalone }.written() + body).into_datum()
 }
 
-fn serialize(text: &str, is_document: bool) -> PgResult<&str> {
+/// The value, whether it must be a document, the result's type and modifier, and one more argument for INDENT.
+fn serialize(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (text, is_document): (&str, bool) = (arg(args, 0)?, arg(args, 1)?);
     if is_document && !is_well_formed_as::<true>(text)? {
         return Err(PgError::new(code::NOT_AN_XML_DOCUMENT, "not an XML document"));
     }
-    Ok(text)
+    if args.len() > 4 { super::indent::indented(text, is_document).into_datum() } else { Ok(args[0].clone()) }
 }
 
 builtins! {
@@ -85,5 +87,5 @@ builtins! {
     "xmlparse" = parsed: 2;
     "xmlpi" = instruction;
     "xmlroot" = root;
-    "xmlserialize" = serialize: 2;
+    "xmlserialize" = serialize;
 }

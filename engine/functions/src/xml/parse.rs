@@ -25,21 +25,27 @@ pub(super) fn flaws(text: &str, is_document: bool) -> PgResult<Option<String>> {
 
 /// The tree of a document, whose namespaces must be right too.
 pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
+    let (document, warnings, flaws) = build(text)?;
+    for warning in warnings {
+        env.notice(PgError::report(Severity::Warning, code::WARNING, warning));
+    }
+    if !flaws.is_empty() {
+        let error = PgError::new(code::INVALID_XML_DOCUMENT, "could not parse XML document");
+        return Err(error.detail(flaws.join("\n")));
+    }
+    Ok(document)
+}
+
+/// The tree of a document, its warnings and its flaws.
+pub(super) fn build(text: &str) -> PgResult<(Document, Vec<String>, Vec<String>)> {
     let text = &text.replace("\r\n", "\n").replace('\r', "\n");
     let budget_bytes = EXPANSION_BYTES + 10 * text.len();
     let mut parser = Parser { text, is_document: true, builds: true, budget_bytes, ..Parser::default() };
     parser.push(Kind::Root, "", "")?;
     parser.declare("xml", XML_NAMESPACE, 0)?;
     parser.run()?;
-    for warning in parser.warnings {
-        env.notice(PgError::report(Severity::Warning, code::WARNING, warning));
-    }
-    if !parser.flaws.is_empty() {
-        let error = PgError::new(code::INVALID_XML_DOCUMENT, "could not parse XML document");
-        return Err(error.detail(parser.flaws.join("\n")));
-    }
     parser.nodes[0].end = parser.nodes.len();
-    Ok(Document { nodes: parser.nodes })
+    Ok((Document { nodes: parser.nodes }, parser.warnings, parser.flaws))
 }
 
 #[derive(Default)]

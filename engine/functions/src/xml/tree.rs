@@ -105,6 +105,20 @@ impl Document {
         out
     }
 
+    /// An element's start tag without the closing bracket.
+    pub(super) fn open_tag(&self, at: usize, inherited: &[usize], out: &mut String) {
+        out.extend(["<", &self.nodes[at].name]);
+        let declarations = self.own(at, Kind::Namespace).chain(inherited.iter().copied());
+        for own in declarations.chain(self.own(at, Kind::Attribute)).map(|own| &self.nodes[own]) {
+            let head = match own.kind {
+                Kind::Attribute => " ",
+                _ if own.name.is_empty() => " xmlns",
+                _ => " xmlns:",
+            };
+            out.extend([head, &own.name, "=\"", &escape_attribute(&own.value), "\""]);
+        }
+    }
+
     #[recursive::recursive]
     fn write(&self, at: usize, inherited: &[usize], out: &mut String) {
         let Node { kind, name, value, .. } = &self.nodes[at];
@@ -116,16 +130,7 @@ impl Document {
                 }
             }
             Kind::Element => {
-                out.extend(["<", name]);
-                let declarations = self.own(at, Kind::Namespace).chain(inherited.iter().copied());
-                for own in declarations.chain(self.own(at, Kind::Attribute)).map(|own| &self.nodes[own]) {
-                    let head = match own.kind {
-                        Kind::Attribute => " ",
-                        _ if own.name.is_empty() => " xmlns",
-                        _ => " xmlns:",
-                    };
-                    out.extend([head, &own.name, "=\"", &escape_attribute(&own.value), "\""]);
-                }
+                self.open_tag(at, inherited, out);
                 if self.children(at, at + 1).next().is_none() {
                     return out.push_str("/>");
                 }

@@ -2,6 +2,7 @@
 
 use super::{Family, session_functions};
 use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_version::Behavior;
 
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, database_pages, has_storage};
@@ -280,9 +281,10 @@ fn size_bytes(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<
         "tb" => 40,
         "pb" => 50,
         _ => {
-            return Err(invalid()
-                .detail(format!("Invalid size unit: \"{unit}\"."))
-                .hint("Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\"."));
+            return Err(invalid().detail(format!("Invalid size unit: \"{unit}\".")).hint(format!(
+                "Valid units are \"bytes\", {}\"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".",
+                Behavior::RevisedMessages.choose("\"B\", ", "")
+            )));
         }
     };
     let number = io::input(types::NUMERIC, -1, number, env)?;

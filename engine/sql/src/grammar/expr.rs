@@ -120,6 +120,9 @@ impl Cursor<'_> {
             Level::Is => self.is_test(left, pos, mode),
             Level::Between => self.pattern_or_range(left, pos),
             Level::At => {
+                if self.eat_seq(&["at", "local"]) {
+                    return Ok((Expr::Call(Box::new(FuncCall::system("timezone", vec![left], pos))), false));
+                }
                 self.expect_seq(&["at", "time", "zone"])?;
                 let zone = self.expr_at(Level::At.tighter(), mode)?;
                 let call = FuncCall::system("timezone", vec![zone, left], pos);

@@ -233,7 +233,7 @@ impl Cursor<'_> {
             "user",
             "current_catalog",
             "current_schema",
-        ])
+        ]) || self.at_system_user()
     }
 
     fn table_function(&mut self, lateral: bool, pos: usize) -> PgResult<TableRef> {

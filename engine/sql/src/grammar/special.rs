@@ -24,12 +24,20 @@ impl Cursor<'_> {
     /// CURRENT_DATE and its kin, if one is next.
     pub(super) fn sql_value(&mut self) -> PgResult<Option<Expr>> {
         let pos = self.pos();
+        if self.at_system_user() {
+            self.advance();
+            return Ok(Some(system_call("system_user", Vec::new(), pos)));
+        }
         let Some((_, function, with_precision)) = SQL_VALUES.iter().find(|(word, ..)| self.at(word)) else {
             return Ok(None);
         };
         self.advance();
         let precision = if *with_precision { self.optional_precision()? } else { None };
         Ok(Some(Expr::SqlValue { function: *function, precision, pos }))
+    }
+
+    pub(super) fn at_system_user(&self) -> bool {
+        self.at("system_user") && redoubt_version::Behavior::AddedClauses.is_on()
     }
 
     /// COLLATION FOR (x).

@@ -5,6 +5,7 @@ use super::special::system_call;
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -65,6 +66,9 @@ impl Cursor<'_> {
         let mut args = self.document_or_content(pos)?;
         self.expect("as")?;
         args.push(null_of(self.type_name()?));
+        if Behavior::AddedClauses.is_on() && !self.eat_seq(&["no", "indent"]) && self.eat("indent") {
+            args.push(flag(Some(true), pos));
+        }
         Ok(system_call("xmlserialize", args, pos))
     }
 

@@ -3,6 +3,7 @@
 use super::{Read, bad_format};
 use crate::datetime::calendar::{CivilTime, days_in_month};
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 
 pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
     if read.seconds_of_day != 0 {
@@ -32,7 +33,11 @@ pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
 }
 
 /// The year; with a century before it, two digits are a year of that century (the 21st is 2001 to 2100).
-pub(super) fn set_year(read: &Read, civil: &mut CivilTime) {
+/// `None` for a century that no year fits.
+pub(super) fn set_year(read: &Read, civil: &mut CivilTime) -> Option<()> {
+    if (read.year == 0 || read.year_digits <= 2) && Behavior::RevisedInput.is_on() {
+        read.century.checked_mul(100)?;
+    }
     let century = if read.bc { -read.century } else { read.century };
     if read.year != 0 {
         if read.century != 0 && read.year_digits <= 2 {
@@ -53,6 +58,7 @@ pub(super) fn set_year(read: &Read, civil: &mut CivilTime) {
     } else if read.century != 0 {
         civil.year = if century >= 0 { (century - 1) * 100 + 1 } else { century * 100 + 1 };
     }
+    Some(())
 }
 
 pub(super) fn set_day_of_year(civil: &mut CivilTime, day_of_year: i32) {

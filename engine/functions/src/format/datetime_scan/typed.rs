@@ -48,7 +48,7 @@ pub(crate) fn parse_datetime(text: &str, picture: &str) -> PgResult<(Datum, i32)
     let pieces = cached_datetime_pieces(picture);
     check_separators(picture)?;
     let parts = Parts::of(&pieces);
-    let Moment { civil, east_s, precision } = moment(text, picture, true)?;
+    let Moment { civil, east_s, precision } = moment(text, picture, true, &crate::timezone::Zone::utc())?;
     let precision = precision.map_or(-1, |digits| digits as i32);
     let out_of_range =
         |what: &str| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("{what} out of range"));

@@ -1,15 +1,36 @@
 //! What `LC_CTYPE` decides: which characters are letters, and their upper and lower case.
 //!
-//! Characters newer than Unicode 14.0 are in no class and have one case, so that a newer compiler or library does not
-//! change what an index on `lower(name)` holds.
+//! Characters newer than Unicode 14.0, or 16.0 for the provider `builtin`, are in no class and have one case, so that
+//! a newer compiler or library does not change what an index on `lower(name)` holds.
 
 use crate::Env;
 use regex_syntax::hir::{Class, ClassUnicode, HirKind};
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
-static KNOWN: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Any}"));
-static ALPHANUMERIC: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Alphabetic}\p{Nd}"));
-static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Changes_When_Casemapped}"));
+static KNOWN: CharSet = CharSet::new(r"\p{Any}");
+static ASSIGNED: CharSet = CharSet::new(r"\p{Assigned}");
+static ALPHABETIC: CharSet = CharSet::new(r"\p{Alphabetic}");
+static ALPHANUMERIC: CharSet = CharSet::new(r"\p{Alphabetic}\p{Nd}");
+static CASED: CharSet = CharSet::new(r"\p{Changes_When_Casemapped}");
+
+/// The version of Unicode that the provider `builtin` has.
+pub(super) const BUILTIN_UNICODE: &str = "16.0";
+
+/// A set of characters in each of the two versions of Unicode.
+struct CharSet {
+    definition: &'static str,
+    classes: [OnceLock<ClassUnicode>; 2],
+}
+
+impl CharSet {
+    const fn new(definition: &'static str) -> Self {
+        CharSet { definition, classes: [OnceLock::new(), OnceLock::new()] }
+    }
+
+    fn of(&self, letters: Letters) -> &ClassUnicode {
+        self.classes[usize::from(letters.is_builtin())].get_or_init(|| class_of(self.definition, letters))
+    }
+}
 
 /// The letters of a locale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
@@ -18,6 +39,10 @@ pub enum Letters {
     Ascii,
     /// `C.UTF-8`: each character maps to one character, whatever stands beside it.
     Unicode,
+    /// The provider `builtin`'s `C.UTF-8`: only 0 to 9 are digits, and symbols are punctuation.
+    BuiltinPosix,
+    /// Its `PG_UNICODE_FAST`, with Unicode's own classes.
+    BuiltinStandard,
 }
 
 impl Letters {
@@ -26,10 +51,19 @@ impl Letters {
         env.settings().collation.letters
     }
 
-    /// Changes the case of the runs of characters that Unicode 14.0 has in both cases, or in none.
-    pub(crate) fn map_known(text: &str, map: fn(&str) -> String) -> String {
-        let is_newer =
-            |c: char| !c.is_ascii() && !c.to_lowercase().chain(c.to_uppercase()).all(|c| contains(&KNOWN, c));
+    pub(crate) fn is_builtin(self) -> bool {
+        matches!(self, Letters::BuiltinPosix | Letters::BuiltinStandard)
+    }
+
+    pub(crate) fn is_assigned(self, c: char) -> bool {
+        c.is_ascii() || contains(ASSIGNED.of(self), c)
+    }
+
+    /// Changes the case of the runs of characters that are known in both cases, or in none.
+    pub(crate) fn map_known(self, text: &str, map: fn(&str) -> String) -> String {
+        let is_newer = |c: char| {
+            !c.is_ascii() && !c.to_lowercase().chain(c.to_uppercase()).all(|c| contains(KNOWN.of(self), c))
+        };
         let runs = text.split_inclusive(is_newer).map(|run| {
             let known = run.trim_end_matches(is_newer);
             map(known) + &run[known.len()..]
@@ -42,7 +76,7 @@ impl Letters {
             return c.to_ascii_lowercase();
         }
         // Only the dotted capital I gives more than one character: an i, and a dot to be left out.
-        if_known(c, c.to_lowercase().next())
+        if_known(self, c, c.to_lowercase().next())
     }
 
     pub(crate) fn upper(self, c: char) -> char {
@@ -57,27 +91,28 @@ impl Letters {
             _ if full.len() == 1 => full.next(),
             _ => None,
         };
-        if_known(c, single)
+        if_known(self, c, single)
     }
 
     /// As SQL's `lower`.
     pub fn lower_text(self, text: &str) -> String {
         match self {
             Letters::Ascii => text.to_ascii_lowercase(),
-            Letters::Unicode => text.chars().map(|c| self.lower(c)).collect(),
+            _ => text.chars().map(|c| self.lower(c)).collect(),
         }
     }
 
     pub(crate) fn upper_text(self, text: &str) -> String {
         match self {
             Letters::Ascii => text.to_ascii_uppercase(),
-            Letters::Unicode => text.chars().map(|c| self.upper(c)).collect(),
+            _ => text.chars().map(|c| self.upper(c)).collect(),
         }
     }
 
     /// Whether it is a letter or a digit.
     pub fn is_alphanumeric(self, c: char) -> bool {
-        c.is_ascii_alphanumeric() || self == Letters::Unicode && contains(&ALPHANUMERIC, c)
+        let set = if self == Letters::BuiltinPosix { &ALPHABETIC } else { &ALPHANUMERIC };
+        c.is_ascii_alphanumeric() || self != Letters::Ascii && contains(set.of(self), c)
     }
 
     /// The characters of a class that may have another case.
@@ -86,13 +121,16 @@ impl Letters {
             return class.iter().flat_map(|range| range.start().max('A')..=range.end().min('z')).collect();
         }
         let mut cased = class.clone();
-        cased.intersect(&CASED);
+        cased.intersect(CASED.of(self));
         cased.iter().flat_map(|range| range.start()..=range.end()).collect()
     }
 }
 
-/// The characters of Unicode 14.0 in a set, written as between brackets.
-pub(crate) fn class_of(set: &'static str) -> ClassUnicode {
+/// The known characters in a set, written as between brackets.
+pub(crate) fn class_of(set: &'static str, letters: Letters) -> ClassUnicode {
+    if letters.is_builtin() {
+        return class_in(set, BUILTIN_UNICODE);
+    }
     // Later versions have given these properties to some older characters.
     let set = set
         .replace(
@@ -100,7 +138,11 @@ pub(crate) fn class_of(set: &'static str) -> ClassUnicode {
             r"[\p{Alphabetic}--\u0363-\u036F\u0C04\u0F82\u0F83\u1DD3-\u1DE6\x{11080}\x{11081}]",
         )
         .replace(r"\p{Lowercase}", r"[\p{Lowercase}--\u10FC\uA7F2-\uA7F4\uAB69]");
-    match regex_syntax::parse(&format!(r"[[{set}]&&\p{{Age=14.0}}]")).map(|hir| hir.into_kind()) {
+    class_in(&set, "14.0")
+}
+
+fn class_in(set: &str, version: &str) -> ClassUnicode {
+    match regex_syntax::parse(&format!(r"[[{set}]&&\p{{Age={version}}}]")).map(|hir| hir.into_kind()) {
         Ok(HirKind::Class(Class::Unicode(class))) => class,
         _ => unreachable!("{set} is a set of characters"),
     }
@@ -111,6 +153,7 @@ fn contains(class: &ClassUnicode, c: char) -> bool {
     ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
 }
 
-fn if_known(c: char, other: Option<char>) -> char {
-    other.filter(|other| *other != c && contains(&KNOWN, c) && contains(&KNOWN, *other)).unwrap_or(c)
+fn if_known(letters: Letters, c: char, other: Option<char>) -> char {
+    let known = KNOWN.of(letters);
+    other.filter(|other| *other != c && contains(known, c) && contains(known, *other)).unwrap_or(c)
 }

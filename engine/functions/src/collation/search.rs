@@ -1,0 +1,90 @@
+//! Substrings and LIKE under nondeterministic collations.
+//!
+//! Equal strings may differ in length there, so every substring has to be tried.
+
+use super::{Collator, check_deterministic, for_equality};
+use crate::CallContext;
+use crate::text::like::dangling_escape;
+use redoubt_error::PgResult;
+use redoubt_version::Behavior;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// The collator that a search has to ask; none where bytes decide.
+#[inline]
+pub(crate) fn for_search(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Option<&'static Collator>> {
+    if Behavior::ExtendedCollations.is_on() {
+        for_equality(ctx.env, ctx.collation)
+    } else {
+        check_deterministic(ctx, purpose).map(|()| None)
+    }
+}
+
+impl Collator {
+    /// The longest of the first substrings that are equal to `part` and not empty.
+    pub(crate) fn find(&self, text: &str, part: &str) -> PgResult<Option<Range<usize>>> {
+        for (start, _) in text.char_indices() {
+            if let Some(end) = self.match_ends(text, start, part)?.pop().filter(|end| *end > start) {
+                return Ok(Some(start..end));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What lies between the occurrences of a separator.
+    pub(crate) fn split<'t>(&self, mut text: &'t str, separator: &str) -> PgResult<Vec<&'t str>> {
+        let mut fields = Vec::new();
+        while let Some(found) = self.find(text, separator)? {
+            fields.push(&text[..found.start]);
+            text = &text[found.end..];
+        }
+        fields.push(text);
+        Ok(fields)
+    }
+
+    /// What stands between wildcards is compared as a whole, and `_` is one code point.
+    pub(crate) fn like(&self, text: &str, pattern: &str) -> PgResult<bool> {
+        // The offsets in the text at which the pattern so far can end.
+        let mut reached = BTreeSet::from([0]);
+        let mut pattern = pattern.chars().peekable();
+        while let (Some(&first), Some(&next)) = (reached.first(), pattern.peek()) {
+            crate::interrupts::check()?;
+            if pattern.next_if(|c| matches!(c, '%' | '_')).is_some() {
+                reached = match next {
+                    '%' => boundaries(text, first).collect(),
+                    _ => reached.iter().filter_map(|at| boundaries(text, *at).nth(1)).collect(),
+                };
+                continue;
+            }
+            let mut literal = String::new();
+            while let Some(c) = pattern.next_if(|c| !matches!(c, '%' | '_')) {
+                literal.push(if c == '\\' { pattern.next().ok_or_else(dangling_escape)? } else { c });
+            }
+            let starts = std::mem::take(&mut reached).into_iter().filter(|start| *start < text.len());
+            for start in starts {
+                crate::interrupts::check()?;
+                if pattern.peek().is_some() {
+                    reached.extend(self.match_ends(text, start, &literal)?);
+                } else if self.compare(&text[start..], &literal).is_eq() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(reached.contains(&text.len()))
+    }
+
+    fn match_ends(&self, text: &str, start: usize, part: &str) -> PgResult<Vec<usize>> {
+        let mut ends = Vec::new();
+        for end in boundaries(text, start) {
+            crate::interrupts::check()?;
+            if self.compare(&text[start..end], part).is_eq() {
+                ends.push(end);
+            }
+        }
+        Ok(ends)
+    }
+}
+
+fn boundaries(text: &str, from: usize) -> impl Iterator<Item = usize> {
+    (from..=text.len()).filter(|at| text.is_char_boundary(*at))
+}

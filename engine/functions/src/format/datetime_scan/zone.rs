@@ -1,0 +1,73 @@
+//! The fields that give a time zone: TZ, OF, TZH and TZM.
+
+use super::{Read, Scanner, bad_format, set};
+use crate::datetime::calendar::CivilTime;
+use crate::datetime::zone::{MAX_ABBREVIATION, NamedZone};
+use crate::format::picture::{Field, FieldPiece};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
+
+impl Read {
+    /// OF is hours with optional minutes. TZ is that, or the longest abbreviation that the text begins with.
+    pub(super) fn whole_zone(
+        &mut self,
+        piece: &FieldPiece,
+        s: &mut Scanner<'_>,
+        slurp: bool,
+        extra: i32,
+    ) -> PgResult<()> {
+        let name = piece.name;
+        if !Behavior::RevisedInput.is_on() {
+            let message = format!("formatting field \"{name}\" is only supported in to_char");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        let letters = s.rest.bytes().take(MAX_ABBREVIATION).take_while(u8::is_ascii_alphabetic).count();
+        if piece.field == Field::Tz && letters > 0 {
+            let prefix = |len| Some((len, NamedZone::abbreviated(&s.rest[..len], s.session_zone)?));
+            let Some((len, zone)) = (1..=letters).rev().find_map(prefix) else {
+                return Err(bad_format(format!("invalid value \"{}\" for \"{name}\"", s.rest))
+                    .detail("Time zone abbreviation is not recognized."));
+            };
+            (self.named_zone, self.zone_sign) = (Some(zone), 0);
+            s.advance(len);
+            return Ok(());
+        }
+        self.zone_hours(s, slurp, name, extra)?;
+        if s.peek() == Some(':') {
+            s.next();
+            set(&mut self.zone_minutes, s.integer(2, slurp, name)?.0, name)?;
+        }
+        Ok(())
+    }
+
+    /// A sign may have been taken for a separator before the field.
+    pub(super) fn zone_hours(
+        &mut self,
+        s: &mut Scanner<'_>,
+        slurp: bool,
+        name: &str,
+        extra: i32,
+    ) -> PgResult<()> {
+        match s.peek() {
+            Some(c @ ('+' | '-' | ' ')) => {
+                self.zone_sign = if c == '-' { -1 } else { 1 };
+                s.next();
+            }
+            _ => self.zone_sign = if extra > 0 && s.before == Some('-') { -1 } else { 1 },
+        }
+        set(&mut self.zone_hours, s.integer(2, slurp, name)?.0, name)
+    }
+}
+
+/// Seconds east of UTC, if the text has a zone.
+pub(super) fn east_s(read: &Read, civil: &CivilTime, text: &str) -> PgResult<Option<i32>> {
+    const MAX_HOURS: i32 = 15;
+    if read.zone_sign == 0 {
+        return Ok(read.named_zone.as_ref().map(|zone| -zone.west_at_local(civil)));
+    }
+    if !(0..=MAX_HOURS).contains(&read.zone_hours) || !(0..60).contains(&read.zone_minutes) {
+        let message = format!("time zone displacement out of range: \"{text}\"");
+        return Err(PgError::new(code::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message));
+    }
+    Ok(Some(read.zone_sign * (read.zone_hours * 3600 + read.zone_minutes * 60)))
+}

@@ -1,0 +1,68 @@
+//! UUIDs that hold a time (RFC 9562).
+
+use crate::args::{TimestampTzArg, UuidArg, builtins};
+use crate::datetime::interval_ops::timestamptz_plus;
+use crate::datetime::timestamp::UNIX_TO_POSTGRES_EPOCH_S;
+use crate::system_types::gen_random_uuid;
+use crate::{CallContext, Interval};
+use redoubt_error::{PgError, PgResult, code};
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
+const UNIX_EPOCH_US: i64 = -UNIX_TO_POSTGRES_EPOCH_S * 1_000_000;
+/// 1582-10-15, from which version 1 counts.
+const GREGORIAN_EPOCH_US: i64 = UNIX_EPOCH_US - 12_219_292_800_000_000;
+/// Version 7 has 4096 steps in a millisecond, so it tells quarters of microseconds apart.
+const TICKS_PER_US: i64 = 4;
+
+/// The clock, but later at each call: the UUIDs of one instance ascend even if the clock is set back.
+fn next_tick(now_us: i64) -> i64 {
+    static NEXT: AtomicI64 = AtomicI64::new(i64::MIN);
+    NEXT.fetch_max(now_us * TICKS_PER_US, Relaxed);
+    NEXT.fetch_add(1, Relaxed)
+}
+
+fn version_7(ctx: &CallContext<'_>) -> PgResult<UuidArg> {
+    shifted_version_7(ctx, Interval::default())
+}
+
+fn shifted_version_7(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg> {
+    let refuse = |what: &str, why: &str| {
+        let message = format!("{what} out of range for UUID version 7");
+        Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message).detail(format!("UUID version 7 {why}.")))
+    };
+    if shift.is_infinite() {
+        return refuse("interval", "does not support infinite intervals");
+    }
+    let tick = next_tick(ctx.env.clock_timestamp_us());
+    let moment = timestamptz_plus(tick.div_euclid(TICKS_PER_US), shift, &ctx.env.settings().timezone)?;
+    let unix_us = moment.saturating_sub(UNIX_EPOCH_US);
+    if !(0..1000 << 48).contains(&unix_us) {
+        return refuse("timestamp", "supports timestamps from 1970-01-01 to approximately year 10889");
+    }
+    let steps =
+        (unix_us % 1000 * TICKS_PER_US + tick.rem_euclid(TICKS_PER_US)) * 4096 / (1000 * TICKS_PER_US);
+    let mut uuid = gen_random_uuid()?;
+    uuid.0[..8].copy_from_slice(&((unix_us / 1000) << 16 | 0x7000 | steps).to_be_bytes());
+    Ok(uuid)
+}
+
+/// Only the RFC's variant has versions.
+fn version(uuid: UuidArg) -> Option<i16> {
+    (uuid.0[8] >> 6 == 0b10).then_some(i16::from(uuid.0[6] >> 4))
+}
+
+fn timestamp(uuid: UuidArg) -> Option<TimestampTzArg> {
+    let [a, b, c, d, e, f, g, h, ..] = uuid.0;
+    Some(TimestampTzArg(match version(uuid)? {
+        1 => GREGORIAN_EPOCH_US + i64::from_be_bytes([g & 0x0F, h, e, f, a, b, c, d]) / 10,
+        7 => UNIX_EPOCH_US + i64::from_be_bytes([0, 0, a, b, c, d, e, f]) * 1000,
+        _ => return None,
+    }))
+}
+
+builtins! {
+    "uuidv7" = version_7: (ctx, 0);
+    "uuidv7_interval" = shifted_version_7: (ctx, 1);
+    "uuid_extract_version" = version: 1;
+    "uuid_extract_timestamp" = timestamp: 1;
+}

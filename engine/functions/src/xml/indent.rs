@@ -1,0 +1,120 @@
+//! XMLSERIALIZE with INDENT.
+
+use super::tree::{Document, Kind};
+use super::{Declaration, parse};
+use crate::limits::push_text;
+use quick_xml::Reader;
+use quick_xml::events::Event;
+use redoubt_error::{PgError, PgResult};
+
+/// Deeper elements are indented no further.
+const MAX_LEVEL: usize = 30;
+
+/// A well-formed text with each element on a line of its own, except inside elements that hold text.
+pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
+    let (declaration, body) = Declaration::split(text);
+    let (doctype, mut out) = (doctype(body)?, String::new());
+    if !is_document && doctype.is_none() {
+        let document = tree(&format!("<content>{body}</content>"))?;
+        let top = document.children(0, 1).flat_map(|wrapper| significant_children(&document, wrapper));
+        for child in top {
+            if !out.is_empty() && document.nodes[child].kind != Kind::Text {
+                out.push('\n');
+            }
+            write(&document, child, Some(0), &mut out)?;
+        }
+        return Ok(out);
+    }
+    if let Some(version) = declaration.version {
+        let standalone = declaration
+            .standalone
+            .map_or("", |alone| if alone { " standalone=\"yes\"" } else { " standalone=\"no\"" });
+        out = format!("<?xml version=\"{version}\" encoding=\"UTF-8\"{standalone}?>\n");
+    }
+    let document = tree(body)?;
+    for (place, child) in document.children(0, 1).enumerate() {
+        if let Some((_, doctype)) = doctype.as_ref().filter(|(before, _)| *before == place) {
+            out.extend(["<!DOCTYPE ", doctype.trim(), ">\n"]);
+        }
+        write(&document, child, Some(0), &mut out)?;
+        out.push('\n');
+    }
+    out.truncate(out.len().saturating_sub(is_document.into()));
+    Ok(out)
+}
+
+/// Prefixes need not be declared.
+fn tree(text: &str) -> PgResult<Document> {
+    match parse::flaws(text, true)? {
+        Some(flaws) => {
+            Err(PgError::new(redoubt_error::code::NOT_AN_XML_DOCUMENT, "not an XML document").detail(flaws))
+        }
+        None => Ok(parse::build(text)?.0),
+    }
+}
+
+/// How many nodes precede the document type, and its text.
+fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
+    let (mut reader, mut before) = (Reader::from_str(body), 0);
+    loop {
+        match reader.read_event() {
+            Ok(Event::Text(_)) => {}
+            Ok(Event::Comment(_) | Event::PI(_)) => before += 1,
+            Ok(Event::DocType(found)) if found.contains(&b'[') => {
+                return Err(PgError::unsupported("INDENT of a document with an internal DTD"));
+            }
+            Ok(Event::DocType(found)) => {
+                return Ok(Some((before, String::from_utf8_lossy(&found).into_owned())));
+            }
+            _ => return Ok(None),
+        }
+    }
+}
+
+/// Blanks count under `xml:space="preserve"`, as all that an element holds, and in an element that begins with text.
+fn significant_children(document: &Document, at: usize) -> Vec<usize> {
+    let nodes = &document.nodes;
+    let is_blank = |at: usize| nodes[at].kind == Kind::Text && nodes[at].value.trim_ascii().is_empty();
+    let mut attributes = document.upward(at).flat_map(|element| document.own(element, Kind::Attribute));
+    let preserves = attributes
+        .find(|own| nodes[*own].name == "xml:space")
+        .is_some_and(|own| nodes[own].value == "preserve");
+    let mut children = Vec::from_iter(document.children(at, at + 1));
+    if let [first, _, ..] = children[..]
+        && !preserves
+        && (nodes[first].kind != Kind::Text || is_blank(first))
+    {
+        children.retain(|child| !is_blank(*child));
+    }
+    children
+}
+
+/// `level` is `None` where no blanks may be added.
+#[recursive::recursive]
+fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String) -> PgResult<()> {
+    crate::interrupts::check()?;
+    if document.nodes[at].kind != Kind::Element {
+        return push_text(out, &document.markup(at.into()));
+    }
+    document.open_tag(at, &[], out);
+    let children = significant_children(document, at);
+    if children.is_empty() {
+        return push_text(out, "/>");
+    }
+    out.push('>');
+    let has_text =
+        children.iter().any(|child| matches!(document.nodes[*child].kind, Kind::Text | Kind::CData));
+    let level = level.filter(|_| !has_text);
+    let inner = level.map(|level| level + 1);
+    for child in children {
+        new_line(inner, out)?;
+        write(document, child, inner, out)?;
+    }
+    new_line(level, out)?;
+    out.extend(["</", &document.nodes[at].name, ">"]);
+    Ok(())
+}
+
+fn new_line(level: Option<usize>, out: &mut String) -> PgResult<()> {
+    level.map_or(Ok(()), |level| push_text(out, &format!("\n{}", "  ".repeat(level.min(MAX_LEVEL)))))
+}
