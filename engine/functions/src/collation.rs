@@ -28,7 +28,7 @@ pub const VERSION: &str = "icu4x-2.4";
 /// The version of Unicode that those keys cover.
 pub(crate) const UNICODE_VERSION: &str = "18.0";
 /// The version of the provider `builtin`, whose order is that of code points.
-pub const BUILTIN_VERSION: &str = "1";
+const BUILTIN_VERSION: &str = "1";
 /// `pg_collation.oid` of the database's collation.
 pub const DEFAULT: Oid = 100;
 /// `pg_collation.oid` of `"C"`.

@@ -13,6 +13,7 @@ impl PgCollation {
     /// Those of its locale's name.
     pub fn collation(&self) -> PgResult<Collation> {
         match &self.colllocale {
+            Some(locale) if self.collprovider == 'b' => Collation::builtin(locale),
             Some(locale) => Collation::icu(locale, self.collisdeterministic),
             None => Collation::libc(
                 self.collcollate.as_deref().unwrap_or("C"),
@@ -29,6 +30,7 @@ impl PgDatabase {
     /// Those of its locale's name.
     pub fn collation(&self) -> PgResult<Collation> {
         match &self.datlocale {
+            Some(locale) if self.datlocprovider == 'b' => Collation::builtin(locale),
             Some(locale) => Collation::icu(locale, true),
             None => Collation::libc(&self.datcollate, &self.datctype),
         }
@@ -92,11 +94,16 @@ impl CatalogView<'_> {
     pub fn version_mismatch(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
         self.each_collation(type_oid, collation, &mut |oid| {
+            // Keys of the provider `builtin` are the strings themselves.
             let stored = match oid {
                 collation::DEFAULT => self
                     .database_by_oid(self.database())?
+                    .filter(|row| row.datlocprovider != 'b')
                     .map(|row| (row.datname.clone(), row.datcollversion.clone())),
-                _ => self.collation_by_oid(oid)?.map(|row| (row.collname.clone(), row.collversion.clone())),
+                _ => self
+                    .collation_by_oid(oid)?
+                    .filter(|row| row.collprovider != 'b')
+                    .map(|row| (row.collname.clone(), row.collversion.clone())),
             };
             if let Some((name, Some(version))) = stored
                 && &*version != collation::VERSION

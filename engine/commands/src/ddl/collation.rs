@@ -7,15 +7,16 @@ use super::owner::check_object_owner;
 use super::place_for;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::rows::{PgCollation, PgOpclass};
-use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, Oid, collation};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Datum, Env, Oid, collation};
 use redoubt_sql::tree::{DefElem, ObjectName, Persistence};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
-const OPTIONS: [&str; 7] =
-    ["from", "locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version"];
+const OPTIONS: [&str; 8] =
+    ["from", "locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version", "rules"];
 
 pub(super) fn create(
     scope: &StatementScope<'_>,
@@ -27,7 +28,7 @@ pub(super) fn create(
     let definition = read(scope.tx, options)?;
     let mut row = match definition.get("from") {
         Some(source) => named(scope, &function_name(source)?)?,
-        None => described(&definition)?,
+        None => described(scope, &definition)?,
     };
     if row.oid == collation::DEFAULT {
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, "collation \"default\" cannot be copied"));
@@ -84,9 +85,56 @@ pub(super) fn provider_named(name: &str, of: &str) -> PgResult<char> {
     match name.to_ascii_lowercase().as_str() {
         "libc" => Ok('c'),
         "icu" => Ok('i'),
+        "builtin" if Behavior::ExtendedCollations.is_on() => Ok('b'),
         _ => {
             Err(PgError::new(code::INVALID_OBJECT_DEFINITION, format!("unrecognized {of} provider: {name}")))
         }
+    }
+}
+
+/// The spelling in which a locale of the provider `icu` or `builtin` is stored.
+pub(super) fn standard_locale(scope: &StatementScope<'_>, provider: char, name: &str) -> PgResult<Arc<str>> {
+    if provider == 'b' {
+        return collation::builtin_locale(name).map(Arc::from);
+    }
+    let Some(tag) = collation::language_tag(name).filter(|_| Behavior::ExtendedCollations.is_on()) else {
+        return Ok(name.into());
+    };
+    if tag != name {
+        scope.tx.note(
+            code::SUCCESSFUL_COMPLETION,
+            format!("using standard form \"{tag}\" for ICU locale \"{name}\""),
+        );
+    }
+    let language = tag.split('-').next().unwrap_or_default();
+    if scope.catalog().collations_by_name(&format!("{language}-x-icu"))?.is_empty() {
+        let report = PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("ICU locale \"{tag}\" has unknown language \"{language}\""),
+        )
+        .hint(
+            "To disable ICU locale validation, set the parameter \"icu_validation_level\" to \"disabled\".",
+        );
+        match &*scope.env().text_parameter("icu_validation_level")? {
+            "error" => return Err(report),
+            "warning" => scope.tx.notice(report.with_severity(Severity::Warning)),
+            "notice" => scope.tx.notice(report.with_severity(Severity::Notice)),
+            "log" => scope.tx.notice(report.with_severity(Severity::Log)),
+            _ => {}
+        }
+    }
+    Ok(tag.into())
+}
+
+/// ICU4X cannot compile tailoring rules.
+pub(super) fn check_rules(provider: char, rules: Option<&str>) -> PgResult<()> {
+    match rules {
+        None => Ok(()),
+        Some(_) if provider == 'i' => Err(PgError::unsupported("a collation with ICU rules")),
+        Some(_) => Err(PgError::new(
+            code::INVALID_OBJECT_DEFINITION,
+            "ICU rules cannot be specified unless locale provider is ICU",
+        )),
     }
 }
 
@@ -123,7 +171,9 @@ fn named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<PgCollation>
 fn read<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<'a>> {
     let conflict = || PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options");
     for (at, option) in options.iter().enumerate() {
-        if !OPTIONS.contains(&option.name.as_str()) {
+        if !OPTIONS.contains(&option.name.as_str())
+            || option.name.as_str() == "rules" && !Behavior::ExtendedCollations.is_on()
+        {
             let message = format!("collation attribute \"{}\" not recognized", option.name.name);
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)));
         }
@@ -143,16 +193,19 @@ fn read<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<
 }
 
 /// The row that options describe, without identity and version.
-fn described(definition: &Definition<'_>) -> PgResult<PgCollation> {
+fn described(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResult<PgCollation> {
     let provider = provider_named(definition.text("provider")?.as_deref().unwrap_or("libc"), "collation")?;
     let locale = |name: &str, of: char| match definition.text(name)?.or(definition.text("locale")?) {
         _ if of != provider => Ok(None),
-        Some(text) => Ok(Some(Arc::from(text))),
+        Some(text) => Ok(Some(Arc::<str>::from(text))),
         None => Err(PgError::new(
             code::INVALID_OBJECT_DEFINITION,
             format!("parameter \"{name}\" must be specified"),
         )),
     };
+    let own_locale = locale("locale", 'i')?.or(locale("locale", 'b')?);
+    let own_locale = own_locale.map(|name| standard_locale(scope, provider, &name)).transpose()?;
+    check_rules(provider, definition.text("rules")?.as_deref())?;
     let row = PgCollation {
         oid: 0,
         collname: "".into(),
@@ -161,10 +214,14 @@ fn described(definition: &Definition<'_>) -> PgResult<PgCollation> {
         collprovider: provider,
         collisdeterministic: definition.get("deterministic").is_none()
             || definition.boolean("deterministic")?,
-        collencoding: if provider == 'i' { -1 } else { redoubt_functions::Encoding::UTF8.number() },
+        collencoding: if provider == 'i' || own_locale.as_deref() == Some("C") {
+            -1
+        } else {
+            redoubt_functions::Encoding::UTF8.number()
+        },
         collcollate: locale("lc_collate", 'c')?,
         collctype: locale("lc_ctype", 'c')?,
-        colllocale: locale("locale", 'i')?,
+        colllocale: own_locale,
         collicurules: None,
         collversion: None,
     };

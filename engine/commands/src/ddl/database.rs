@@ -70,8 +70,11 @@ pub fn create_database(
     // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
     tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
-    let locale =
-        options.locale(&template, redoubt_catalog::is_empty_database(scope.store(), template.oid)?)?;
+    let locale = options.locale(
+        &scope,
+        &template,
+        redoubt_catalog::is_empty_database(scope.store(), template.oid)?,
+    )?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let oid = ddl.create_database(&NewDatabase {
         name: name.as_str().into(),

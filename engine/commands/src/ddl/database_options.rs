@@ -1,12 +1,14 @@
 //! The options of CREATE and ALTER DATABASE.
 
-use super::collation::provider_named;
+use super::collation::{check_rules, provider_named, standard_locale};
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
 use redoubt_functions::collation::Collation;
 use redoubt_sql::tree::{DefElem, DefValue};
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// What both statements can say.
@@ -29,6 +31,10 @@ pub(super) struct NewDatabaseOptions {
     /// `datlocprovider`.
     provider: Option<char>,
     icu_locale: Option<String>,
+    icu_rules: Option<String>,
+    builtin_locale: Option<String>,
+    /// LOCALE, where it stands for those of the providers too.
+    locale: Option<String>,
     version: Option<String>,
 }
 
@@ -104,6 +110,7 @@ impl NewDatabaseOptions {
                 "template" => read.template = text,
                 "encoding" => check_encoding(text.as_deref()).map_err(|error| error.at(Some(option.pos)))?,
                 "locale" => {
+                    read.locale = text.clone().filter(|_| Behavior::ExtendedCollations.is_on());
                     read.collate = read.collate.or(text.clone());
                     read.ctype = read.ctype.or(text);
                 }
@@ -118,6 +125,8 @@ impl NewDatabaseOptions {
                 },
                 "strategy" => check_strategy(text.as_deref())?,
                 "icu_locale" => read.icu_locale = text,
+                "icu_rules" if Behavior::ExtendedCollations.is_on() => read.icu_rules = text,
+                "builtin_locale" if Behavior::ExtendedCollations.is_on() => read.builtin_locale = text,
                 "collation_version" => read.version = text,
                 "oid" => return Err(PgError::unsupported("CREATE DATABASE with an OID")),
                 _ => return Err(not_recognized(option)),
@@ -128,7 +137,12 @@ impl NewDatabaseOptions {
 
     /// The template's row with the new database's locale. Another one than the template's could put its indexes out of
     /// order, so that is for copies of a template that `is_empty`.
-    pub(super) fn locale(&self, template: &PgDatabase, is_empty: bool) -> PgResult<PgDatabase> {
+    pub(super) fn locale(
+        &self,
+        scope: &StatementScope<'_>,
+        template: &PgDatabase,
+        is_empty: bool,
+    ) -> PgResult<PgDatabase> {
         let choose = |said: &Option<String>, own: &Arc<str>, what: &str| {
             let name = match said.as_deref() {
                 None => return Ok(own.clone()),
@@ -150,26 +164,58 @@ impl NewDatabaseOptions {
         row.datctype = choose(&self.ctype, &template.datctype, "LC_CTYPE")?;
         Collation::libc(&row.datcollate, &row.datctype)
             .map_err(|error| PgError::new(code::WRONG_OBJECT_TYPE, error.message().to_string()))?;
-        let word = |provider| if provider == 'i' { "icu" } else { "libc" };
+        let word = |provider| match provider {
+            'i' => "icu",
+            'b' => "builtin",
+            _ => "libc",
+        };
         row.datlocprovider = self.provider.unwrap_or(template.datlocprovider);
         choose(
             &Some(word(row.datlocprovider).into()),
             &word(template.datlocprovider).into(),
             "locale provider",
         )?;
-        let invalid = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
-        row.datlocale = match (row.datlocprovider, &self.icu_locale, &template.datlocale) {
-            ('i', None, None) => return invalid("ICU locale must be specified"),
-            ('i', said, own) => Some(choose(said, &own.clone().unwrap_or_default(), "ICU locale")?),
-            (_, Some(_), _) => {
-                return invalid("ICU locale cannot be specified unless locale provider is ICU");
-            }
-            _ => None,
-        };
+        row.datlocale = self.provider_locale(scope, row.datlocprovider, template)?;
+        let what = if row.datlocprovider == 'i' { "ICU locale" } else { "builtin locale" };
+        choose(
+            &row.datlocale.as_deref().map(String::from),
+            &template.datlocale.clone().unwrap_or_default(),
+            what,
+        )?;
         // Copied indexes are of the template's version.
         let version = if is_empty { row.collation()?.version() } else { row.datcollversion };
         row.datcollversion = self.version.as_deref().map(Arc::from).or(version);
         Ok(row)
+    }
+
+    /// `datlocale`.
+    fn provider_locale(
+        &self,
+        scope: &StatementScope<'_>,
+        provider: char,
+        template: &PgDatabase,
+    ) -> PgResult<Option<Arc<str>>> {
+        let invalid = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+        if self.builtin_locale.is_some() && provider != 'b' {
+            return invalid("BUILTIN_LOCALE cannot be specified unless locale provider is builtin");
+        }
+        if self.icu_locale.is_some() && provider != 'i' {
+            return invalid("ICU locale cannot be specified unless locale provider is ICU");
+        }
+        check_rules(provider, self.icu_rules.as_deref())?;
+        match self.icu_locale.as_ref().or(self.builtin_locale.as_ref()).or(self.locale.as_ref()) {
+            _ if provider == 'c' => Ok(None),
+            Some(name) => standard_locale(scope, provider, name).map(Some),
+            None if provider == template.datlocprovider => Ok(template.datlocale.clone()),
+            None if Behavior::ExtendedCollations.is_on() => {
+                let option = if provider == 'i' { "ICU_LOCALE" } else { "BUILTIN_LOCALE" };
+                Err(PgError::new(
+                    code::INVALID_PARAMETER_VALUE,
+                    format!("LOCALE or {option} must be specified"),
+                ))
+            }
+            None => invalid("ICU locale must be specified"),
+        }
     }
 }
 
