@@ -59,3 +59,14 @@ select xmlserialize(document '<?xml version="1.0"?><a k="1"> <b>t<c> <d/></c></b
 select xmlserialize(content 'x<a><b/></a> <c></c>' as text indent);
 create view shown as select xmlserialize(content '<a/>' as text indent) a, xmlserialize(content '<a/>' as text) b, system_user;
 select *, pg_get_viewdef('shown') from shown;
+-- Text search.
+select ts_headline('simple', 'red fox and red hen saw one red barn near the old mill', query, 'MinWords=2, MaxWords=6')
+  from unnest('{red <-> barn,red & mill,hen & saw | old & !cow,red & !fox}'::tsquery[]) query;
+select to_tsvector('estonian', 'raamatutest majades');
+-- A multirange type follows its range type.
+create type span as range (subtype = float4, multirange_type_name = spans);
+revoke usage on type spans from public;
+alter type spans owner to pg_monitor;
+revoke usage on type span from public;
+alter type span owner to pg_monitor;
+select typowner::regrole, has_type_privilege('pg_signal_backend', oid, 'usage') from pg_type where typname = 'spans';

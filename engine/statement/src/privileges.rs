@@ -207,13 +207,14 @@ impl StatementScope<'_> {
             let Some(found) = catalog.type_by_oid(catalog.array_element(oid)?.unwrap_or(oid))? else {
                 continue;
             };
-            let row = &found.row;
+            let row =
+                &catalog.type_must(catalog.governing_range(found.row.oid)?.unwrap_or(found.row.oid))?.row;
             let held =
                 catalog.privileges(facts.user_oid(), AclObject::Type, row.typowner, row.typacl.as_ref())?;
             if !held.contains(Privileges::USAGE) {
                 return Err(denied(format!(
                     "permission denied for type {}",
-                    catalog.format_type(row.oid, None, &self.path)?
+                    catalog.format_type(found.row.oid, None, &self.path)?
                 )));
             }
         }

@@ -55,6 +55,8 @@ behaviors! {
         RevisedArithmetic,
         /// Normal forms are those of Unicode 16.0, not 14.0.
         NewerUnicode,
+        /// `ts_headline` starts from the shortest stretches that match, however long they are.
+        MinimalCovers,
         /// The collation provider `builtin`, and more operations under nondeterministic collations.
         ExtendedCollations,
         /// Protocol 3.2, and TLS without an SSLRequest.

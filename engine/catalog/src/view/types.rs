@@ -11,6 +11,7 @@ use redoubt_functions::{
     Datum, EnumValue, Oid, RangeType, TupleDesc, TypeInfo, TypeRef, builtin_type, type_read_or_written_by,
     types as t,
 };
+use redoubt_version::Behavior;
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -266,6 +267,16 @@ impl CatalogView<'_> {
         let key = KeyRef::oid(Lookup::EnumByOid, member);
         let row: Option<Arc<PgEnum>> = self.row(key, index::ENUM_OID, &[Datum::Oid(member)])?;
         Ok(row.map(|row| row.enumlabel.clone()))
+    }
+
+    /// The range type of a multirange type, where the latter has no owner and privileges of its own.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn governing_range(&self, oid: Oid) -> PgResult<Option<Oid>> {
+        let is_governed = Behavior::RevisedChecks.is_on()
+            && self.type_by_oid(oid)?.is_some_and(|found| found.row.typtype == 'm');
+        Ok(if is_governed { self.range_type(oid)?.map(|range| range.oid) } else { None })
     }
 
     /// What functions need to know of a range type, asked for by its OID or by that of its multirange type.

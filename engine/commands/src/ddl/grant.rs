@@ -265,6 +265,11 @@ fn grant_on_object(
                 )
                 .hint("Set the privileges of the element type instead."));
             }
+            if catalog.governing_range(oid)?.is_some() {
+                let message = "cannot set privileges of multirange types";
+                return Err(PgError::new(code::INVALID_GRANT_OPERATION, message)
+                    .hint("Set the privileges of the range type instead."));
+            }
             (AclObject::Type, row.row.typname.to_string(), row.row.typowner, row.row.typacl.clone())
         }
         class => {

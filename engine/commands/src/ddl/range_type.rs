@@ -13,6 +13,7 @@ use redoubt_sql::tree::{DefElem, DefValue, Ident, ObjectName, Persistence, TypeN
 use redoubt_statement::privileges::check_execute;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
+use redoubt_version::Behavior;
 
 /// What the definition says, by the names of its attributes.
 #[derive(Default)]
@@ -118,6 +119,9 @@ pub(super) fn create_range(
     };
     let (subtype, _) =
         with_analysis(scope, |context| resolve_type_name(subtype, context)).map_err(unplaced)?;
+    if Behavior::RevisedChecks.is_on() {
+        scope.check_type_usage([subtype])?;
+    }
     let info = catalog.type_info_must(subtype)?;
     if info.typtype == 'p' {
         let shown = catalog.format_type(subtype, None, &scope.path)?;

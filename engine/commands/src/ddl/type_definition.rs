@@ -183,12 +183,23 @@ pub fn alter_type_owner(
     let owner = role_oid(&scope, owner)?;
     let oid = own_type(&scope, object, name)?;
     let found = scope.catalog().type_must(oid)?;
+    if let Some(range) = scope.catalog().governing_range(oid)? {
+        let [own, range] = [oid, range].map(|oid| scope.catalog().format_type(oid, None, &scope.path));
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot alter multirange type {}", own?))
+            .hint(format!("You can alter type {}, which will alter the multirange type as well.", range?)));
+    }
     if found.row.typowner == owner {
         return Ok(());
     }
     check_member_of(&scope, owner)?;
     check_owner_may_create(&scope, owner, found.row.typnamespace)?;
-    Ddl::new(scope.store(), &scope.path).change_type_owner(oid, owner)
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if Behavior::RevisedChecks.is_on()
+        && let Some(range) = scope.catalog().range_type(oid)?
+    {
+        ddl.change_type_owner(range.multirange, owner)?;
+    }
+    ddl.change_type_owner(oid, owner)
 }
 
 /// Who is given an object must be one who could have made it.

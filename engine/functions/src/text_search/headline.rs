@@ -1,5 +1,6 @@
 //! `ts_headline`: the stretches of a text that show best why it matches a query, with the query's words marked.
 
+mod covers;
 mod excerpts;
 
 use super::dictionary::invalid;
@@ -13,6 +14,7 @@ use crate::text::check_allocation;
 use crate::{CallContext, Datum, Oid, io, types};
 use excerpts::Excerpts;
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 use std::ops::Range;
 
 const MAX_MARK_BYTES: usize = 32_767;
@@ -108,12 +110,16 @@ impl<'a> Headliner<'a> {
         if let Some((name, _)) = marks.iter().find(|(_, mark)| mark.len() > MAX_MARK_BYTES) {
             return Err(invalid(format!("value for \"{name}\" is too long")));
         }
-        let count =
-            |value: i32, name| usize::try_from(value).map_err(|_| invalid(format!("{name} should be >= 0")));
+        let should = Behavior::RevisedMessages.choose("must", "should");
+        let count = |value: i32, name| {
+            usize::try_from(value).map_err(|_| invalid(format!("{name} {should} be >= 0")))
+        };
         let limits = match whole {
             true => None,
-            false if min_words >= max_words => return Err(invalid("MinWords should be less than MaxWords")),
-            false if min_words <= 0 => return Err(invalid("MinWords should be positive")),
+            false if min_words >= max_words => {
+                return Err(invalid(format!("MinWords {should} be less than MaxWords")));
+            }
+            false if min_words <= 0 => return Err(invalid(format!("MinWords {should} be positive"))),
             false => Some(Limits {
                 min_words: min_words as usize,
                 max_words: max_words as usize,
@@ -189,6 +195,9 @@ impl<'a> Headliner<'a> {
         let reach = (limits.max_words * 10).max(100).saturating_mul(limits.max_fragments.max(1));
         let (places, matched): (Vec<usize>, Vec<Piece<'_>>) =
             pieces.iter().copied().enumerate().filter(|(_, piece)| piece.matched.is_some()).unzip();
+        if Behavior::MinimalCovers.is_on() {
+            return covers::minimal(&matched, &places, query);
+        }
         let mut covers = Vec::new();
         for (first, &start) in places.iter().enumerate() {
             for last in (first..places.len()).take_while(|last| places[*last] - start < reach) {

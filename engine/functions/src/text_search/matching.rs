@@ -10,11 +10,11 @@ use crate::text_search::tsvector::{Lexeme, TsVector};
 #[derive(Default)]
 pub(crate) struct Places {
     /// The last position of each match, ascending.
-    positions: Vec<i32>,
+    pub(super) positions: Vec<i32>,
     /// It matches everywhere else.
-    negated: bool,
+    pub(super) negated: bool,
     /// How many places before its last position a match begins.
-    width: i32,
+    pub(super) width: i32,
 }
 
 impl Places {
@@ -154,7 +154,7 @@ fn places(positions: Vec<i32>, negated: bool, width: i32) -> Found {
 }
 
 #[recursive::recursive]
-fn find(document: &impl Document, node: &Node) -> Found {
+pub(super) fn find(document: &impl Document, node: &Node) -> Found {
     match node {
         Node::Word(word) => document.find(word),
         Node::Not(operand) => match find(document, operand) {

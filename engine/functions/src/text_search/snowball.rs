@@ -4,6 +4,7 @@
 //! newer; each language takes the one that agrees with PostgreSQL on Snowball's vocabulary of it.
 
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use rust_stemmers::{self as older, Algorithm as Older};
 use snowball_stemmers_rs::{self as newer, Algorithm as Newer};
 
@@ -36,6 +37,7 @@ impl Stemmer {
             "basque" => Stemmer::Newer(Newer::Basque),
             "catalan" => Stemmer::Newer(Newer::Catalan),
             "danish" => Stemmer::Newer(Newer::Danish),
+            "estonian" if Behavior::AddedOptions.is_on() => Stemmer::Newer(Newer::Estonian),
             "finnish" => Stemmer::Newer(Newer::Finnish),
             "hindi" => Stemmer::Newer(Newer::Hindi),
             "indonesian" => Stemmer::Newer(Newer::Indonesian),

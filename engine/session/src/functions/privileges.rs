@@ -385,6 +385,9 @@ fn type_(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         if let Some(element) = env.catalog.array_element(oid)? {
             row = env.catalog.type_must(element)?;
         }
+        if let Some(range) = env.catalog.governing_range(row.row.oid)? {
+            row = env.catalog.type_must(range)?;
+        }
         Ok(Some((row.typowner, row.typacl.clone())))
     })
 }

@@ -4,6 +4,7 @@
 
 use super::Lexer;
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_version::Behavior;
 use std::borrow::Cow;
 
 /// What a backslash means in a client's string constants.
@@ -78,6 +79,6 @@ fn unsafe_quote() -> PgError {
 
 fn unsafe_unicode() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "unsafe use of string constant with Unicode escapes").detail(
-        "String constants with Unicode escapes cannot be used when standard_conforming_strings is off.",
+        format!("String constants with Unicode escapes cannot be used when {0}standard_conforming_strings{0} is off.", Behavior::RevisedMessages.choose("\"", "")),
     )
 }
