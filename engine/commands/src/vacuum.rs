@@ -5,8 +5,10 @@
 //! asks for what holds anyway.
 
 pub(crate) mod cluster;
+mod elements;
 mod extended;
 mod full;
+mod indexes;
 mod sample;
 mod tree;
 

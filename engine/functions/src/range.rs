@@ -143,8 +143,18 @@ impl Span {
         }
     }
 
+    /// Which begins first.
+    pub fn cmp_lower(&self, other: &Span, subtype: Oid) -> Ordering {
+        self.start().cmp(other.start(), subtype)
+    }
+
+    /// Which ends first.
+    pub fn cmp_upper(&self, other: &Span, subtype: Oid) -> Ordering {
+        self.end().cmp(other.end(), subtype)
+    }
+
     fn cmp(&self, other: &Span, subtype: Oid) -> Ordering {
-        self.start().cmp(other.start(), subtype).then_with(|| self.end().cmp(other.end(), subtype))
+        self.cmp_lower(other, subtype).then_with(|| self.cmp_upper(other, subtype))
     }
 }
 

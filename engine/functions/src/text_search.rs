@@ -12,6 +12,7 @@ mod options;
 mod parser;
 pub(crate) mod rank;
 pub(crate) mod rewrite;
+mod selectivity;
 mod snowball;
 pub(crate) mod text;
 mod thesaurus;

@@ -343,6 +343,8 @@ pub struct ColumnStats {
     pub distinct: f64,
     /// Most common values and their frequencies.
     pub common: Vec<(Datum, f64)>,
+    /// The same of the elements of arrays or `tsvector`s, among the rows that are not NULL.
+    pub elements: Vec<(Datum, f64)>,
     /// Histogram bounds of the values that are not most common.
     pub histogram: Vec<Datum>,
     /// Correlation of physical and logical order, if computed.

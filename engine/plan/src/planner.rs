@@ -16,6 +16,7 @@ mod create;
 pub(crate) mod cte;
 mod deconstruct;
 mod driven_subquery;
+mod element_selectivity;
 pub(crate) mod equivalence;
 mod exclusion;
 mod expand;

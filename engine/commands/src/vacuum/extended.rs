@@ -162,9 +162,9 @@ fn of_expressions(
 ) -> PgResult<Datum> {
     let catalog = scope.relation(PgStatistic::CATALOG.oid)?;
     let (type_oid, mut rows) = (catalog.class.reltype, Vec::new());
-    for (attno, key) in (1..).zip(desc.attrs.iter()).skip(first) {
-        let statistics = scope.tx.column_statistics(scope, desc, &Column { attno, target }, sample)?;
-        let fields = super::sample::statistics_row(scope, (0, 0), key, &statistics)?.to_datums().into();
+    for attno in (1..).take(desc.len()).skip(first) {
+        let row = super::sample::statistics_row(scope, (0, 0), desc, &Column { attno, target }, sample)?;
+        let fields = row.to_datums().into();
         rows.push(Datum::Record(RecordValue { type_oid, desc: catalog.desc.clone(), fields }.into()));
     }
     Ok(if rows.is_empty() {
@@ -188,10 +188,6 @@ fn most_common(
     let (seen, all) = (sample.rows.len() as f64, sample.table_rows);
     let enough =
         if all > seen { seen * (all - seen) / (all - seen + 0.04 * seen * (all - 1.0)) } else { 0.0 };
-    let is_narrow = |value: &Datum| {
-        let mut bytes = Vec::new();
-        redoubt_access::value::encode(value, &mut bytes).is_ok() && bytes.len() <= WIDE_BYTES
-    };
     let mut items = Vec::new();
     for (row, values) in sample.rows.iter().enumerate() {
         let count = std::mem::take(&mut groups.sizes[groups.of_row[row]]) as f64;
@@ -212,6 +208,11 @@ fn most_common(
     });
     items.truncate(target);
     CommonCombinations { types, items }
+}
+
+pub(super) fn is_narrow(value: &Datum) -> bool {
+    let mut bytes = Vec::new();
+    redoubt_access::value::encode(value, &mut bytes).is_ok() && bytes.len() <= WIDE_BYTES
 }
 
 /// A set of columns, and what is said about it.

@@ -7,11 +7,11 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
-use redoubt_functions::{ArrayValue, Datum, Oid};
+use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::statistics::column_statistics::ColumnStatistics;
-use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET};
+use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
@@ -71,8 +71,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
     backend.progress.set(Param::ANALYZE_PHASE, COMPUTING);
     // What no row says is not known.
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
-        let statistics = tx.column_statistics(&scope, &relation.desc, column, &rows)?;
-        store_statistics(&scope, &relation, column.attno, &statistics, false)?;
+        store_statistics(&scope, &relation, column, &rows, false)?;
     }
     backend.progress.set(Param::ANALYZE_PHASE, COMPUTING_EXTENDED);
     super::extended::analyze_objects(&scope, &relation, &columns, &rows, false)?;
@@ -81,7 +80,10 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
     store.set_relation_size(relation.oid, rows.pages as i32, rows.table_rows as f32, visible as i32)?;
     for index in scope.catalog().indexes_of(&relation)? {
         let pages = index.open(scope.engine())?.nblocks();
-        store.set_relation_size(index.oid, pages as i32, rows.table_rows as f32, 0)?;
+        let mut keys = columns_to_analyze(tx, &*scope.relation(index.oid)?, &[]);
+        keys.retain(|_| target.columns.is_empty());
+        let entries = super::indexes::analyze_index(&scope, &relation, &index, &keys, &rows)?;
+        store.set_relation_size(index.oid, pages as i32, entries as f32, 0)?;
     }
     if relation.class.relhassubclass {
         backend.progress.set(Param::ANALYZE_PHASE, SAMPLING_INHERITED);
@@ -111,12 +113,12 @@ fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -
 pub(super) fn store_statistics(
     scope: &StatementScope<'_>,
     relation: &Relation,
-    attno: i16,
-    statistics: &ColumnStatistics,
+    column: &Column,
+    rows: &Rows,
     inherited: bool,
 ) -> PgResult<()> {
-    let attribute = &relation.desc.attrs[attno as usize - 1];
-    let mut row = statistics_row(scope, (relation.oid, attno), attribute, statistics)?;
+    let attno = column.attno;
+    let mut row = statistics_row(scope, (relation.oid, attno), &relation.desc, column, rows)?;
     row.stainherit = inherited;
     // What the column's options say counts instead of the estimate, unless it is 0.
     let option = if inherited { "n_distinct_inherited=" } else { "n_distinct=" };
@@ -128,11 +130,23 @@ pub(super) fn store_statistics(
 
 /// One of `pg_statistic`'s five places for statistics of whatever kind.
 #[derive(Default)]
-struct Slot {
+pub(super) struct Slot {
     kind: i16,
     operator: Oid,
     numbers: Option<Vec<f32>>,
-    values: Option<Vec<Datum>>,
+    values: Option<ArrayValue>,
+}
+
+impl Slot {
+    pub(super) fn new(
+        kind: i16,
+        operator: Oid,
+        numbers: Option<Vec<f64>>,
+        values: Option<ArrayValue>,
+    ) -> Slot {
+        let numbers = numbers.map(|numbers| numbers.into_iter().map(|number| number as f32).collect());
+        Slot { kind, operator, numbers, values }
+    }
 }
 
 #[derive(Default)]
@@ -142,27 +156,16 @@ struct Slots {
 }
 
 impl Slots {
-    fn add(&mut self, kind: i16, operator: Oid, numbers: Option<Vec<f64>>, values: Option<Vec<Datum>>) {
-        let numbers = numbers.map(|numbers| numbers.into_iter().map(|number| number as f32).collect());
-        self.slots[self.used] = Slot { kind, operator, numbers, values };
+    fn add(&mut self, slot: Slot) {
+        self.slots[self.used] = slot;
         self.used += 1;
     }
 
-    fn row(
-        self,
-        relid: Oid,
-        attno: i16,
-        statistics: &ColumnStatistics,
-        type_oid: Oid,
-        collation: Oid,
-    ) -> PgStatistic {
+    fn row(self, relid: Oid, attno: i16, statistics: &ColumnStatistics, collation: Oid) -> PgStatistic {
         let [one, two, three, four, five] = self.slots;
         let collation_of = |slot: &Slot| if slot.kind == 0 { 0 } else { collation };
-        let values = |values: Option<Vec<Datum>>| {
-            values.map_or(Datum::Null, |values| {
-                Datum::Array(Arc::new(ArrayValue::from_elems(type_oid, values)))
-            })
-        };
+        let values =
+            |values: Option<ArrayValue>| values.map_or(Datum::Null, |values| Datum::Array(Arc::new(values)));
         PgStatistic {
             starelid: relid,
             staattnum: attno,
@@ -202,20 +205,26 @@ impl Slots {
 pub(super) fn statistics_row(
     scope: &StatementScope<'_>,
     (table, attno): (Oid, i16),
-    attribute: &redoubt_functions::Attribute,
-    statistics: &ColumnStatistics,
+    desc: &TupleDesc,
+    column: &Column,
+    rows: &Rows,
 ) -> PgResult<PgStatistic> {
+    let at = column.attno as usize - 1;
+    let (attribute, statistics) = (&desc.attrs[at], &scope.tx.column_statistics(scope, desc, column, rows)?);
+    let array = |values| Some(ArrayValue::from_elems(attribute.type_oid, values));
     let operators = scope.catalog().sort_operators(attribute.type_oid)?;
     let mut slots = Slots::default();
     if !statistics.common.is_empty() {
         let (values, fractions) = statistics.common.iter().cloned().unzip::<_, _, Vec<_>, Vec<f64>>();
-        slots.add(KIND_COMMON, operators.equal, Some(fractions), Some(values));
+        slots.add(Slot::new(KIND_COMMON, operators.equal, Some(fractions), array(values)));
     }
     if !statistics.histogram.is_empty() {
-        slots.add(KIND_HISTOGRAM, operators.less, None, Some(statistics.histogram.clone()));
+        slots.add(Slot::new(KIND_HISTOGRAM, operators.less, None, array(statistics.histogram.clone())));
     }
     if let Some(correlation) = statistics.correlation {
-        slots.add(KIND_CORRELATION, operators.less, Some(vec![correlation]), None);
+        slots.add(Slot::new(KIND_CORRELATION, operators.less, Some(vec![correlation]), None));
     }
-    Ok(slots.row(table, attno, statistics, attribute.type_oid, attribute.collation))
+    let values = Vec::from_iter(rows.rows.iter().map(|row| &row[at]).filter(|value| !value.is_null()));
+    super::elements::slots(scope, &values, column.target)?.into_iter().for_each(|slot| slots.add(slot));
+    Ok(slots.row(table, attno, statistics, attribute.collation))
 }

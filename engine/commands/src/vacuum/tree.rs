@@ -55,8 +55,7 @@ pub(super) fn analyze_tree(
     }
     let rows = redoubt_buffer::blocking(|| sample_tree(scope, root, &tables, columns))?;
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
-        let statistics = scope.tx.column_statistics(scope, &root.desc, column, &rows)?;
-        store_statistics(scope, root, column.attno, &statistics, true)?;
+        store_statistics(scope, root, column, &rows, true)?;
     }
     super::extended::analyze_objects(scope, root, columns, &rows, true)?;
     Ok(rows.table_rows)

@@ -17,6 +17,8 @@ const KIND_COMMON: i16 = 1;
 const KIND_HISTOGRAM: i16 = 2;
 /// `stakind`: correlation.
 const KIND_CORRELATION: i16 = 3;
+/// `stakind`: most common elements.
+const KIND_ELEMENTS: i16 = 4;
 
 /// Statistics of a table that are not in `pg_statistic`.
 pub struct SampledTable {
@@ -66,6 +68,9 @@ impl CatalogFacts<'_> {
             match kind {
                 KIND_COMMON => {
                     stats.common = values.into_iter().zip(numbers.into_iter().map(f64::from)).collect();
+                }
+                KIND_ELEMENTS => {
+                    stats.elements = values.into_iter().zip(numbers.into_iter().map(f64::from)).collect();
                 }
                 KIND_HISTOGRAM => stats.histogram = values,
                 KIND_CORRELATION => stats.correlation = numbers.first().map(|value| f64::from(*value)),

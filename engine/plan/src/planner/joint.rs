@@ -36,16 +36,26 @@ impl LevelPlanner<'_, '_> {
         self.share_of(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true).map(Some)
     }
 
-    /// The statistics of an expression that is a key of an object.
+    /// The statistics of an expression that is a key of an object, or of an index over all rows.
     pub(super) fn expression_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
         let Some(base) = self.local_relids(expr).iter().next().and_then(|range| self.bases.get(&range))
         else {
             return Ok(None);
         };
-        let stats = self
+        let mut stats = self
             .joint_stats(base.range)?
             .iter()
             .find_map(|object| object.of_keys[place(object, expr)?].clone());
+        for index in base.indexes.iter().filter(|index| index.predicate.is_none()) {
+            for (attno, column) in (1..).zip(&index.columns) {
+                let Some(mut key) = column.expr.clone().filter(|_| stats.is_none()) else { continue };
+                inspect::replace_vars(&mut key, &mut |var| Some(Expr::Var(Var { rt: base.range, ..*var })));
+                self.builder.fold(&mut key)?;
+                if same(strip_relabel(&key), strip_relabel(expr)) {
+                    stats = self.builder.ctx.catalog.column_stats(index.oid, attno)?;
+                }
+            }
+        }
         let type_oid = expr.ty().type_oid;
         Ok(stats.is_some().then_some(ColumnFacts {
             stats,

@@ -24,8 +24,7 @@ const DEFAULT_NUM_DISTINCT: f64 = 200.0;
 /// How many elements of a list are looked up in the statistics.
 const SAMPLED_ELEMENTS: usize = 100;
 
-/// What an operator of ranges is assumed to select, by the name of its function: nothing is gathered about how long
-/// ranges are and where they lie.
+/// What an operator of ranges is assumed to select, by the name of its function.
 fn range_selectivity(function: &str) -> f64 {
     if function.contains("_contain") {
         0.005
@@ -227,8 +226,10 @@ impl LevelPlanner<'_, '_> {
             "nlikesel" | "icnlikesel" => self.pattern_selectivity(call, true, DEFAULT_MATCH)?,
             "regexeqsel" | "icregexeqsel" => DEFAULT_MATCH,
             "regexnesel" | "icregexnesel" => 1.0 - DEFAULT_MATCH,
-            "tsmatchsel" | "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
-            "contsel" | "arraycontsel" | "contjoinsel" | "arraycontjoinsel" => 0.001,
+            "tsmatchsel" => self.element_selectivity(call)?.unwrap_or(DEFAULT_MATCH),
+            "arraycontsel" => self.element_selectivity(call)?.unwrap_or(0.001),
+            "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
+            "contsel" | "contjoinsel" | "arraycontjoinsel" => 0.001,
             "rangesel" | "multirangesel" => range_selectivity(&call.name),
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,

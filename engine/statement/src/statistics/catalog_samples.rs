@@ -65,6 +65,7 @@ impl StatementScope<'_> {
                 width: found.width,
                 distinct: found.distinct,
                 common: found.common,
+                elements: Vec::new(),
                 histogram: found.histogram,
                 correlation: found.correlation,
             }));

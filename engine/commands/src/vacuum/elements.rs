@@ -1,0 +1,138 @@
+//! ANALYZE of what is inside values: elements of arrays, lexemes of `tsvector`, bounds and lengths of ranges.
+
+use super::sample::Slot;
+use redoubt_error::PgResult;
+use redoubt_functions::{ArrayValue, Datum, Oid, RangeValue, Span, compare, types};
+use redoubt_statement::scope::StatementScope;
+
+/// Values of `pg_statistic.stakind`.
+const KIND_ELEMENTS: i16 = 4;
+const KIND_ELEMENT_COUNTS: i16 = 5;
+const KIND_LENGTHS: i16 = 6;
+const KIND_BOUNDS: i16 = 7;
+const TEXT_EQUAL: Oid = 98;
+const FLOAT8_LESS: Oid = 672;
+const ELEMENTS_PER_TARGET: usize = 10;
+/// A sample with more elements is thinned out, which bounds the time for sorting them.
+const MAX_SORTED: usize = 1 << 20;
+
+/// The slots that a column has because of its type. `values` has no NULLs.
+pub(super) fn slots(scope: &StatementScope<'_>, values: &[&Datum], target: usize) -> PgResult<Vec<Slot>> {
+    Ok(match values.first() {
+        Some(Datum::Array(first)) => match scope.catalog().sort_operators(first.elem_type)? {
+            operators if operators.less == 0 => Vec::new(),
+            operators => of_arrays(values, first.elem_type, operators.equal, target),
+        },
+        Some(Datum::TsVector(_)) => Vec::from_iter(of_lexemes(values, target)),
+        Some(Datum::Range(first) | Datum::Multirange(first)) => {
+            let range = scope.catalog().range_type(first.type_oid)?;
+            range.map_or(Vec::new(), |range| of_ranges(values, range.oid, first.subtype, target))
+        }
+        _ => Vec::new(),
+    })
+}
+
+fn of_arrays(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<Slot> {
+    let arrays = thinned(values.iter().filter_map(|value| Some(&value.as_array().ok()?.elems[..])).collect());
+    let (mut all, mut counts) = (Vec::new(), Vec::new());
+    for array in &arrays {
+        let mut distinct = Vec::from_iter(array.iter().filter(|value| !value.is_null()));
+        distinct.sort_by(|a, b| compare::cmp(element, a, b));
+        distinct.dedup_by(|a, b| compare::eq(element, a, b));
+        counts.push(distinct.len());
+        all.append(&mut distinct);
+    }
+    all.sort_by(|a, b| compare::cmp(element, a, b));
+    counts.sort_unstable();
+    let rows = arrays.len() as f64;
+    let runs =
+        all.chunk_by(|a, b| compare::eq(element, a, b)).filter(|run| super::extended::is_narrow(run[0]));
+    let common = most_common(runs.collect(), rows, target).map(|(elements, mut shares)| {
+        shares.push(arrays.iter().filter(|array| array.iter().any(Datum::is_null)).count() as f64 / rows);
+        let elements = ArrayValue::from_elems(element, elements.into_iter().cloned().collect());
+        Slot::new(KIND_ELEMENTS, equal, Some(shares), Some(elements))
+    });
+    let histogram =
+        quantiles(&counts, target.max(2)).map(|count| *count as f64).chain([all.len() as f64 / rows]);
+    common
+        .into_iter()
+        .chain([Slot::new(KIND_ELEMENT_COUNTS, equal, Some(histogram.collect()), None)])
+        .collect()
+}
+
+fn of_lexemes(values: &[&Datum], target: usize) -> Option<Slot> {
+    let vectors = values.iter().filter_map(|value| match value {
+        Datum::TsVector(vector) => Some(&vector.lexemes[..]),
+        _ => None,
+    });
+    let vectors = thinned(vectors.collect());
+    let mut all = Vec::from_iter(vectors.iter().copied().flatten().map(|lexeme| &*lexeme.text));
+    all.sort_unstable_by_key(|text| (text.len(), *text));
+    let (lexemes, shares) = most_common(all.chunk_by(|a, b| a == b).collect(), vectors.len() as f64, target)?;
+    let lexemes = ArrayValue::from_elems(types::TEXT, lexemes.into_iter().map(Datum::text).collect());
+    Some(Slot::new(KIND_ELEMENTS, TEXT_EQUAL, Some(shares), Some(lexemes)))
+}
+
+fn thinned<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
+    let step = rows.iter().map(|row| row.len()).sum::<usize>().div_ceil(MAX_SORTED);
+    rows.into_iter().step_by(step.max(1)).collect()
+}
+
+/// The elements of the longest runs, in their order. Their shares of the rows are followed by the least and the greatest.
+fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
+    let mut runs = Vec::from_iter(runs.into_iter().enumerate());
+    runs.sort_by_key(|(_, run)| std::cmp::Reverse(run.len()));
+    runs.truncate(target * ELEMENTS_PER_TARGET);
+    let extremes = [runs.last()?.1.len(), runs.first()?.1.len()];
+    runs.sort_by_key(|(place, _)| *place);
+    let shares = runs.iter().map(|(_, run)| run.len()).chain(extremes).map(|count| count as f64 / rows);
+    Some((runs.iter().map(|(_, run)| run[0]).collect(), shares.collect()))
+}
+
+/// A multirange counts as the range that covers it.
+fn of_ranges(values: &[&Datum], type_oid: Oid, subtype: Oid, target: usize) -> Vec<Slot> {
+    let joined = |from: &Span, to: &Span| Span { lower: from.lower.clone(), upper: to.upper.clone() };
+    let mut by_lower = Vec::from_iter(values.iter().filter_map(|value| match value {
+        Datum::Range(range) | Datum::Multirange(range) => {
+            Some(joined(range.spans.first()?, range.spans.last()?))
+        }
+        _ => None,
+    }));
+    let (mut by_upper, mut lengths) = (by_lower.clone(), Vec::from_iter(by_lower.iter().map(length)));
+    by_lower.sort_by(|a, b| a.cmp_lower(b, subtype));
+    by_upper.sort_by(|a, b| a.cmp_upper(b, subtype));
+    lengths.sort_by(f64::total_cmp);
+    let count = if lengths.len() < 2 { 0 } else { lengths.len().min(target + 1) };
+    let bounds = quantiles(&by_lower, count).zip(quantiles(&by_upper, count)).map(|(from, to)| {
+        Datum::Range(RangeValue { type_oid, subtype, spans: [joined(from, to)].into() }.into())
+    });
+    let bounds = Slot::new(KIND_BOUNDS, 0, None, Some(ArrayValue::from_elems(type_oid, bounds.collect())));
+    let empty = 1.0 - lengths.len() as f64 / values.len() as f64;
+    let lengths = ArrayValue::from_elems(
+        types::FLOAT8,
+        quantiles(&lengths, count).copied().map(Datum::Float8).collect(),
+    );
+    let lengths = Slot::new(KIND_LENGTHS, FLOAT8_LESS, Some(vec![empty]), Some(lengths));
+    if count == 0 { vec![lengths] } else { vec![bounds, lengths] }
+}
+
+/// 1 for bounds that cannot be subtracted.
+fn length(span: &Span) -> f64 {
+    let Some(bounds) = span.lower.value().zip(span.upper.value()) else { return f64::INFINITY };
+    match bounds {
+        (Datum::Int4(from), Datum::Int4(to)) | (Datum::Date(from), Datum::Date(to)) => {
+            f64::from(*to) - f64::from(*from)
+        }
+        (Datum::Int8(from), Datum::Int8(to)) => *to as f64 - *from as f64,
+        (Datum::Float8(from), Datum::Float8(to)) => to - from,
+        (Datum::Numeric(from), Datum::Numeric(to)) => to.to_f64() - from.to_f64(),
+        (Datum::Timestamp(from), Datum::Timestamp(to))
+        | (Datum::TimestampTz(from), Datum::TimestampTz(to)) => (*to as f64 - *from as f64) / 1e6,
+        _ => 1.0,
+    }
+}
+
+/// Evenly spaced values from the first to the last. `count` is not 1.
+fn quantiles<T>(sorted: &[T], count: usize) -> impl Iterator<Item = &T> {
+    (0..count).map(move |at| &sorted[at * (sorted.len() - 1) / (count - 1)])
+}

@@ -1,0 +1,60 @@
+//! ANALYZE for indexes: statistics of their expressions, and how many rows a partial one has.
+
+use super::sample::statistics_row;
+use crate::ddl::rewrite::evaluator;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{Index, Relation};
+use redoubt_error::PgResult;
+use redoubt_functions::{Attribute, Datum, TupleDesc};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::statistics::sampling::{Column, Rows};
+use redoubt_statement::stored_text::read_expression;
+
+/// Stores the statistics of those of the index's `columns` that are expressions, and estimates its rows.
+pub(super) fn analyze_index(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    index: &Index,
+    columns: &[Column],
+    sample: &Rows,
+) -> PgResult<f64> {
+    // An index may be invalid because its expression fails.
+    if sample.rows.is_empty() || !index.row.indisvalid {
+        return Ok(sample.table_rows);
+    }
+    let mut covered = Vec::from_iter(&sample.rows);
+    if let Some(predicate) = &index.predicate {
+        let mut results = evaluate(scope, table, predicate, &covered)?.1.into_iter();
+        covered.retain(|_| matches!(results.next().as_deref(), Some([Datum::Bool(true)])));
+    }
+    let table_rows = (sample.table_rows * covered.len() as f64 / sample.rows.len() as f64).round();
+    for &Column { attno, target } in columns.iter().filter(|_| !covered.is_empty()) {
+        let Some(text) = &index.columns[attno as usize - 1].expression else { continue };
+        let (desc, rows) = evaluate(scope, table, text, &covered)?;
+        let values = Rows { rows, table_rows, ..*sample };
+        let row = statistics_row(scope, (index.oid, attno), &desc, &Column { attno: 1, target }, &values)?;
+        Ddl::new(scope.store(), &scope.path).replace_statistics(&row)?;
+    }
+    Ok(table_rows)
+}
+
+/// Rows of one column, computed as the table's owner.
+fn evaluate(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    text: &str,
+    rows: &[&Vec<Datum>],
+) -> PgResult<(TupleDesc, Vec<Vec<Datum>>)> {
+    scope.tx.as_owner_of(table.oid, || {
+        let expr = read_expression(scope, text, table)?;
+        let column =
+            Attribute { collation: expr.ty().collation, ..Attribute::new("expr", expr.ty().type_oid) };
+        let mut evaluator = evaluator(scope, &[expr], &table.desc)?;
+        let values = rows.iter().map(|row| {
+            scope.facts().backend.check_for_interrupts()?;
+            scope.with_executor(|context| evaluator.evaluate(context, row))?;
+            Ok(vec![evaluator.output(0).clone()])
+        });
+        Ok((TupleDesc::new([column]), values.collect::<PgResult<_>>()?))
+    })
+}
