@@ -4,6 +4,7 @@ mod archive;
 mod bulk;
 mod costs;
 mod hnsw;
+mod import;
 mod pair;
 mod readers;
 mod serverless;
@@ -21,11 +22,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 7] = [
+pub const SCENARIOS: [Scenario; 8] = [
     archive::SCENARIO,
     bulk::SCENARIO,
     costs::SCENARIO,
     hnsw::SCENARIO,
+    import::SCENARIO,
     readers::SCENARIO,
     serverless::SCENARIO,
     storage::SCENARIO,

@@ -1,0 +1,52 @@
+//! `redoubt import` beside `pgcopydb clone` into PostgreSQL, both from one PostgreSQL with pgbench's tables.
+
+use super::pair::Pair;
+use super::{Run, Scenario, Size, remove};
+use crate::peer::{PeerName, output_of};
+use redoubt_conformance::project_path;
+use std::process::Command;
+use std::time::Instant;
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "import", size: Size { seconds: 0, rounds: 3, scale: 10 }, measure };
+
+const CONTENTS: &str = "SELECT count(*), sum(aid), (SELECT count(*) FROM pg_indexes WHERE schemaname = 'public') FROM pgbench_accounts";
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let root = output_of(Command::new(project_path("tools/fetch-postgresql")).arg("pgcopydb"))?;
+    let source = run.start_loaded(PeerName::PgSingle, "source", &["wal_level=logical"])?;
+    let (pair, expected) = (Pair::start(run, &[])?, run.sql(source.port(), CONTENTS)?);
+    let uri = |port: u16, database: &str| format!("postgres://postgres@127.0.0.1:{port}/{database}");
+    let (from, ours) = (uri(source.port(), "postgres"), pair.0[1].port());
+    let (import, work) =
+        (format!("import {from} --target {}", uri(ours, "moved")), run.home.join("pgcopydb"));
+    let (mut copies, mut cutovers) = (Vec::new(), Vec::new());
+    for round in 0..run.size.rounds {
+        pair.sql(run, "CREATE DATABASE moved")?;
+        copies.push(pair.in_turns(round, |port| {
+            if port == ours {
+                return time_ms(|| run.redoubt(&import));
+            }
+            let mut command = Command::new(format!("{root}/usr/bin/pgcopydb"));
+            command.env_clear().env("PATH", run.suite.bin()).env("HOME", &work);
+            command.args(["clone", "--source", &from, "--target", &uri(port, "moved"), "--dir"]).arg(&work);
+            time_ms(|| output_of(&mut command))
+        })?);
+        let found =
+            pair.in_turns(0, |port| output_of(run.client("psql", port).args(["-XAtqc", CONTENTS, "moved"])))?;
+        if found.iter().any(|contents| *contents != expected) {
+            return Err(format!("the source has {expected}, and the copies have {found:?}"));
+        }
+        cutovers.push(time_ms(|| run.redoubt(&format!("{import} --cutover")))?);
+        pair.sql(run, "DROP DATABASE moved (FORCE)")?;
+        remove(&work)?;
+    }
+    run.note_turns("schema, rows and indexes", "ms", &copies);
+    run.note("Redoubt's cutover, ms", &cutovers);
+    Ok(())
+}
+
+fn time_ms(work: impl FnOnce() -> Result<String, String>) -> Result<f64, String> {
+    let started = Instant::now();
+    work().map(|_| started.elapsed().as_secs_f64() * 1000.0)
+}
