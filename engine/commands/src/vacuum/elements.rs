@@ -125,7 +125,7 @@ fn length(span: &Span) -> f64 {
         }
         (Datum::Int8(from), Datum::Int8(to)) => *to as f64 - *from as f64,
         (Datum::Float8(from), Datum::Float8(to)) => to - from,
-        (Datum::Numeric(from), Datum::Numeric(to)) => to.to_f64() - from.to_f64(),
+        (Datum::Numeric(from), Datum::Numeric(to)) => to.to_f64_lossy() - from.to_f64_lossy(),
         (Datum::Timestamp(from), Datum::Timestamp(to))
         | (Datum::TimestampTz(from), Datum::TimestampTz(to)) => (*to as f64 - *from as f64) / 1e6,
         _ => 1.0,

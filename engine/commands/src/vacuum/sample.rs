@@ -5,7 +5,7 @@ use super::{Options, Target, inform, lock_target};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
 use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
@@ -30,6 +30,12 @@ const COMPUTING: u32 = 3;
 const COMPUTING_EXTENDED: u32 = 4;
 
 pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<()> {
+    if tx.facts.backend.progress.of(Command::Analyze).is_some() {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "ANALYZE cannot be executed from VACUUM or ANALYZE",
+        ));
+    }
     let Some(relation) = lock_target(tx, target, LockMode::ShareUpdateExclusive, options, "analyze")? else {
         return Ok(());
     };

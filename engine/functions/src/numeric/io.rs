@@ -343,7 +343,7 @@ impl Numeric {
     }
 
     /// The nearest double, going through text as PostgreSQL does; infinite when out of range.
-    pub(crate) fn to_f64_lossy(&self) -> f64 {
+    pub fn to_f64_lossy(&self) -> f64 {
         match self.kind {
             Kind::NaN => f64::NAN,
             Kind::PosInf => f64::INFINITY,
