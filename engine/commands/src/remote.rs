@@ -108,6 +108,19 @@ impl Remote {
         self.answer()
     }
 
+    /// That of the session on the server.
+    pub(crate) fn process_id(&self) -> Option<i32> {
+        self.cancel_key.first_chunk().copied().map(i32::from_be_bytes)
+    }
+
+    /// Whether the server no longer answers an empty query.
+    pub(crate) fn is_closed(&mut self) -> PgResult<bool> {
+        match self.query("") {
+            Err(error) if error.code() == code::QUERY_CANCELED => Err(error),
+            answer => interrupts::check().map(|()| answer.is_err()),
+        }
+    }
+
     /// The next piece of COPY's data; nothing at their end.
     pub fn copy_data(&mut self) -> PgResult<Option<Vec<u8>>> {
         loop {

@@ -8,6 +8,7 @@ use crate::definition::{Aggregate, COMPARISONS, Definition, order};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionType, Letters, TypeIo, arg};
 use redoubt_functions::{CallContext, Datum, Env, Rows, ScalarFn, io, set_returning, types};
+use redoubt_version::PostgresVersion;
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "citext",
@@ -35,7 +36,7 @@ fn define(x: &mut Definition) {
     x.btree_class("citext_ops", "citext", "citext", COMPARISONS);
     x.btree_class("citext_pattern_ops", "citext", "citext_pattern", ["~<~", "~<=~", "=", "~>=~", "~>~"])
         .not_default();
-    x.hash_class("citext_ops", "citext");
+    x.hash_class("citext_ops", "citext", "citext_hash");
     x.function(
         "citext_smaller(citext, citext) citext",
         scalar!(|a: &Datum, b: &Datum| if order(a, b).is_lt() { a } else { b }.clone()),
@@ -91,11 +92,17 @@ fn define_patterns(x: &mut Definition) {
 }
 
 fn define_string_functions(x: &mut Definition) {
-    for list in ["citext, citext", "citext, citext, text"] {
+    let [first, replacement, flags] = if x.postgres >= PostgresVersion::V18 {
+        ["string citext, pattern citext", "replacement text", ", flags text"]
+    } else {
+        ["citext, citext", "text", ", text"]
+    };
+    for flags in ["", flags] {
+        let list = format!("{first}{flags}");
         x.function(&format!("regexp_match({list}) text[]"), |ctx, args| {
             call(ctx, "regexp_match", &ignoring_case(args, 2)?)
         });
-        x.function(&format!("regexp_replace({list}, text) text"), |ctx, args| {
+        x.function(&format!("regexp_replace({first}, {replacement}{flags}) text"), |ctx, args| {
             call(ctx, "textregexreplace", &ignoring_case(args, 3)?)
         });
         x.function(&format!("regexp_split_to_array({list}) text[]"), |ctx, args| {

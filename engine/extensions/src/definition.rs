@@ -11,12 +11,15 @@ use redoubt_functions::extension::{Code, ExtensionType, arg};
 use redoubt_functions::{
     CallContext, Datum, GinClass, GistClass, Oid, RegKind, ScalarFn, SrfFn, compare, io,
 };
+use redoubt_version::PostgresVersion;
 
 /// The operators of a B-tree class in the order of their strategies, as most types call them.
 pub(crate) const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 
 #[derive(Default)]
 pub(crate) struct Definition {
+    /// Whose version of the extension this is. An upgraded cluster may have an earlier one than its own.
+    pub postgres: PostgresVersion,
     /// The extensions whose objects it uses.
     pub requires: &'static [&'static str],
     /// Whether a release has installed this version with fewer functions and operator classes.
@@ -221,13 +224,13 @@ impl Definition {
     }
 
     /// Hash functions of the values' keys, and their class.
-    pub(crate) fn hash_class(&mut self, class: &str, name: &'static str) {
-        self.function(&format!("{name}_hash({name}) int4"), |ctx, args| hash(ctx, "hashvarlena", args));
-        let extended = format!("{name}_hash_extended");
+    pub(crate) fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
+        self.function(&format!("{function}({name}) int4"), |ctx, args| hash(ctx, "hashvarlena", args));
+        let extended = format!("{function}_extended");
         self.function(&format!("{extended}({name}, int8) int8"), |ctx, args| {
             hash(ctx, "hashvarlenaextended", args)
         });
-        self.class(class, HASH, name, vec![(1, format!("{name}_hash")), (2, extended)]).numbered(&["="]);
+        self.class(class, HASH, name, vec![(1, function.into()), (2, extended)]).numbered(&["="]);
     }
 
     pub(crate) fn gist_class(

@@ -7,6 +7,7 @@ use crate::Extension;
 use crate::calls::{invalid_parameter, scalar};
 use crate::definition::Definition;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::PostgresVersion;
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "fuzzystrmatch",
@@ -19,6 +20,9 @@ pub(crate) const EXTENSION: Extension = Extension {
 const MAX_CHARS: usize = 255;
 
 fn define(x: &mut Definition) {
+    if x.postgres >= PostgresVersion::V18 {
+        x.not_built("daitch_mokotoff(text) text[]");
+    }
     x.function("levenshtein(text, text) int4", scalar!(|a: &str, b: &str| levenshtein(a, b, [1; 3], -1)));
     x.function(
         "levenshtein(text, text, int4, int4, int4) int4",

@@ -39,7 +39,7 @@ fn define(x: &mut Definition) {
     x.base_type(&HSTORE);
     x.equality("hstore");
     x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
-    x.hash_class("hash_hstore_ops", "hstore");
+    x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
     x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES).with(INDEXED);
     x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES).with(INDEXED);
     define_tests(x);

@@ -48,7 +48,7 @@ impl Extension {
     ///
     /// # Errors
     /// `42710` and `42723` when the schema has such an object already; those of writing pages.
-    pub fn install(&self, ddl: Ddl<'_>, placement: Placement) -> PgResult<()> {
+    pub fn install(&self, ddl: Ddl<'_>, version: &str, placement: Placement) -> PgResult<()> {
         let Placement { schema, owner, objects_owner } = placement;
         let oid = ddl.allocate_oid()?;
         let row = PgExtension {
@@ -57,14 +57,14 @@ impl Extension {
             extowner: owner,
             extnamespace: schema,
             extrelocatable: true,
-            extversion: self.version.into(),
+            extversion: version.into(),
             extconfig: None,
             extcondition: None,
         };
         ddl.create_object(&row, oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
         let address = ObjectAddress::new(class::EXTENSION, oid);
         ddl.set_comment(address, Some(self.comment))?;
-        Installer::new(ddl, self, &self.definition(), &row, objects_owner).run()
+        Installer::new(ddl, self, &self.definition_of(version), &row, objects_owner).run()
     }
 }
 

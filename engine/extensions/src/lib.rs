@@ -30,14 +30,17 @@ mod tsm_system_rows;
 mod unaccent;
 mod uuid_ossp;
 mod vector;
+mod versions;
 
 pub use cron_schedule::CronSchedule;
 pub use install::Placement;
 pub use pg_stat_statements::{StatementRun, StatementStatistics, normalized_statement};
 pub use scripted::{SCRIPTED, Scripted};
+pub use versions::later_versions;
 
 use definition::Definition;
 use redoubt_functions::extension::{self, Code};
+use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
@@ -45,7 +48,7 @@ use std::sync::LazyLock;
 pub struct Extension {
     /// Its name.
     pub name: &'static str,
-    /// The one version that is built.
+    /// Its first version here; see [`later_versions`].
     pub version: &'static str,
     /// Its comment when it is installed.
     pub comment: &'static str,
@@ -86,9 +89,12 @@ pub fn register() {
     static CODE: LazyLock<FxHashMap<String, Code>> = LazyLock::new(|| {
         let mut code = FxHashMap::default();
         for extension in EXTENSIONS {
-            let functions = extension.definition().functions;
+            let functions = PostgresVersion::ALL.map(|postgres| extension.definition(postgres).functions);
             code.extend(
-                functions.iter().filter_map(|function| Some((function.symbol(extension), function.code?))),
+                functions
+                    .iter()
+                    .flatten()
+                    .filter_map(|function| Some((function.symbol(extension), function.code?))),
             );
         }
         code
@@ -121,11 +127,15 @@ impl Extension {
 
     /// The extensions that must be installed first.
     pub fn requires(&self) -> &'static [&'static str] {
-        self.definition().requires
+        self.definition(PostgresVersion::current()).requires
     }
 
-    fn definition(&self) -> Definition {
-        let mut definition = Definition::default();
+    fn definition_of(&self, version: &str) -> Definition {
+        self.definition(versions::postgres_of(self.name, version))
+    }
+
+    fn definition(&self, postgres: PostgresVersion) -> Definition {
+        let mut definition = Definition { postgres, ..Definition::default() };
         (self.define)(&mut definition);
         definition
     }

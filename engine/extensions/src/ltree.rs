@@ -12,6 +12,7 @@ use pattern::{Lquery, Scanner};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, ExtensionType, FromDatum, IntoDatum, Letters, TypeIo};
 use redoubt_functions::{Datum, Env, interrupts, io, types};
+use redoubt_version::PostgresVersion;
 
 pub(crate) const EXTENSION: Extension =
     Extension { name: "ltree", version: "1.2", comment: "paths of labels in a tree", trusted: true, define };
@@ -64,6 +65,9 @@ fn define(x: &mut Definition) {
     }
     x.equality("ltree");
     x.btree_class("ltree_ops", "ltree", "ltree", COMPARISONS);
+    if x.postgres >= PostgresVersion::V18 {
+        x.hash_class("hash_ltree_ops", "ltree", "hash_ltree");
+    }
     x.function(
         "subltree(ltree, int4, int4) ltree",
         scalar!(|path: Path, start: i32, end: i32| path.part(start.into(), end.into())),

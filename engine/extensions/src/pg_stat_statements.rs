@@ -9,7 +9,8 @@ use crate::calls::record;
 use crate::definition::Definition;
 use fingerprint::Fingerprint;
 use parking_lot::Mutex;
-use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, builtin_type_by_name, timestamp, types};
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, timestamp, types};
+use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub(crate) const EXTENSION: Extension = Extension {
 
 const MAX_QUERY_BYTES: usize = 16 * 1024;
 
-/// The view's columns, in runs of one type.
+/// The view's columns, in runs of one type. Version 1.12 adds those with `+` and drops those with `-`.
 const COLUMNS: &[(&str, &str)] = &[
     ("oid", "userid dbid"),
     ("bool", "toplevel"),
@@ -36,10 +37,11 @@ const COLUMNS: &[(&str, &str)] = &[
     ("int8", "rows shared_blks_hit shared_blks_read shared_blks_dirtied shared_blks_written"),
     ("int8", "local_blks_hit local_blks_read local_blks_dirtied local_blks_written"),
     ("int8", "temp_blks_read temp_blks_written"),
-    ("float8", "blk_read_time blk_write_time temp_blk_read_time temp_blk_write_time"),
+    ("float8", "-blk_read_time -blk_write_time +shared_blk_read_time +shared_blk_write_time"),
+    ("float8", "+local_blk_read_time +local_blk_write_time temp_blk_read_time temp_blk_write_time"),
     ("int8", "wal_records wal_fpi"),
     ("numeric", "wal_bytes"),
-    ("int8", "jit_functions"),
+    ("int8", "+wal_buffers_full jit_functions"),
     ("float8", "jit_generation_time"),
     ("int8", "jit_inlining_count"),
     ("float8", "jit_inlining_time"),
@@ -47,23 +49,34 @@ const COLUMNS: &[(&str, &str)] = &[
     ("float8", "jit_optimization_time"),
     ("int8", "jit_emission_count"),
     ("float8", "jit_emission_time"),
+    ("int8", "+jit_deform_count"),
+    ("float8", "+jit_deform_time"),
+    ("int8", "+parallel_workers_to_launch +parallel_workers_launched"),
+    ("timestamptz", "+stats_since +minmax_stats_since"),
 ];
 
-fn columns() -> impl Iterator<Item = (&'static str, &'static str)> {
-    COLUMNS.iter().flat_map(|(type_name, names)| names.split(' ').map(|name| (name, *type_name)))
-}
-
 fn define(x: &mut Definition) {
-    let outputs =
-        Vec::from_iter(columns().map(|(name, type_name)| format!("out {name} {type_name}"))).join(", ");
+    let (absent, reset) = if x.postgres >= PostgresVersion::V18 {
+        ('-', ", minmax_only bool = false) timestamptz")
+    } else {
+        ('+', ") void")
+    };
+    let outputs = COLUMNS.iter().flat_map(|(type_name, names)| {
+        let names = names.split(' ').filter(|name| !name.starts_with(absent));
+        names.map(move |name| format!("out {} {type_name}", name.trim_start_matches(['+', '-'])))
+    });
+    let outputs = Vec::from_iter(outputs).join(", ");
     x.declare(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None).volatile().view =
         Some("true");
     x.declare("pg_stat_statements_info(out dealloc int8, out stats_reset timestamptz) record", None)
         .volatile()
         .view = Some("");
-    x.declare("pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0) void", None)
-        .volatile()
-        .is_public = false;
+    x.declare(
+        &format!("pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0{reset}"),
+        None,
+    )
+    .volatile()
+    .is_public = false;
 }
 
 /// A statement's query id, and its text without constants.
@@ -119,6 +132,8 @@ struct Entry {
     pending_ms: f64,
     /// Runs, less a hundredth at each eviction: statements of the past make room in the end.
     usage: u64,
+    since_us: i64,
+    extremes_since_us: i64,
 }
 
 #[derive(Clone, Default)]
@@ -126,8 +141,8 @@ struct Times {
     count: i64,
     total_ms: f64,
     total_squared_ms: f64,
-    min_ms: f64,
-    max_ms: f64,
+    /// The least and the greatest since they were reset.
+    extremes_ms: Option<(f64, f64)>,
 }
 
 impl StatementStatistics {
@@ -149,21 +164,34 @@ impl StatementStatistics {
             state.evict();
         }
         let new = || {
-            let query = print.query();
-            Entry { query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(), ..Entry::default() }
+            let (query, since_us) = (print.query(), timestamp::now_us());
+            Entry {
+                query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(),
+                since_us,
+                extremes_since_us: since_us,
+                ..Entry::default()
+            }
         };
         state.entries.entry(key).or_insert_with(new).add(run);
     }
 
-    /// Forgets the statements of a user, a database and a query id; 0 stands for any.
-    pub fn reset(&self, user: Oid, database: Oid, id: i64) {
-        let mut state = self.state.lock();
-        state.entries.retain(|key, _| {
-            !([0, key.0].contains(&user) && [0, key.1].contains(&database) && [0, key.2].contains(&id))
+    /// Forgets the statements of a user, a database and a query id, or only their least and greatest times; 0 stands for
+    /// any. Returns when it has.
+    pub fn reset(&self, user: Oid, database: Oid, id: i64, only_extremes: bool) -> i64 {
+        let (mut state, now_us) = (self.state.lock(), timestamp::now_us());
+        state.entries.retain(|key, entry| {
+            let is_meant =
+                [0, key.0].contains(&user) && [0, key.1].contains(&database) && [0, key.2].contains(&id);
+            if is_meant {
+                (entry.plans.extremes_ms, entry.calls.extremes_ms, entry.extremes_since_us) =
+                    (None, None, now_us);
+            }
+            only_extremes || !is_meant
         });
         if state.entries.is_empty() {
-            (state.evictions, state.reset_us) = (0, timestamp::now_us());
+            (state.evictions, state.reset_us) = (0, now_us);
         }
+        now_us
     }
 
     /// The row of `pg_stat_statements_info`.
@@ -177,11 +205,7 @@ impl StatementStatistics {
     }
 
     /// The rows of `pg_stat_statements`. `may_read` tells whose statements the reader may see.
-    pub fn rows(&self, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
-        let attribute = |(name, type_name)| {
-            Attribute::new(name, builtin_type_by_name(type_name).map_or(0, |info| info.oid))
-        };
-        let desc = TupleDesc::new(Vec::from_iter(columns().map(attribute)));
+    pub fn rows(&self, desc: &TupleDesc, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
         let entries = self.state.lock().entries.clone();
         let row = |((user, database, id, is_top_level), entry): (Key, Entry)| {
             let fields = desc.attrs.iter().map(|column| match &*column.name {
@@ -193,7 +217,7 @@ impl StatementStatistics {
                 "query" if with_text => Datum::text("<insufficient privilege>"),
                 _ => entry.counter(column),
             });
-            record(types::RECORD, &desc, fields.collect())
+            record(types::RECORD, desc, fields.collect())
         };
         entries.into_iter().filter(|(_, entry)| entry.calls.count > 0).map(row).collect()
     }
@@ -235,7 +259,9 @@ impl Entry {
             "shared_blks_read" => Datum::Int8(self.used[1]),
             "temp_blks_read" => Datum::Int8(self.used[2]),
             "temp_blks_written" => Datum::Int8(self.used[3]),
-            "blk_read_time" => Datum::Float8(self.used[6] as f64 / 1000.0),
+            "stats_since" => Datum::TimestampTz(self.since_us),
+            "minmax_stats_since" => Datum::TimestampTz(self.extremes_since_us),
+            "blk_read_time" | "shared_blk_read_time" => Datum::Float8(self.used[6] as f64 / 1000.0),
             "wal_records" => Datum::Int8(self.used[4]),
             "wal_bytes" => Datum::numeric(self.used[5].into()),
             name if name.ends_with("_plan_time") => Datum::Float8(self.plans.figure_ms(name)),
@@ -243,7 +269,7 @@ impl Entry {
             // Zero, as in PostgreSQL without `track_io_timing` and `jit`.
             name if name.ends_with("_time") => Datum::Float8(0.0),
             "query" | "queryid" => Datum::Null,
-            // No block is ever dirty, written or local, and the log has no full page images.
+            // No block is ever dirty, written or local, and the log has no full page images. There are no workers.
             _ => Datum::Int8(0),
         }
     }
@@ -251,8 +277,8 @@ impl Entry {
 
 impl Times {
     fn add(&mut self, time_ms: f64) {
-        self.min_ms = if self.count == 0 { time_ms } else { self.min_ms.min(time_ms) };
-        self.max_ms = self.max_ms.max(time_ms);
+        let (min_ms, max_ms) = self.extremes_ms.unwrap_or((time_ms, time_ms));
+        self.extremes_ms = Some((min_ms.min(time_ms), max_ms.max(time_ms)));
         self.count += 1;
         self.total_ms += time_ms;
         self.total_squared_ms += time_ms * time_ms;
@@ -262,8 +288,8 @@ impl Times {
     fn figure_ms(&self, column: &str) -> f64 {
         let mean = |total: f64| total / self.count.max(1) as f64;
         match column.split('_').next() {
-            Some("min") => self.min_ms,
-            Some("max") => self.max_ms,
+            Some("min") => self.extremes_ms.unwrap_or_default().0,
+            Some("max") => self.extremes_ms.unwrap_or_default().1,
             Some("mean") => mean(self.total_ms),
             Some("stddev") => (mean(self.total_squared_ms) - mean(self.total_ms).powi(2)).max(0.0).sqrt(),
             _ => self.total_ms,

@@ -5,6 +5,7 @@ mod cipher;
 mod des_crypt;
 mod password;
 mod pgp;
+mod sha_crypt;
 
 use crate::Extension;
 use crate::calls::{call, invalid_parameter, random_bytes, scalar};
@@ -13,6 +14,7 @@ use hmac::digest::block_api::BlockSizeUser;
 use hmac::{KeyInit, Mac, SimpleHmac};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
+use redoubt_version::PostgresVersion;
 use sha2::Digest;
 
 pub(crate) const EXTENSION: Extension = Extension {
@@ -26,6 +28,10 @@ pub(crate) const EXTENSION: Extension = Extension {
 const MAX_RANDOM_BYTES: usize = 1024;
 
 fn define(x: &mut Definition) {
+    if x.postgres >= PostgresVersion::V18 {
+        // The ciphers have no such mode.
+        x.function("fips_mode() bool", |_, _| Ok(redoubt_functions::Datum::Bool(false))).volatile();
+    }
     for data in ["text", "bytea"] {
         x.function(
             &format!("digest({data}, text) bytea"),

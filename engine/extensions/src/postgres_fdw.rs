@@ -2,6 +2,7 @@
 
 use crate::Extension;
 use crate::definition::Definition;
+use redoubt_version::PostgresVersion;
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "postgres_fdw",
@@ -14,8 +15,13 @@ pub(crate) const EXTENSION: Extension = Extension {
 fn define(x: &mut Definition) {
     x.not_built("postgres_fdw_handler() fdw_handler").volatile();
     x.declare("postgres_fdw_validator(text[], oid) void", None).volatile();
-    x.declare("postgres_fdw_get_connections(out server_name text, out valid bool) setof record", None)
-        .volatile();
+    let arguments = if x.postgres >= PostgresVersion::V18 {
+        "check_conn bool = false, out server_name text, out user_name text, out valid bool, out used_in_xact bool, \
+         out closed bool, out remote_backend_pid int4"
+    } else {
+        "out server_name text, out valid bool"
+    };
+    x.declare(&format!("postgres_fdw_get_connections({arguments}) setof record"), None).volatile();
     x.declare("postgres_fdw_disconnect(text) bool", None).volatile();
     x.declare("postgres_fdw_disconnect_all() bool", None).volatile();
 }

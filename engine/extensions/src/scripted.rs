@@ -1,6 +1,6 @@
 //! Built-in extensions whose code is the server's own. Their scripts run as those from files do.
 
-/// A control file and the script of its one version.
+/// A control file and the script of its first version.
 pub struct Scripted {
     /// The extension's name.
     pub name: &'static str,
@@ -8,6 +8,17 @@ pub struct Scripted {
     pub control: &'static str,
     /// The text of its script.
     pub script: &'static str,
+}
+
+/// The scripts that lead to later versions, under the names that files would have.
+const UPDATES: &[(&str, &str)] =
+    &[("amcheck--1.3--1.5.sql", include_str!("../scripts/amcheck--1.3--1.5.sql"))];
+
+impl Scripted {
+    /// The update script of this name, or else the first version's.
+    pub fn script_named(&self, file: &str) -> &'static str {
+        UPDATES.iter().find(|(name, _)| *name == file).map_or(self.script, |(_, text)| text)
+    }
 }
 
 /// All of them.

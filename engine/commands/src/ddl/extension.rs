@@ -90,13 +90,27 @@ fn check_not_nested(tx: Transaction<'_>, verb: &str) -> PgResult<()> {
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("nested {verb} EXTENSION is not supported")))
 }
 
-fn install_declared(scope: &StatementScope<'_>, extension: &Extension, placement: Placement) -> PgResult<()> {
-    let (tx, name) = (scope.tx, extension.name);
-    let first = Ddl::new(scope.store(), &scope.path).allocate_oid()?;
-    extension.install(Ddl::new(scope.store(), &scope.path), placement)?;
-    let has_wrapped = Ddl::new(scope.store(), &scope.path).allocate_oid()? < first;
-    super::bind_texts(tx, if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first })?;
+fn install_declared(
+    scope: &StatementScope<'_>,
+    extension: &Extension,
+    version: &str,
+    placement: Placement,
+) -> PgResult<()> {
+    with_bound_texts(scope, |ddl| extension.install(ddl, version, placement))?;
+    let name = extension.name;
     if name.ends_with("_fdw") { add_wrapper(scope, name, placement.schema) } else { Ok(()) }
+}
+
+/// Declarations give views and defaults as SQL, whose names are bound afterwards.
+fn with_bound_texts(
+    scope: &StatementScope<'_>,
+    create: impl FnOnce(Ddl<'_>) -> PgResult<()>,
+) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let first = ddl.allocate_oid()?;
+    create(ddl)?;
+    let has_wrapped = ddl.allocate_oid()? < first;
+    super::bind_texts(scope.tx, if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first })
 }
 
 /// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.
@@ -214,6 +228,18 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
         return Err(fixed);
     }
     let rows = ddl.dependents_of(address(extension))?;
+    for row in rows
+        .iter()
+        .filter(|row| row.classid == class::EXTENSION && redoubt_version::Behavior::AddedOptions.is_on())
+    {
+        let other = scope.catalog().row_by_oid::<PgExtension>(row.objid)?.extname;
+        if Package::find(scope.tx, &other)?.control.no_relocate.iter().any(|fixed| **fixed == **name) {
+            let message =
+                format!("cannot SET SCHEMA of extension \"{name}\" because other extensions prevent it");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .detail(format!("Extension \"{other}\" requests no relocation of extension \"{name}\".")));
+        }
+    }
     let rows = rows.iter().filter(|row| row.deptype == DependencyKind::Extension.letter());
     let members = Vec::from_iter(rows.map(|row| ObjectAddress::new(row.classid, row.objid)));
     for &member in &members {

@@ -567,19 +567,19 @@ fn duplicated(index: &str, key: &str) -> PgError {
 }
 
 /// Looks for two living rows with one key among pairs that come in order.
-struct Duplicates {
+pub(super) struct Duplicates {
     nulls_not_distinct: bool,
     /// The last living row's key.
     before: Option<Vec<u8>>,
 }
 
 impl Duplicates {
-    fn new(nulls_not_distinct: bool) -> Self {
+    pub(super) fn new(nulls_not_distinct: bool) -> Self {
         Duplicates { nulls_not_distinct, before: None }
     }
 
     /// Whether a row before has the same key. NULLs are no duplicates unless the index says so.
-    fn is_duplicate(&mut self, pair: &Pair) -> bool {
+    pub(super) fn is_duplicate(&mut self, pair: &Pair) -> bool {
         if !pair.live || pair.has_null && !self.nulls_not_distinct {
             return false;
         }

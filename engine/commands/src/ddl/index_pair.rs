@@ -99,6 +99,18 @@ impl Pair {
 }
 
 impl super::index_build::SortedKeys {
+    /// The first row that has the key of another.
+    pub(crate) fn first_duplicate(&mut self, nulls_not_distinct: bool) -> PgResult<Option<Tid>> {
+        let mut seen = super::index_build::Duplicates::new(nulls_not_distinct);
+        while let Some(pair) = self.pairs.next(&mut Pair::order)? {
+            redoubt_functions::interrupts::check()?;
+            if seen.is_duplicate(pair) {
+                return Ok(Some(pair.tid));
+            }
+        }
+        Ok(None)
+    }
+
     /// The first row whose entry a B-tree lacks.
     pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
         while let Some(pair) = self.pairs.next(&mut Pair::order)? {

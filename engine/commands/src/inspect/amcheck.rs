@@ -3,41 +3,77 @@
 use super::{Target, block_range, check_not_null, invalid, with_target};
 use crate::ddl::index_build::with_sorted_keys;
 use redoubt_access::{BTree, Damage, HeapCheck, RowVersions, TreeCheck};
-use redoubt_catalog::{BTREE, IndexMethod};
+use redoubt_catalog::{BTREE, GIN, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
 
 /// `bt_index_check` and `bt_index_parent_check`. Neither keeps writers out.
 pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResult<Datum> {
     let is_set = |at: usize| matches!(args.get(at), Some(Datum::Bool(true)));
     with_target(tx, args[0].as_oid()?, |target| {
         let name = &target.relation.name;
-        if !matches!(target.relation.kind, 'i' | 'I') {
-            return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
-        }
-        let Some(index) = target.index()?.filter(|index| IndexMethod::behind(index.method) == BTREE) else {
-            let message = "only B-Tree indexes are supported as targets for verification";
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
-                .detail(format!("Relation \"{name}\" is not a B-Tree index.")));
-        };
-        if !index.row.indisvalid {
-            let message = format!("cannot check index \"{name}\"");
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail("Index is not valid."));
-        }
+        let index = valid_index(target, BTREE, "B-Tree")?;
         if parents && target.scope.engine().pool().is_replaying() {
             let message = "cannot execute bt_index_parent_check() during recovery";
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let tree = target.scope.engine().btree(index.node)?;
-        tree.verify(TreeCheck { parents, descents: is_set(2) }, &mut |_, _| ())
+        tree.verify(TreeCheck { parents, descents: parents && is_set(2) }, &mut |_, _| ())
             .map_err(|error| error.context(format!("while checking index \"{name}\"")))?;
         if is_set(1) {
             tx.as_owner_of(index.table, || check_all_indexed(target, &tree))?;
         }
+        if is_set(if parents { 3 } else { 2 }) && index.row.indisunique {
+            tx.as_owner_of(index.table, || check_unique(target, index.row.indnullsnotdistinct))?;
+        }
         Ok(Datum::Void)
+    })
+}
+
+/// `gin_index_check`. Such an index is a B-tree of its terms.
+pub fn check_gin_index(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
+    with_target(tx, oid, |target| {
+        let (index, engine) = (valid_index(target, GIN, "GIN")?, target.scope.engine());
+        let check = TreeCheck { parents: !engine.pool().is_replaying(), descents: false };
+        let checked = engine.btree(index.node)?.verify(check, &mut |_, _| ());
+        checked
+            .map(|()| Datum::Void)
+            .map_err(|error| error.context(format!("while checking index \"{}\"", index.name)))
+    })
+}
+
+fn valid_index(target: &Target<'_>, method: Oid, kind: &str) -> PgResult<Arc<Index>> {
+    let name = &target.relation.name;
+    if !matches!(target.relation.kind, 'i' | 'I') {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
+    }
+    let Some(index) = target.index()?.filter(|index| IndexMethod::behind(index.method) == method) else {
+        let message = format!("only {kind} indexes are supported as targets for verification");
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+            .detail(format!("Relation \"{name}\" is not a {kind} index.")));
+    };
+    if !index.row.indisvalid {
+        let message = format!("cannot check index \"{name}\"");
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail("Index is not valid."));
+    }
+    Ok(index)
+}
+
+/// Compares the keys that the rows of a new snapshot have now.
+fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distinct: bool) -> PgResult<()> {
+    let scope = StatementScope::latest(scope.tx)?;
+    let rows = RowVersions::seen_by(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
+    let found = with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| {
+        keys.first_duplicate(nulls_not_distinct)
+    })?;
+    found.map_or(Ok(()), |tid| {
+        let message = format!("index uniqueness is violated for index \"{}\"", relation.name);
+        Err(PgError::new(code::INDEX_CORRUPTED, message)
+            .detail(format!("Row {tid} has the key of another row.")))
     })
 }
 

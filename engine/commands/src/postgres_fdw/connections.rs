@@ -70,19 +70,33 @@ impl Connections {
         self.all.borrow().iter().any(|connection| connection.depth > 0)
     }
 
-    /// `postgres_fdw_get_connections`: each one's server if that still exists, and whether its options are still the same.
-    pub fn list(&self, scope: &StatementScope<'_>) -> PgResult<Vec<(Option<Arc<str>>, bool)>> {
+    /// The rows of `postgres_fdw_get_connections` 1.2. A connection is valid while its options are still the same.
+    pub fn list(&self, scope: &StatementScope<'_>, checks: bool) -> PgResult<Vec<[Datum; 6]>> {
         let (servers, mappings) =
             (scope.catalog().scan::<PgForeignServer>()?, scope.catalog().scan::<PgUserMapping>()?);
-        let row = |connection: &Connection| {
+        let row = |connection: &mut Connection| {
             let server = servers.iter().find(|row| row.oid == connection.server);
-            let both = server.zip(mappings.iter().find(|row| row.oid == connection.mapping));
-            (
-                server.map(|row| row.srvname.clone()),
-                both.is_some_and(|(server, mapping)| info_of(server, mapping) == connection.info),
-            )
+            let mapping = mappings.iter().find(|row| row.oid == connection.mapping);
+            let user = match mapping.map(|row| row.umuser) {
+                None => Datum::Null,
+                Some(0) => Datum::text("public"),
+                Some(role) => Datum::Text(scope.tx.role_name(scope, role)?),
+            };
+            let is_valid = server
+                .zip(mapping)
+                .is_some_and(|(server, mapping)| info_of(server, mapping) == connection.info);
+            let is_closed =
+                checks.then(|| connection.remote.as_mut().map_or(Ok(true), Remote::is_closed)).transpose()?;
+            Ok([
+                server.map_or(Datum::Null, |row| Datum::Text(row.srvname.clone())),
+                user,
+                Datum::Bool(is_valid),
+                Datum::Bool(connection.depth > 0),
+                is_closed.map_or(Datum::Null, Datum::Bool),
+                connection.remote.as_ref().and_then(Remote::process_id).map_or(Datum::Null, Datum::Int4),
+            ])
         };
-        Ok(self.all.borrow().iter().map(row).collect())
+        self.all.borrow_mut().iter_mut().map(row).collect()
     }
 
     /// `postgres_fdw_disconnect`, from one server or all. Says whether a connection was closed.

@@ -76,7 +76,7 @@ impl<'a> Installer<'a> {
         self.ddl.insert(&row).map(|_| row.initprivs)
     }
 
-    fn proc_row(&self, function: &Function) -> PgResult<PgProc> {
+    pub(super) fn proc_row(&self, function: &Function) -> PgResult<PgProc> {
         let all = || function.arguments.iter();
         let inputs: Vec<Oid> = function.inputs().map(|name| self.type_oid(name)).collect::<PgResult<_>>()?;
         let all_types: Vec<Oid> = all().map(|one| self.type_oid(&one.type_name)).collect::<PgResult<_>>()?;

@@ -148,7 +148,7 @@ impl Installer<'_> {
     }
 
     /// A built-in operator, or else the extension's own, and the type of its result.
-    fn find_operator(&self, name: &str, left: Oid, right: Oid) -> PgResult<(Oid, Oid)> {
+    pub(super) fn find_operator(&self, name: &str, left: Oid, right: Oid) -> PgResult<(Oid, Oid)> {
         let named = self.ddl.view().operators_by_name(name)?;
         let fitting = named.iter().filter(|row| {
             (row.oprleft, row.oprright) == (left, right)

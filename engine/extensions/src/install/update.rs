@@ -1,11 +1,13 @@
-//! Brings an extension that an earlier release has installed up to its present definition.
+//! Brings an extension that an earlier release has installed up to its present definition, or to a later version.
 
 use super::Installer;
 use crate::Extension;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use crate::definition::{Definition, Function};
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{PgExtension, PgProc};
+use redoubt_catalog::{HASH, index_oids};
 use redoubt_error::PgResult;
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, Oid};
 
 impl Extension {
     /// Adds the functions and operator classes that are missing, and says whether there were any.
@@ -13,13 +15,98 @@ impl Extension {
     /// # Errors
     /// Those of [`Extension::install`].
     pub fn add_missing_members(&self, ddl: Ddl<'_>, installed: &PgExtension) -> PgResult<bool> {
-        let definition = self.definition();
+        let definition = self.definition_of(&installed.extversion);
         Ok(definition.has_grown
             && Installer::new(ddl, self, &definition, installed, installed.extowner).update()?)
     }
+
+    /// Turns the members of the installed version into those of a later one. New ones belong to `owner`.
+    ///
+    /// # Errors
+    /// `2BP01` if something needs a member that goes; those of [`Extension::install`].
+    pub fn update_to(
+        &self,
+        ddl: Ddl<'_>,
+        installed: &PgExtension,
+        version: &str,
+        owner: Oid,
+    ) -> PgResult<()> {
+        Installer::new(ddl, self, &self.definition_of(version), installed, owner)
+            .replace(&self.definition_of(&installed.extversion))?;
+        ddl.change::<PgExtension>(index_oids::EXTENSION_OID, installed.oid, |row| {
+            row.extversion = version.into()
+        })
+    }
+}
+
+/// The function of another version that differs at most in the names of its arguments.
+fn counterpart<'d>(function: &Function, other: &'d Definition) -> Option<&'d Function> {
+    let types =
+        |function: &Function| Vec::from_iter(function.arguments.iter().map(|one| one.type_name.clone()));
+    other.functions.iter().find(|other| {
+        other.name == function.name && other.result == function.result && types(other) == types(function)
+    })
 }
 
 impl Installer<'_> {
+    /// Versions differ in functions, their views, and operator classes.
+    fn replace(&mut self, old: &Definition) -> PgResult<()> {
+        let new = self.definition;
+        for gone in old.functions.iter().filter(|function| counterpart(function, new).is_none()) {
+            self.drop_function(gone)?;
+        }
+        for function in &new.functions {
+            let Some(before) = counterpart(function, old) else {
+                self.function(function)?;
+                continue;
+            };
+            if before.arguments.iter().zip(&function.arguments).any(|(a, b)| a.name != b.name)
+                && let Some(oid) = self.member(function)?
+            {
+                let names = self.proc_row(function)?.proargnames;
+                self.ddl.change::<PgProc>(index_oids::PROC_OID, oid, |row| row.proargnames = names)?;
+            }
+        }
+        for added in new.classes.iter().filter(|class| old.classes.iter().all(|old| old.name != class.name)) {
+            self.operator_class(added)?;
+            if added.method == HASH {
+                let operand = self.type_oid(added.type_name)?;
+                let equality =
+                    ObjectAddress::new(class::OPERATOR, self.find_operator("=", operand, operand)?.0);
+                self.ddl.set_object_column(equality, "oprcanhash", Datum::Bool(true))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn member(&self, function: &Function) -> PgResult<Option<Oid>> {
+        let inputs = self.proc_row(function)?.proargtypes;
+        let Some(oid) = self.ddl.find_function(self.schema, &function.name, &inputs)? else {
+            return Ok(None);
+        };
+        Ok(self.is_member(ObjectAddress::new(class::PROC, oid))?.then_some(oid))
+    }
+
+    fn is_member(&self, object: ObjectAddress) -> PgResult<bool> {
+        Ok(self.ddl.extension_of(object)? == Some(self.address.object))
+    }
+
+    fn drop_function(&self, function: &Function) -> PgResult<()> {
+        let view = self
+            .ddl
+            .view()
+            .relation_by_name(self.schema, &function.name)?
+            .filter(|_| function.view.is_some());
+        let own = self.member(function)?.map(|oid| ObjectAddress::new(class::PROC, oid));
+        for object in view.map(|view| ObjectAddress::relation(view.oid)).into_iter().chain(own) {
+            if self.is_member(object)? {
+                self.ddl.remove_from_extension(self.address.object, object)?;
+                self.ddl.drop_objects(&[object], Behavior::Restrict)?;
+            }
+        }
+        Ok(())
+    }
+
     fn update(&mut self) -> PgResult<bool> {
         let (definition, mut added) = (self.definition, Vec::new());
         let members = self.ddl.dependents_of(self.address)?;

@@ -1,7 +1,7 @@
-//! `crypt` and `gen_salt`: bcrypt, and the schemes over MD5 and DES.
+//! `crypt` and `gen_salt`: bcrypt, and the schemes over MD5, SHA-2 and DES.
 
 use super::des_crypt::{self, DIGITS};
-use super::failure;
+use super::{failure, sha_crypt};
 use crate::calls::{invalid_parameter, random_bytes, scalar};
 use crate::definition::Definition;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
@@ -9,7 +9,8 @@ use base64::{Engine, alphabet};
 use blowfish::Blowfish;
 use md5::{Digest, Md5};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::interrupts;
+use redoubt_functions::{Env, interrupts};
+use redoubt_version::Behavior;
 use std::ops::RangeInclusive;
 
 const BCRYPT_BASE64: GeneralPurpose =
@@ -23,7 +24,7 @@ const MD5_ROUNDS: i32 = 1000;
 pub(super) fn define(x: &mut Definition) {
     x.function(
         "crypt(text, text) text",
-        scalar!(|password: &str, salt: &str| crypt(password.as_bytes(), salt)),
+        scalar!(ctx, |password: &str, salt: &str| crypt(password.as_bytes(), salt, ctx.env)),
     );
     x.function("gen_salt(text) text", scalar!(|scheme: &str| gen_salt(scheme, 0))).volatile();
     x.function("gen_salt(text, int4) text", scalar!(|scheme: &str, cost: i32| gen_salt(scheme, cost)))
@@ -46,15 +47,26 @@ fn gen_salt(scheme: &str, cost: i32) -> PgResult<String> {
         }
         "bf" | "xdes" => Err(invalid_parameter("gen_salt: Incorrect number of rounds")),
         "md5" => Ok(format!("$1${}", CRYPT_BASE64.encode(random_bytes::<6>()?))),
+        name @ ("sha256crypt" | "sha512crypt") if Behavior::AddedOptions.is_on() => {
+            let rounds = if cost == 0 { sha_crypt::DEFAULT_ROUNDS } else { cost.into() };
+            if !sha_crypt::ROUNDS.contains(&rounds) {
+                return Err(invalid_parameter("gen_salt: Incorrect number of rounds"));
+            }
+            let id = if name == "sha256crypt" { 5 } else { 6 };
+            Ok(format!("${id}$rounds={rounds}${}", CRYPT_BASE64.encode(random_bytes::<12>()?)))
+        }
         _ => Err(invalid_parameter("gen_salt: Unknown salt algorithm")),
     }
 }
 
-fn crypt(password: &[u8], salt: &str) -> PgResult<String> {
+fn crypt(password: &[u8], salt: &str, env: &dyn Env) -> PgResult<String> {
     match salt.as_bytes() {
         [b'$', b'2', b'a', b'$', ..] => bcrypt(password, &salt[4..]),
         [b'$', b'2', ..] => Err(PgError::unsupported("crypt with a variant of bcrypt other than 2a")),
         [b'$', b'1', b'$', ..] => md5_crypt(password, &salt[3..]),
+        [b'$', b'5' | b'6', b'$', ..] if Behavior::AddedOptions.is_on() => {
+            sha_crypt::crypt(password, salt, env)
+        }
         [b'_', ..] => {
             let setting = salt.get(..9).ok_or_else(invalid_salt)?;
             let (rounds, salt) = setting.as_bytes()[1..].split_at(4);

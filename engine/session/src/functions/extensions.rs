@@ -16,7 +16,8 @@ pub(super) const BUILTINS: Family = session_functions! {
         mark_configuration_table(env.tx, args[0].as_oid()?, args[1].as_str()?).map(|()| Datum::Void)
     };
     "pg_stat_statements:pg_stat_statements_info()": |env, _, _| Ok(statistics(env)?.info());
-    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8)": reset_statements;
+    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8)": |env, _, args| reset_statements(env, args, false).map(|_| Datum::Void);
+    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8,bool)": |env, _, args| reset_statements(env, args, args[3].as_bool()?);
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
@@ -84,13 +85,14 @@ fn statistics<'a>(env: &StatementEnv<'a>) -> PgResult<&'a StatementStatistics> {
     })
 }
 
-fn statements(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let reader = env.facts.user_oid();
     let reads_all = env.facts.superuser() || env.catalog.has_privileges_of(reader, PG_READ_ALL_STATS)?;
-    Ok(all_rows(statistics(env)?.rows(args[0].as_bool()?, |user| reads_all || user == reader)))
+    let desc = super::objects::outputs(env, call)?;
+    Ok(all_rows(statistics(env)?.rows(&desc, args[0].as_bool()?, |user| reads_all || user == reader)))
 }
 
-fn reset_statements(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    statistics(env)?.reset(args[0].as_oid()?, args[1].as_oid()?, args[2].as_int8()?);
-    Ok(Datum::Void)
+fn reset_statements(env: &StatementEnv<'_>, args: &[Datum], only_extremes: bool) -> PgResult<Datum> {
+    let (user, database, id) = (args[0].as_oid()?, args[1].as_oid()?, args[2].as_int8()?);
+    Ok(Datum::TimestampTz(statistics(env)?.reset(user, database, id, only_extremes)))
 }

@@ -12,6 +12,7 @@ use redoubt_statement::transaction::Transaction;
 pub(super) const BUILTINS: Family = session_functions! {
     "amcheck:bt_index_check": |env, _, args| amcheck::check_index(env.tx, args, false);
     "amcheck:bt_index_parent_check": |env, _, args| amcheck::check_index(env.tx, args, true);
+    "amcheck:gin_index_check": |env, _, args| amcheck::check_gin_index(env.tx, args[0].as_oid()?);
     "pg_prewarm:pg_prewarm": |env, _, args| prewarm::prewarm(env.tx, args);
     "pgstattuple:pg_relpages": |env, _, args| pgstattuple::pages(env.tx, relation(env, args)?);
     "pgstattuple:pgstattuple": |env, call, args| statistics(env, call, args, pgstattuple::tuples);

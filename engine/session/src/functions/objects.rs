@@ -38,15 +38,18 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_event_trigger_dropped_objects": |env, context, _| results(env, context, event_rows(env, context, DROP)?);
     "pg_event_trigger_ddl_commands": |env, context, _| results(env, context, event_rows(env, context, END)?);
     "postgres_fdw:postgres_fdw_get_connections()": |env, context, _| {
-        let all = Connections::of(env.tx).list(env.scope)?.into_iter();
-        results(env, context, all.map(|(name, is_valid)| vec![super::text_or_null(name), Datum::Bool(is_valid)]).collect())
+        let all = Connections::of(env.tx).list(env.scope, false)?.into_iter();
+        results(env, context, all.map(|[server, _, is_valid, ..]| vec![server, is_valid]).collect())
+    };
+    "postgres_fdw:postgres_fdw_get_connections(bool)": |env, context, args| {
+        results(env, context, Connections::of(env.tx).list(env.scope, args[0].as_bool()?)?.into_iter().map(Vec::from).collect())
     };
     "pg_get_publication_tables": published_tables;
     "pg_stats_ext_mcvlist_items": common_combinations;
 };
 
 /// The output parameters of the function that is being called.
-fn outputs(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<TupleDesc> {
+pub(super) fn outputs(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<TupleDesc> {
     let function: PgProc = env.catalog.row_by_oid(context.function)?;
     let all = function.proargnames.into_iter().flatten().zip(function.proallargtypes.into_iter().flatten());
     Ok(TupleDesc::new(

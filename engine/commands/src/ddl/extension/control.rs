@@ -4,6 +4,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
 use redoubt_statement::settings::file::{Assignment, lines};
 use redoubt_statement::settings::split_identifiers;
+use redoubt_version::Behavior;
 
 /// The parameters of an extension, or of one of its versions.
 #[derive(Clone)]
@@ -22,6 +23,8 @@ pub struct Control {
     pub superuser: bool,
     /// Whether they run as one for whoever has CREATE on the database.
     pub trusted: bool,
+    /// The required extensions that must stay in their schemas.
+    pub(super) no_relocate: Vec<String>,
     pub(super) directory: Option<String>,
     pub(super) module_pathname: Option<String>,
     pub(super) encoding: Option<Encoding>,
@@ -43,6 +46,7 @@ impl Control {
         relocatable: false,
         superuser: true,
         trusted: false,
+        no_relocate: Vec::new(),
         directory: None,
         module_pathname: None,
         encoding: None,
@@ -58,6 +62,8 @@ impl Control {
                 |what| PgError::new(code::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" {what}"));
             let boolean =
                 || redoubt_functions::parse_bool(&value).ok_or_else(|| invalid("requires a Boolean value"));
+            let names =
+                || split_identifiers(&value).ok_or_else(|| invalid("must be a list of extension names"));
             match &*name {
                 "directory" | "default_version" if kind == ControlFile::Secondary => {
                     return Err(syntax(format!(
@@ -72,10 +78,8 @@ impl Control {
                 "relocatable" => self.relocatable = boolean()?,
                 "superuser" => self.superuser = boolean()?,
                 "trusted" => self.trusted = boolean()?,
-                "requires" => {
-                    self.requires = split_identifiers(&value)
-                        .ok_or_else(|| invalid("must be a list of extension names"))?
-                }
+                "requires" => self.requires = names()?,
+                "no_relocate" if Behavior::AddedOptions.is_on() => self.no_relocate = names()?,
                 "encoding" => {
                     let unknown = || {
                         PgError::new(

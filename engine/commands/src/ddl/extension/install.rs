@@ -3,7 +3,7 @@
 use super::control::{Control, check_version};
 use super::package::{Package, Source};
 use super::script::{RunUtility, Script};
-use super::{address, install_declared, installed, lasting_schema, owned};
+use super::{address, install_declared, installed, lasting_schema, owned, with_bound_texts};
 use crate::ddl::role::BOOTSTRAP_SUPERUSER;
 use crate::ddl::schema::check_may_create_in_database;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectTies, class};
@@ -43,7 +43,7 @@ impl Installation<'_> {
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         if let Source::Declared(extension) = package.source {
-            install_declared(&scope, extension, Placement { schema, owner, objects_owner })?;
+            install_declared(&scope, extension, version, Placement { schema, owner, objects_owner })?;
             return record_required(ddl, &owned(&scope, &package.name)?, &required);
         }
         let row = PgExtension {
@@ -79,6 +79,12 @@ impl Installation<'_> {
         }
         let path =
             package.versions.paths_from(from).remove(to).ok_or_else(|| package.no_path(Some(from), to))?;
+        if let Source::Declared(built) = package.source {
+            let owner = self.script_user(package, &package.control, "update")?;
+            return with_bound_texts(&StatementScope::current(self.tx)?, |ddl| {
+                built.update_to(ddl, extension, to, owner)
+            });
+        }
         path.windows(2).try_for_each(|step| self.step(package, extension.oid, Some(step[0]), step[1]))
     }
 

@@ -4,7 +4,7 @@ use super::control::{Control, ControlFile, check_name};
 use super::versions::Versions;
 use crate::ddl::library::has_functions;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::{EXTENSIONS, Extension, SCRIPTED};
+use redoubt_extensions::{EXTENSIONS, Extension, SCRIPTED, Scripted, later_versions};
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ pub(super) enum Source {
     /// Built in, as declarations.
     Declared(&'static Extension),
     /// Built in, as a script.
-    Script(&'static str),
+    Script(&'static Scripted),
     /// Where its scripts are.
     Directory(PathBuf),
 }
@@ -38,9 +38,13 @@ impl Package {
     /// `0A000` if there is none; those of reading its control file.
     pub fn find(tx: Transaction<'_>, name: &str) -> PgResult<Package> {
         check_name(name)?;
-        if let Some((control, source)) = built_in(name)? {
+        if let Some((mut control, source)) = built_in(name)? {
             let mut versions = Versions::default();
             control.default_version.iter().for_each(|version| versions.add(version));
+            for later in later_versions(name) {
+                let before = control.default_version.replace(later.into()).unwrap_or_default();
+                versions.add(&format!("{before}--{later}"));
+            }
             return Ok(Package { name: name.into(), control, versions, source });
         }
         for home in directories(tx) {
@@ -111,7 +115,7 @@ impl Package {
     pub(super) fn script(&self, name: &str, control: &Control) -> PgResult<String> {
         let file = match &self.source {
             Source::Declared(_) => return Ok(String::new()),
-            Source::Script(text) => return Ok((*text).into()),
+            Source::Script(built) => return Ok(built.script_named(name).into()),
             Source::Directory(directory) => directory.join(name),
         };
         let bytes = std::fs::read(&file).map_err(|error| unreadable(&file, &error))?;
@@ -155,7 +159,7 @@ impl Package {
 fn built_in(name: &str) -> PgResult<Option<(Control, Source)>> {
     if let Some(found) = SCRIPTED.iter().find(|one| one.name == name) {
         let control = Control::DEFAULT.read(found.control, name, ControlFile::Primary)?;
-        return Ok(Some((control, Source::Script(found.script))));
+        return Ok(Some((control, Source::Script(found))));
     }
     Ok(Extension::named(name).map(|found| {
         let control = Control {

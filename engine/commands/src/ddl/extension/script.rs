@@ -13,6 +13,7 @@ use redoubt_statement::run::fetch;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// Runs a utility statement that was parsed from a text.
 pub type RunUtility<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
@@ -40,6 +41,10 @@ impl Script {
         text = substitute(&text, "@extowner@", &scope.facts().current_user(), "owner")?;
         if !extension.extrelocatable {
             text = substitute(&text, "@extschema@", &schema, &format!("\"{}\" schema", extension.extname))?;
+        }
+        for other in required.iter().filter(|_| Behavior::AddedOptions.is_on()) {
+            let (name, schema) = (&other.extname, schema_of(other)?.nspname);
+            text = substitute(&text, &format!("@extschema:{name}@"), &schema, &format!("\"{name}\" schema"))?;
         }
         let mut path = vec![quote_identifier(&schema)];
         // Unnamed, `pg_catalog` stays first.

@@ -1,0 +1,33 @@
+//! The versions that later PostgreSQL versions give the built-in extensions.
+
+use redoubt_version::PostgresVersion::{self, V18};
+
+/// An extension's rows are in ascending order.
+const LATER: &[(&str, PostgresVersion, &str)] = &[
+    ("amcheck", V18, "1.5"),
+    ("btree_gist", V18, "1.8"),
+    ("citext", V18, "1.8"),
+    ("earthdistance", V18, "1.2"),
+    ("fuzzystrmatch", V18, "1.2"),
+    ("isn", V18, "1.3"),
+    ("ltree", V18, "1.3"),
+    ("pg_stat_statements", V18, "1.12"),
+    ("pgcrypto", V18, "1.4"),
+    ("postgres_fdw", V18, "1.2"),
+];
+
+/// The versions after an extension's first that this cluster has, in ascending order.
+pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
+    let rows = LATER
+        .iter()
+        .filter(move |(name, since, _)| *name == extension && *since <= PostgresVersion::current());
+    rows.map(|(.., version)| *version)
+}
+
+/// The PostgreSQL version that brought a version of an extension.
+pub(crate) fn postgres_of(extension: &str, version: &str) -> PostgresVersion {
+    LATER
+        .iter()
+        .find(|row| (row.0, row.2) == (extension, version))
+        .map_or(PostgresVersion::ALL[0], |row| row.1)
+}
