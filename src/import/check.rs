@@ -7,6 +7,7 @@ use super::schema::{self, Schema};
 use super::tables::{self, Following};
 use super::{Options, dump, replication, roles};
 use crate::error::Result;
+use redoubt_version::PostgresVersion;
 use std::collections::BTreeSet;
 
 const OLDEST_SOURCE: u32 = 13;
@@ -43,8 +44,6 @@ const SOURCE_NOTES: &str = "
     SELECT format('text is converted from %s to UTF8', e) FROM current_setting('server_encoding') e WHERE e <> 'UTF8';
     SELECT 'synchronous_standby_names has *, so the target may count as a synchronous standby; name the standbys instead'
     WHERE current_setting('synchronous_standby_names') LIKE '%*%';
-    SELECT 'the ICU rules of the database are not copied' FROM pg_database d
-    WHERE datname = current_database() AND to_jsonb(d) ->> 'daticurules' <> '';
     SELECT partrelid::regclass || ' is partitioned by the hash of an enum, which differs between servers; its copy will fail'
     FROM pg_partitioned_table, pg_opclass o WHERE partstrat = 'h' AND o.oid = ANY (partclass) AND opcname = 'enum_ops';
     SELECT 'money keeps its smallest units, and is shown as with lc_monetary = C' FROM pg_attribute WHERE atttypid = 'money'::regtype LIMIT 1";
@@ -88,7 +87,10 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
         Ok(schema) => {
             findings.extend(contents(&mut source, &schema)?);
             target.run("BEGIN")?;
-            if !exists && let Some(error) = target.attempt(&Locale::of(&mut source)?.rehearsal())? {
+            if !exists
+                && let Some(error) =
+                    target.attempt(&Locale::of(&mut source)?.fitted_to(&target).rehearsal())?
+            {
                 findings.push(Finding::Problem(format!("{error}; create the target database yourself")));
             }
             findings.extend(rehearse(options, &mut target, &schema)?);
@@ -125,8 +127,11 @@ pub(super) fn prerequisites(
         Err(error) => problems.push(format!("no replication connection: {error}")),
         Ok(_) => {
             target.run("BEGIN")?;
-            let failure =
-                target.attempt(&replication::create_subscription(options, &format!("{NAME_PREFIX}check")))?;
+            let failure = target.attempt(&replication::create_subscription(
+                options,
+                target,
+                &format!("{NAME_PREFIX}check"),
+            ))?;
             problems.extend(failure.map(|error| format!("{error}; see --subscription-connection")));
             target.run("ROLLBACK")?;
         }
@@ -136,17 +141,29 @@ pub(super) fn prerequisites(
         problems.extend(target.column(TARGET_PROBLEMS)?);
         if exists {
             problems.extend(target.column(TARGET_DATA)?);
-            let (wanted, present) = (Locale::of(source)?, Locale::of(target)?);
-            if wanted != present {
-                notes.push(format!(
-                    "the source has {}, and the target {}",
-                    wanted.clause(),
-                    present.clause()
-                ));
-            }
         }
+        let wanted = Locale::of(source)?;
+        let present = if exists { Locale::of(target)? } else { Locale::of(source)?.fitted_to(target) };
+        if wanted != present {
+            notes.push(format!("the source has {}, and the target {}", wanted.clause(), present.clause()));
+        }
+        notes.extend(version_advice(version, target.major_version()));
     }
     Ok(problems.into_iter().map(Finding::Problem).chain(notes.into_iter().map(Finding::Note)).collect())
+}
+
+/// Names the oldest version that has all of the source's SQL, unless the target is of that version.
+fn version_advice(source: u32, target: u32) -> Option<String> {
+    let fitting =
+        PostgresVersion::ALL.map(PostgresVersion::major).into_iter().find(|major| *major >= source)?;
+    let effect = match target.cmp(&fitting) {
+        std::cmp::Ordering::Less => "lacks some of its SQL",
+        std::cmp::Ordering::Equal => return None,
+        std::cmp::Ordering::Greater => "makes this a major upgrade too",
+    };
+    Some(format!(
+        "the source is PostgreSQL {source} and the target {target}, which {effect}; a cluster created with --postgres-version {fitting} fits it"
+    ))
 }
 
 /// What is not copied, or not followed.

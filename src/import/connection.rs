@@ -4,6 +4,7 @@ use super::Options;
 use crate::error::{Error, Result};
 use redoubt_commands::remote::{ConnectionInfo, Remote, violation};
 use redoubt_error::{PgError, PgResult, SqlState};
+use redoubt_version::Behavior;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
@@ -138,6 +139,11 @@ impl Connection {
 
     pub(super) fn major_version(&self) -> u32 {
         self.remote.major_version
+    }
+
+    /// Whether the target's cluster has a behavior.
+    pub(super) fn has(&self, behavior: Behavior) -> bool {
+        self.major_version() >= behavior.since().major()
     }
 
     pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Remote) -> PgResult<T>) -> Result<T> {

@@ -5,12 +5,14 @@ use super::connection::Connection;
 use crate::error::{Context, Result};
 use redoubt_commands::remote::quoted;
 use redoubt_functions::quote_literal;
+use redoubt_version::Behavior;
 
 /// A database's locale, as the target spells it.
 #[derive(PartialEq)]
 pub(super) enum Locale {
     Libc { collate: String, ctype: String },
-    Icu(String),
+    Icu { locale: String, rules: String },
+    Builtin(String),
 }
 
 /// A session in the target database and true, or in `template1` and false if there is no such database.
@@ -33,7 +35,7 @@ pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Co
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
         quoted(name(options)),
-        Locale::of(source)?.clause()
+        Locale::of(source)?.fitted_to(target).clause()
     );
     target.run(&sql).context("could not create the database")
 }
@@ -41,26 +43,46 @@ pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Co
 impl Locale {
     /// The columns of `pg_database` differ between versions.
     pub(super) fn of(server: &mut Connection) -> Result<Locale> {
-        let [provider, locale, collate, ctype] = server.row(
-            "SELECT j ->> 'datlocprovider', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), datcollate, datctype
+        let [provider, locale, collate, ctype, rules] = server.row(
+            "SELECT j ->> 'datlocprovider', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), datcollate, datctype,
+                j ->> 'daticurules'
              FROM pg_database d, to_jsonb(d) j WHERE datname = current_database()",
         )?;
         let in_utf8 = |name: &str| match name {
             "C" | "POSIX" => "C".to_owned(),
-            "PG_UNICODE_FAST" => "C.UTF-8".to_owned(),
             _ => format!("{}.UTF-8", name.split(['.', '@']).next().unwrap_or(name)),
         };
         Ok(match provider.as_str() {
-            "i" => Locale::Icu(locale),
-            "b" => Locale::Libc { collate: in_utf8(&locale), ctype: in_utf8(&locale) },
+            "i" => Locale::Icu { locale, rules },
+            "b" => Locale::Builtin(locale),
             _ => Locale::Libc { collate: in_utf8(&collate), ctype: in_utf8(&ctype) },
         })
+    }
+
+    /// The nearest that the target's version has.
+    pub(super) fn fitted_to(self, target: &Connection) -> Locale {
+        match self {
+            _ if target.has(Behavior::ExtendedCollations) => self,
+            Locale::Builtin(locale) => {
+                let name = if locale == "C" { "C" } else { "C.UTF-8" };
+                Locale::Libc { collate: name.into(), ctype: name.into() }
+            }
+            Locale::Icu { locale, .. } => Locale::Icu { locale, rules: String::new() },
+            Locale::Libc { .. } => self,
+        }
     }
 
     /// For CREATE DATABASE.
     pub(super) fn clause(&self) -> String {
         match self {
-            Locale::Icu(locale) => format!("LOCALE_PROVIDER icu ICU_LOCALE {}", quote_literal(locale)),
+            Locale::Icu { locale, .. } => format!(
+                "LOCALE_PROVIDER icu ICU_LOCALE {}{}",
+                quote_literal(locale),
+                self.rules(" ICU_RULES")
+            ),
+            Locale::Builtin(locale) => {
+                format!("LOCALE_PROVIDER builtin BUILTIN_LOCALE {}", quote_literal(locale))
+            }
             Locale::Libc { collate, ctype } => {
                 format!("LC_COLLATE {} LC_CTYPE {}", quote_literal(collate), quote_literal(ctype))
             }
@@ -70,12 +92,21 @@ impl Locale {
     /// A statement that needs this locale and, unlike CREATE DATABASE, can be rolled back.
     pub(super) fn rehearsal(&self) -> String {
         let (provider, locale) = match self {
-            Locale::Icu(locale) => ("icu", locale),
+            Locale::Icu { locale, .. } => ("icu", locale),
+            Locale::Builtin(locale) => ("builtin", locale),
             Locale::Libc { collate, .. } => ("libc", collate),
         };
         format!(
-            "CREATE SCHEMA redoubt_import; CREATE COLLATION redoubt_import.locale (provider = {provider}, locale = {})",
-            quote_literal(locale)
+            "CREATE SCHEMA redoubt_import; CREATE COLLATION redoubt_import.locale (provider = {provider}, locale = {}{})",
+            quote_literal(locale),
+            self.rules(", rules =")
         )
+    }
+
+    fn rules(&self, keyword: &str) -> String {
+        match self {
+            Locale::Icu { rules, .. } if !rules.is_empty() => format!("{keyword} {}", quote_literal(rules)),
+            _ => String::new(),
+        }
     }
 }

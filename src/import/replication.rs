@@ -8,6 +8,7 @@ use crate::error::{Context, Result};
 use crate::progress;
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
+use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -32,9 +33,11 @@ pub(super) fn identify(options: &Options, source: &mut Connection) -> Result<Str
 }
 
 /// The statement connects to the source and changes nothing there.
-pub(super) fn create_subscription(options: &Options, slot: &str) -> String {
+pub(super) fn create_subscription(options: &Options, target: &Connection, slot: &str) -> String {
+    // The tables' owners get their privileges later, and may be under row-level security.
+    let role = if target.has(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
     format!(
-        "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false)",
+        "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false{role})",
         quote_literal(&options.subscription)
     )
 }
@@ -87,7 +90,7 @@ impl Import<'_> {
         let [statement] = self.source.row(&unpublishing(&slot))?;
         self.source.run(&statement)?;
         self.source.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
-        self.target.run(&create_subscription(self.options, &slot))
+        self.target.run(&create_subscription(self.options, &self.target, &slot))
     }
 
     /// Has DDL that takes a table's replica identity away also unpublish the table, if the role may create event triggers.

@@ -9,6 +9,7 @@ use crate::error::Result;
 use redoubt_commands::remote::quoted;
 use redoubt_functions::quote_literal;
 use redoubt_session::settings::split_identifiers;
+use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 
 pub(super) const READS_PASSWORDS: &str = "has_table_privilege('pg_authid', 'SELECT')";
@@ -17,13 +18,15 @@ const QUOTED_LISTS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
 
 const SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
-/// From 16 on, a membership has options, and a row for each grantor.
+/// From 16 on, a membership has options, and a row for each grantor. Superusers grant in the name of role 10.
 const MEMBERSHIPS: &str = "
-    SELECT r.rolname, u.rolname, concat_ws(', ', CASE WHEN bool_or(admin_option) THEN 'ADMIN OPTION' END,
-        'INHERIT ' || nullif(bool_or((j ->> 'inherit_option')::bool), u.rolinherit),
+    SELECT r.rolname, u.rolname, g.rolname, concat_ws(', ', CASE WHEN bool_or(admin_option) THEN 'ADMIN OPTION' END,
+        'INHERIT ' || CASE WHEN $by_grantor OR bool_or(inherits) <> u.rolinherit THEN bool_or(inherits) END,
         'SET ' || nullif(bool_or((j ->> 'set_option')::bool), true))
-    FROM pg_auth_members m JOIN pg_roles r ON r.oid = roleid JOIN pg_roles u ON u.oid = member, to_jsonb(m) j
-    GROUP BY r.rolname, u.rolname, u.rolinherit ORDER BY 1, 2";
+    FROM pg_auth_members m JOIN pg_roles r ON r.oid = roleid JOIN pg_roles u ON u.oid = member
+        LEFT JOIN pg_roles g ON g.oid = grantor AND grantor <> 10 AND $by_grantor AND to_jsonb(m) ? 'set_option',
+        to_jsonb(m) j, CAST(j ->> 'inherit_option' AS bool) inherits
+    GROUP BY r.rolname, u.rolname, g.rolname, u.rolinherit ORDER BY 1, 2, 3";
 
 /// Their ids are negative, and so differ from the dump's.
 pub(super) fn read(
@@ -66,13 +69,28 @@ pub(super) fn read(
         let sql = format!("ALTER ROLE {} SET {} TO {}", quoted(&role), quoted(name), values.join(", "));
         add("ROLE SETTING", &format!("{role} {name}"), Stage::Privilege, sql, vec![*id]);
     }
-    for [role, member, options] in source.rows(MEMBERSHIPS)? {
-        let dependencies: Vec<i64> =
-            [&role, &member].iter().filter_map(|name| ids.get(*name).copied()).collect();
-        if !dependencies.is_empty() {
-            let with = if options.is_empty() { "" } else { "WITH" };
-            let sql = format!("GRANT {} TO {} {with} {options}", quoted(&role), quoted(&member));
-            add("ROLE MEMBERSHIP", &format!("{member} IN {role}"), Stage::Definition, sql, dependencies);
+    let by_grantor = target.has(Behavior::MembershipsByGrantor).to_string();
+    let mut memberships = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor))?;
+    memberships.retain(|[role, member, _, _]| ids.contains_key(role) || ids.contains_key(member));
+    let mut admins = BTreeMap::new();
+    while !memberships.is_empty() {
+        // A grantor needs ADMIN first. If the import does not give it that, the target's superuser grants.
+        let admin =
+            |[role, _, grantor, _]: &[String; 4]| admins.get(&(role.clone(), grantor.clone())).copied();
+        let next = memberships.iter().position(|row| row[2].is_empty() || admin(row).is_some()).unwrap_or(0);
+        let (needed, [role, member, grantor, options]) =
+            (admin(&memberships[next]), memberships.remove(next));
+        let (with, mut name) = (if options.is_empty() { "" } else { "WITH" }, format!("{member} IN {role}"));
+        let mut sql = format!("GRANT {} TO {} {with} {options}", quoted(&role), quoted(&member));
+        if needed.is_some() {
+            sql += &format!(" GRANTED BY {}", quoted(&grantor));
+            name += &format!(" BY {grantor}");
+        }
+        let dependencies =
+            [&role, &member].iter().filter_map(|name| ids.get(*name).copied()).chain(needed).collect();
+        let id = add("ROLE MEMBERSHIP", &name, Stage::Definition, sql, dependencies);
+        if options.starts_with("ADMIN") {
+            admins.entry((role, member)).or_insert(id);
         }
     }
     Ok(entries)

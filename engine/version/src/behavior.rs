@@ -47,6 +47,10 @@ behaviors! {
         MembershipsByGrantor,
         /// MAINTAIN is part of ALL, and maintenance runs with a safe search path.
         MaintainPrivilege,
+        /// Subscriptions need no superuser, and apply changes as the tables' owners.
+        UnprivilegedSubscriptions,
+        /// Stored generated columns can be published, and must be if they are in a replica identity.
+        PublishedGeneratedColumns,
         /// Numbers may be hexadecimal, octal or binary, and have underscores.
         ExtendedNumbers,
         /// Intervals may be infinite.
