@@ -55,6 +55,9 @@ pub trait Relations {
     /// Notes changed rows for the statistics.
     fn count_changes(&self, relid: Oid, changes: crate::Changes);
 
+    /// Where the transaction's scans are counted.
+    fn scans(&self) -> crate::TransactionScans;
+
     /// Hands a changed row to logical replication, or a catalog's to the caches.
     ///
     /// # Errors

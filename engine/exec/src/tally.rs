@@ -4,7 +4,8 @@ use crate::exec::Exec;
 use redoubt_access::Heap;
 use redoubt_buffer::{Count, RelKey, RelNode, Relation};
 use redoubt_error::PgResult;
-use std::sync::Arc;
+use rustc_hash::FxHashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Rows changed in one table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,10 +60,44 @@ impl Exec<'_> {
     }
 }
 
+/// How a transaction has read one table or index.
+#[derive(Clone, Copy, Default)]
+pub struct Scanned {
+    /// As [`Count::Scans`].
+    pub scans: u64,
+    /// As [`Count::Returned`].
+    pub returned: u64,
+    /// As [`Count::Fetched`].
+    pub fetched: u64,
+}
+
+/// The finished scans of a session's transaction, by storage. Scan nodes share it, because they end without a context.
+#[derive(Clone, Default)]
+pub struct TransactionScans(Arc<Mutex<FxHashMap<u32, Scanned>>>);
+
+impl TransactionScans {
+    /// Those of one table or index.
+    pub fn of(&self, storage: RelNode) -> Scanned {
+        self.lock().get(&storage.0).copied().unwrap_or_default()
+    }
+
+    /// Forgets all, and keeps room for so many relations.
+    pub fn clear(&self, kept: usize) {
+        let mut all = self.lock();
+        all.clear();
+        all.shrink_to(kept);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, FxHashMap<u32, Scanned>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// What one scan node has read. Its relation learns of it when the node goes, so that a row costs one plain addition.
 #[derive(Default)]
 pub(crate) struct ScanTally {
     relation: Option<Arc<Relation>>,
+    transaction: Option<(TransactionScans, u32)>,
     pub scans: u64,
     pub returned: u64,
     pub fetched: u64,
@@ -71,7 +106,8 @@ pub(crate) struct ScanTally {
 impl ScanTally {
     pub(crate) fn of(x: &Exec<'_>, storage: u32) -> PgResult<Self> {
         let relation = x.ctx.storage.engine.space().relation(RelKey::main(RelNode(storage)))?;
-        Ok(ScanTally { relation, scans: 0, returned: 0, fetched: 0 })
+        let transaction = Some((x.ctx.storage.relations.scans(), storage));
+        Ok(ScanTally { relation, transaction, scans: 0, returned: 0, fetched: 0 })
     }
 }
 
@@ -81,6 +117,13 @@ impl Drop for ScanTally {
             relation.reads.note(Count::Scans, self.scans);
             relation.reads.note(Count::Returned, self.returned);
             relation.reads.note(Count::Fetched, self.fetched);
+        }
+        if let Some((scans, storage)) = &self.transaction {
+            let mut all = scans.lock();
+            let own = all.entry(*storage).or_default();
+            own.scans += self.scans;
+            own.returned += self.returned;
+            own.fetched += self.fetched;
         }
     }
 }

@@ -390,6 +390,10 @@ impl<'a> StatementScope<'a> {
 }
 
 impl Relations for StatementScope<'_> {
+    fn scans(&self) -> redoubt_exec::TransactionScans {
+        self.tx.state.ledger.borrow().scans.clone()
+    }
+
     fn count_changes(&self, relid: Oid, changes: redoubt_exec::Changes) {
         self.tx.count_changes(relid, changes);
     }

@@ -23,6 +23,9 @@ pub(super) const COUNTERS: Family = session_functions! {
     "pg_stat_get_numscans": |env, _, args| read(env, args, &[Count::Scans]);
     "pg_stat_get_tuples_returned": |env, _, args| read(env, args, &[Count::Returned]);
     "pg_stat_get_tuples_fetched": |env, _, args| read(env, args, &[Count::Fetched]);
+    "pg_stat_get_xact_numscans": |env, _, args| Ok(number(scanned(env, args)?.scans));
+    "pg_stat_get_xact_tuples_returned": |env, _, args| Ok(number(scanned(env, args)?.returned));
+    "pg_stat_get_xact_tuples_fetched": |env, _, args| Ok(number(scanned(env, args)?.fetched));
     "pg_stat_get_blocks_hit": |env, _, args| read(env, args, &[Count::BlocksHit]);
     "pg_stat_get_blocks_fetched": |env, _, args| read(env, args, &[Count::BlocksHit, Count::BlocksRead]);
     "pg_stat_get_tuples_inserted": |env, _, args| Ok(number(counted(env, args)?.total.inserted));
@@ -98,8 +101,7 @@ pub(super) const BUILTINS: Family = answers! {
         "pg_stat_get_checkpoint_sync_time";
     null:
         "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure",
-        "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_numscans", "pg_stat_get_xact_tuples_returned",
-        "pg_stat_get_xact_tuples_fetched", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
+        "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
     nothing:
         "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset_slru";
 };
@@ -157,6 +159,11 @@ fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
 
 fn pending(env: &Env<'_>, args: &[Datum]) -> PgResult<Changes> {
     Ok(env.tx.state.ledger.borrow().of(args[0].as_oid()?))
+}
+
+fn scanned(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::Scanned> {
+    let relation = env.catalog.relation_by_oid(args[0].as_oid()?)?.filter(|relation| relation.has_storage());
+    Ok(relation.map(|relation| env.tx.state.ledger.borrow().scans.of(relation.node)).unwrap_or_default())
 }
 
 /// Storage that nobody has opened has not been read.

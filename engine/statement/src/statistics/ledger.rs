@@ -16,6 +16,8 @@ pub struct Ledger {
     pub(super) calls: Vec<(Oid, std::time::Duration)>,
     /// The tracked calls of this transaction.
     pub called: FxHashMap<Oid, super::calls::Calls>,
+    /// What it has read, also in subtransactions that have failed.
+    pub scans: redoubt_exec::TransactionScans,
     /// By table, for the transaction and then for each open subtransaction.
     levels: Vec<FxHashMap<Oid, Entry>>,
 }
@@ -81,6 +83,7 @@ impl Transaction<'_> {
         ledger.release(depth + 1);
         if depth == 0 {
             ledger.called.clear();
+            ledger.scans.clear(KEPT);
         }
         let Some(level) = ledger.levels.get_mut(depth).filter(|level| !level.is_empty()) else { return };
         for (table, entry) in level.drain() {
