@@ -18,6 +18,7 @@ mod pgbench;
 mod readers;
 mod regression;
 mod replication;
+mod replication_18;
 mod routers;
 mod row_queues;
 mod serverless;

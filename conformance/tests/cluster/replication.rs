@@ -38,13 +38,13 @@ impl Postgres {
     }
 }
 
-fn subscription(port: u16) -> String {
+pub(crate) fn subscription(port: u16) -> String {
     format!(
         "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port={port} user=postgres dbname=postgres' PUBLICATION everything"
     )
 }
 
-fn wait_for(client: &mut Client, sql: &str, expected: &str) {
+pub(crate) fn wait_for(client: &mut Client, sql: &str, expected: &str) {
     wait(&format!("{sql} gives {expected}"), || {
         // Asking without a pause would starve the workers.
         client.run("SELECT pg_sleep(0.02)");

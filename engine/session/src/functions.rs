@@ -8,6 +8,7 @@ use redoubt_functions::{
     Attribute, CallContext, Datum, Oid, RecordValue, Rows, ScalarFn, SrfFn, TupleDesc, builtin,
     set_returning, types,
 };
+use redoubt_statement::env::StatementEnv;
 use redoubt_statement::facts::SessionFacts;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, LazyLock};
@@ -28,6 +29,7 @@ mod objects;
 mod parameters;
 mod partitions;
 mod privileges;
+mod publications;
 mod replication;
 mod routines;
 mod row_places;
@@ -90,6 +92,32 @@ pub(crate) fn row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
         desc: desc.clone(),
         fields: fields.into_boxed_slice(),
     }))
+}
+
+/// Cuts records that have the columns of all versions down to those that `pg_proc` declares for the called function.
+pub(crate) fn declared_rows(
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    records: Vec<Datum>,
+) -> PgResult<Rows> {
+    let Some(Datum::Record(first)) = records.first() else { return Ok(all_rows(records)) };
+    let lost =
+        || PgError::internal(format!("function {} does not return its declared columns", context.function));
+    let function = env.catalog.proc_by_oid(context.function)?.ok_or_else(lost)?;
+    let parameters = function.proargnames.iter().flatten().zip(function.proargmodes.iter().flatten());
+    let places: Option<Vec<usize>> =
+        parameters.filter(|(_, mode)| **mode == 'o').map(|(name, _)| first.desc.position(name)).collect();
+    let places = places.ok_or_else(lost)?;
+    let desc = TupleDesc::new(places.iter().map(|at| first.desc.attrs[*at].clone()).collect::<Vec<_>>());
+    Ok(Box::new(records.into_iter().map(move |record| match record {
+        Datum::Record(record) => Ok(row(&desc, places.iter().map(|at| record.fields[*at].clone()).collect())),
+        other => Ok(other),
+    })))
+}
+
+/// [`declared_rows`] for one record.
+pub(crate) fn declared(env: &StatementEnv<'_>, context: &CallContext<'_>, record: Datum) -> PgResult<Datum> {
+    declared_rows(env, context, vec![record])?.next().unwrap_or(Ok(Datum::Null))
 }
 
 /// Rows that are all there.

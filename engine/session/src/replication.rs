@@ -18,6 +18,7 @@ use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{HeldSlot, Isolation, SlotDefinition, Snapshot, TxnManager};
+use redoubt_version::Behavior;
 pub(crate) use sender::Progress;
 use std::time::{Duration, Instant};
 
@@ -97,9 +98,17 @@ impl Session {
         let tag = match command {
             Command::IdentifySystem => self.identify_system(client).map(|()| "IDENTIFY_SYSTEM"),
             Command::CreateSlot { name, temporary, plugin, options } => {
-                let definition =
-                    SlotDefinition { name, plugin, database: self.facts.database, is_temporary: temporary };
+                let definition = SlotDefinition {
+                    name,
+                    plugin,
+                    database: self.facts.database,
+                    is_temporary: temporary,
+                    failover: false,
+                };
                 self.create_slot_by_command(definition, &options, client).map(|()| "CREATE_REPLICATION_SLOT")
+            }
+            Command::AlterSlot { name, options } => {
+                self.alter_slot(&name, &options).map(|()| "ALTER_REPLICATION_SLOT")
             }
             Command::DropSlot { name, wait } => self.drop_slot(&name, wait).map(|()| "DROP_REPLICATION_SLOT"),
             Command::Start { slot, lsn, options } => {
@@ -137,7 +146,7 @@ impl Session {
 
     fn create_slot_by_command(
         &mut self,
-        definition: SlotDefinition,
+        mut definition: SlotDefinition,
         options: &Options,
         client: &mut dyn Client,
     ) -> PgResult<()> {
@@ -152,6 +161,9 @@ impl Session {
                         value.unwrap_or_default()
                     );
                     return Err(invalid(message));
+                }
+                ("failover", _) if Behavior::AddedOptions.is_on() => {
+                    definition.failover = boolean(name, value)?
                 }
                 ("two_phase", _) => refuse_two_phase(boolean(name, value)?)?,
                 _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
@@ -201,12 +213,28 @@ impl Session {
     fn reserve_slot(&self, definition: SlotDefinition) -> PgResult<HeldSlot> {
         self.check_may_decode()?;
         check_slot_name(&definition.name)?;
+        check_failover(&definition, definition.failover)?;
         decoding::plugin_named(&definition.plugin)?;
         self.txns().reserve_slot(
             definition,
             self.process_id(),
             self.settings.int(Parameter::MaxReplicationSlots) as usize,
         )
+    }
+
+    fn alter_slot(&self, slot: &str, options: &Options) -> PgResult<()> {
+        check_distinct(options)?;
+        let mut slot = self.hold_slot(slot)?;
+        let mut failover = slot.definition.failover;
+        for (name, value) in options {
+            match name.as_str() {
+                "failover" => failover = boolean(name, value)?,
+                "two_phase" => refuse_two_phase(boolean(name, value)?)?,
+                _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
+            }
+        }
+        check_failover(&slot.definition, failover)?;
+        slot.set_failover(failover)
     }
 
     /// Takes a slot in order to read it.
@@ -259,6 +287,16 @@ impl Session {
 /// `max_slot_wal_keep_size`, unless it is no limit.
 pub(crate) fn retention_bytes(settings: &redoubt_statement::settings::Settings) -> Option<u64> {
     u64::try_from(settings.int(Parameter::MaxSlotWalKeepSize)).ok().map(|megabytes| megabytes << 20)
+}
+
+fn check_failover(slot: &SlotDefinition, failover: bool) -> PgResult<()> {
+    if failover && slot.is_temporary {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "cannot enable failover for a temporary replication slot",
+        ));
+    }
+    Ok(())
 }
 
 fn refuse_two_phase(is_wanted: bool) -> PgResult<()> {

@@ -14,6 +14,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{LockMode, LockTag, LockWait};
+use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_replication_origin_session_setup": |env, _, args| Session::of(env.tx).set_up_origin(&args[0]);
     "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::of(env.tx).origin.borrow().is_some()));
     "pg_replication_origin_session_progress": |env, _, _| Session::of(env.tx).origin_progress(None);
-    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().map(|_| Datum::Void).ok_or_else(not_set_up);
+    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().inspect(|_| env.tx.set_has_origin(false)).map(|_| Datum::Void).ok_or_else(not_set_up);
     "pg_replication_origin_xact_setup": |env, _, args| Session::of(env.tx).set_origin_lsn(lsn(&args[0])?).ok_or_else(not_set_up);
     "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_origin_lsn(0).unwrap_or(Datum::Void));
 };
@@ -112,12 +113,16 @@ impl Session {
 
     fn create_origin(&self, name: &Datum) -> PgResult<Datum> {
         let name = name.as_str()?;
-        if name.starts_with("pg_") {
+        let is_option = ["any", "none"].iter().any(|word| word.eq_ignore_ascii_case(name));
+        if name.starts_with("pg_") || is_option && Behavior::AddedOptions.is_on() {
             return Err(PgError::new(
                 code::RESERVED_NAME,
                 format!("replication origin name \"{name}\" is reserved"),
             )
-            .detail("Origin names starting with \"pg_\" are reserved."));
+            .detail(Behavior::AddedOptions.choose(
+                "Origin names \"any\", \"none\", and names starting with \"pg_\" are reserved.",
+                "Origin names starting with \"pg_\" are reserved.",
+            )));
         }
         self.lock_origin(0)?;
         let scope = StatementScope::latest(self.tx())?;
@@ -166,6 +171,7 @@ impl Session {
         let (id, holders) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
         holders.lock().insert(id, self.process_id());
         self.origin.replace(Some(SessionOrigin { holders, id, remote_lsn: 0 }));
+        self.tx().set_has_origin(true);
         Ok(Datum::Void)
     }
 

@@ -3,9 +3,12 @@
 
 mod apply;
 mod initial_copy;
+mod roles;
 mod worker;
 
-use crate::functions::{Family, SetFamily, all_rows, record, session_functions, session_sets};
+use crate::functions::{
+    Family, SetFamily, all_rows, declared, declared_rows, record, session_functions, session_sets,
+};
 use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Condvar, Mutex};
@@ -63,7 +66,18 @@ struct Status {
     latest_end: Option<(u64, i64)>,
     apply_errors: i64,
     copy_errors: i64,
+    /// By [`Conflict`].
+    conflicts: [i64; 4],
     reset_us: Option<i64>,
+}
+
+/// A change that does not fit the subscriber's rows.
+#[derive(Clone, Copy)]
+enum Conflict {
+    InsertExists,
+    UpdateExists,
+    UpdateMissing,
+    DeleteMissing,
 }
 
 impl Subscriptions {
@@ -199,13 +213,15 @@ fn is_meant(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
 
-fn workers(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let state = Session::of(env.tx).instance.subscriptions.state.lock();
-    let rows = state.all.iter().filter(|(oid, _)| is_meant(&args[0], **oid)).filter_map(|(oid, status)| {
+fn workers(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let all = Session::of(env.tx).instance.subscriptions.state.lock().all.clone();
+    let rows = all.iter().filter(|(oid, _)| is_meant(&args[0], **oid)).filter_map(|(oid, status)| {
         Some(record([
             ("subid", OID, Datum::Oid(*oid)),
             ("relid", OID, Datum::Null),
             ("pid", INT4, Datum::Int4(status.pid?)),
+            ("leader_pid", INT4, Datum::Null),
+            ("worker_type", TEXT, Datum::text("apply")),
             ("received_lsn", PG_LSN, status.received.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn))),
             ("last_msg_send_time", TIMESTAMPTZ, time(status.received.map(|(_, sent_us, _)| sent_us))),
             (
@@ -217,7 +233,7 @@ fn workers(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
             ("latest_end_time", TIMESTAMPTZ, time(status.latest_end.map(|(_, sent_us)| sent_us))),
         ]))
     });
-    Ok(all_rows(rows.collect()))
+    declared_rows(env, context, rows.collect())
 }
 
 fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -237,24 +253,38 @@ fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(rows.collect::<PgResult<_>>()?))
 }
 
-fn errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let status = Session::of(env.tx)
         .instance
         .subscriptions
         .with_status(args[0].as_oid()?, |status| *status)
         .unwrap_or_default();
-    Ok(record([
-        ("subid", OID, args[0].clone()),
-        ("apply_error_count", INT8, Datum::Int8(status.apply_errors)),
-        ("sync_error_count", INT8, Datum::Int8(status.copy_errors)),
-        ("stats_reset", TIMESTAMPTZ, time(status.reset_us)),
-    ]))
+    let count = |conflict: Conflict| Datum::Int8(status.conflicts[conflict as usize]);
+    declared(
+        env,
+        context,
+        record([
+            ("subid", OID, args[0].clone()),
+            ("apply_error_count", INT8, Datum::Int8(status.apply_errors)),
+            ("sync_error_count", INT8, Datum::Int8(status.copy_errors)),
+            ("confl_insert_exists", INT8, count(Conflict::InsertExists)),
+            ("confl_update_exists", INT8, count(Conflict::UpdateExists)),
+            ("confl_update_missing", INT8, count(Conflict::UpdateMissing)),
+            ("confl_delete_missing", INT8, count(Conflict::DeleteMissing)),
+            // Rows do not know their origin, and a change fails at its first duplicate key.
+            ("confl_update_origin_differs", INT8, Datum::Int8(0)),
+            ("confl_delete_origin_differs", INT8, Datum::Int8(0)),
+            ("confl_multiple_unique_conflicts", INT8, Datum::Int8(0)),
+            ("stats_reset", TIMESTAMPTZ, time(status.reset_us)),
+        ]),
+    )
 }
 
 fn reset_errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_meant(&args[0], row.oid)) {
         let mut state = Session::of(env.tx).instance.subscriptions.state.lock();
         let status = state.all.entry(row.oid).or_default();
+        status.conflicts = Default::default();
         (status.apply_errors, status.copy_errors, status.reset_us) = (0, 0, Some(timestamp::now_us()));
     }
     Ok(Datum::Void)

@@ -3,6 +3,7 @@
 
 use crate::cursor::Cursor;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 /// Names, each with or without a value.
@@ -12,6 +13,7 @@ pub type Options = Vec<(String, Option<String>)>;
 pub enum Command {
     IdentifySystem,
     CreateSlot { name: String, temporary: bool, plugin: String, options: Options },
+    AlterSlot { name: String, options: Options },
     DropSlot { name: String, wait: bool },
     Start { slot: String, lsn: u64, options: Options },
 }
@@ -30,6 +32,8 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
             return Err(physical());
         }
         Command::CreateSlot { name, temporary, plugin: label(&mut c)?, options: slot_options(&mut c)? }
+    } else if Behavior::AddedOptions.is_on() && c.eat("alter_replication_slot") {
+        Command::AlterSlot { name: label(&mut c)?, options: options(&mut c)? }
     } else if c.eat("drop_replication_slot") {
         Command::DropSlot { name: label(&mut c)?, wait: c.eat("wait") }
     } else if c.eat("start_replication") {
@@ -75,6 +79,21 @@ pub fn check_slot_name(name: &str) -> PgResult<()> {
         _ if name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) => Ok(()),
         _ => Err(wrong(code::INVALID_NAME, "contains invalid character")
             .hint("Replication slot names may only contain lower case letters, numbers, and the underscore character.")),
+    }
+}
+
+/// Whether the option `origin` asks only for changes that were first made on the publisher.
+///
+/// # Errors
+/// `22023`.
+pub fn origin_is_none(value: &str) -> PgResult<bool> {
+    match &*value.to_ascii_lowercase() {
+        "none" => Ok(true),
+        "any" => Ok(false),
+        _ => Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("unrecognized origin value: \"{value}\""),
+        )),
     }
 }
 

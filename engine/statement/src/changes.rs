@@ -6,7 +6,7 @@ use crate::scope::StatementScope;
 use crate::stored_text::printing;
 use crate::transaction::Transaction;
 use format::{
-    Column, Description, Membership, Message, RowChange, Table, Truncation, UserType, encoded, kind,
+    Column, Description, Logged, Membership, Message, RowChange, Table, Truncation, UserType, encoded, kind,
 };
 use redoubt_catalog::{CatalogState, Relation};
 use redoubt_error::PgResult;
@@ -14,6 +14,7 @@ use redoubt_functions::{Datum, Env, Oid, builtin_type, io};
 use redoubt_page::Lsn;
 use redoubt_txn::{CommandId, SubId, Xid};
 use rustc_hash::FxHashMap;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The tables that a session has described.
@@ -75,6 +76,7 @@ impl StatementScope<'_> {
             let is_whole = catalog.published_schema(row.oid, shown.namespace)?.is_some();
             let member = catalog.published_table(row.oid, shown.oid)?.filter(|_| !is_whole);
             let (filter, columns) = member.map(|member| (member.prqual, member.prattrs)).unwrap_or_default();
+            let columns = columns.or_else(|| (row.pubgencols != 'n').then(|| row.default_columns(&shown)));
             let name = |attnum: i16| shown.desc.attrs[attnum as usize - 1].name.clone();
             let actions =
                 [('I', row.pubinsert), ('U', row.pubupdate), ('D', row.pubdelete), ('T', row.pubtruncate)];
@@ -165,7 +167,7 @@ impl Transaction<'_> {
         if !is_transactional {
             return txn
                 .manager()
-                .log_change_at_once(database, &bytes)
+                .log_change_at_once(database, &self.marked(&bytes)?)
                 .inspect(|lsn| self.facts.backend.note_permanent(*lsn));
         }
         txn.manager().advance_change_position()?;
@@ -173,7 +175,22 @@ impl Transaction<'_> {
     }
 
     fn log(self, change: &[u8]) -> PgResult<Lsn> {
-        self.txn().log_event(self.facts.database, self.txn().xid()?, change)
+        self.txn().log_event(self.facts.database, self.txn().xid()?, &self.marked(change)?)
+    }
+
+    /// Says whether the session's changes come from another database from now on.
+    pub fn set_has_origin(self, has_origin: bool) {
+        self.state.has_origin.set(has_origin);
+    }
+
+    fn marked(self, change: &[u8]) -> PgResult<Cow<'_, [u8]>> {
+        if !self.state.has_origin.get() {
+            return Ok(change.into());
+        }
+        let mut bytes = Vec::new();
+        kind::REPLAYED.write(&mut bytes)?;
+        bytes.extend_from_slice(change);
+        Ok(bytes.into())
     }
 
     /// Makes sure that the transaction has logged a table's description, if its changes are logged at all.

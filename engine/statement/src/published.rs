@@ -7,6 +7,7 @@ use redoubt_analyze::references_of;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::modify::ModifyTable;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl StatementScope<'_> {
@@ -49,7 +50,19 @@ impl StatementScope<'_> {
         {
             let Some(shown) = catalog.published_as(publication, table)? else { continue };
             is_published = true;
-            let Some(member) = catalog.published_table(publication.oid, shown.oid)? else { continue };
+            let member = catalog.published_table(publication.oid, shown.oid)?;
+            if Behavior::PublishedGeneratedColumns.is_on()
+                && member.as_ref().is_none_or(|row| row.prattrs.is_none())
+            {
+                let sent = publication.default_columns(table);
+                let mut unsent = (1..)
+                    .zip(table.desc.attrs.iter())
+                    .filter(|(attnum, column)| !column.dropped && !sent.contains(attnum));
+                if unsent.any(|(_, column)| is_full || identity.contains(&column.name)) {
+                    return unfit("Replica identity must not contain unpublished generated columns.");
+                }
+            }
+            let Some(member) = member else { continue };
             // A partition may number its columns otherwise.
             let name = |attnum: &i16| {
                 shown.desc.attrs.get((*attnum as usize).wrapping_sub(1)).map(|column| &column.name)

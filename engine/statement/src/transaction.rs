@@ -51,6 +51,7 @@ pub struct StatementState {
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
     pub(crate) described: RefCell<crate::changes::DescribedTables>,
+    pub(crate) has_origin: Cell<bool>,
     pub(crate) path: RefCell<Option<KnownPath>>,
     pub(crate) roles: RefCell<ChosenRoles>,
     /// Where statements keep what they hold back.
@@ -89,6 +90,7 @@ impl StatementState {
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
             described: RefCell::default(),
+            has_origin: Cell::default(),
             path: RefCell::default(),
             roles: RefCell::default(),
             work_space: crate::work::space(settings, process_id),

@@ -18,6 +18,17 @@ impl PgClass {
     }
 }
 
+impl PgPublication {
+    /// The numbers of the columns that it has of a table without a column list.
+    pub fn default_columns(&self, table: &Relation) -> Vec<i16> {
+        let is_sent = |generated| generated == 0 || char::from(generated) == self.pubgencols;
+        let columns = (1..)
+            .zip(table.desc.attrs.iter())
+            .filter(|(_, column)| !column.dropped && is_sent(column.generated));
+        columns.map(|(attnum, _)| attnum).collect()
+    }
+}
+
 impl CatalogView<'_> {
     /// All publications of the database.
     ///

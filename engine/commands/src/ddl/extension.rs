@@ -111,6 +111,7 @@ fn with_bound_texts(
     create(ddl)?;
     let has_wrapped = ddl.allocate_oid()? < first;
     super::bind_texts(scope.tx, if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first })
+        .map(drop)
 }
 
 /// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.

@@ -245,6 +245,9 @@ pub(super) fn set_owner(
 pub(super) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     let reserved = match address.class {
+        class::SUBSCRIPTION if redoubt_version::Behavior::UnprivilegedSubscriptions.is_on() => {
+            super::subscription::check_may_redefine(scope, address.object).map(|()| None)?
+        }
         class::SUBSCRIPTION => Some("a subscription"),
         class::EVENT_TRIGGER => Some("an event trigger"),
         class::FOREIGN_DATA_WRAPPER => Some("a foreign-data wrapper"),

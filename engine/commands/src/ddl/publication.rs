@@ -20,6 +20,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
+const GENERATED: &str = "publish_generated_columns";
 const VIA_ROOT: &str = "publish_via_partition_root";
 
 /// A table that a statement lists, or one that inherits from it.
@@ -146,6 +147,18 @@ fn take_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
         }
         match option.name.as_str() {
             VIA_ROOT => row.pubviaroot = option_boolean(option)?,
+            GENERATED if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {
+                let value = option.string().unwrap_or_default();
+                row.pubgencols = match &*value.to_ascii_lowercase() {
+                    "none" => 'n',
+                    "stored" => 's',
+                    _ => {
+                        let message =
+                            format!("invalid value for publication parameter \"{GENERATED}\": \"{value}\"");
+                        return Err(wrong(message).detail("Valid values are \"none\" and \"stored\"."));
+                    }
+                };
+            }
             "publish" => {
                 let list = option
                     .string()
@@ -417,8 +430,11 @@ fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
             return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use system");
         }
         let attnum = super::alter_column::column_number(table, column)?;
-        if table.desc.attrs[attnum as usize - 1].generated != 0 {
-            return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use generated");
+        match table.desc.attrs[attnum as usize - 1].generated {
+            0 => {}
+            b'v' => return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use virtual generated"),
+            _ if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {}
+            _ => return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use generated"),
         }
         if !numbers.insert(attnum) {
             return wrong(code::DUPLICATE_OBJECT, "duplicate");

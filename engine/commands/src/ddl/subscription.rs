@@ -1,18 +1,21 @@
 //! CREATE, ALTER and DROP SUBSCRIPTION. The workers are in `engine/session/src/subscriber.rs`.
 
 mod options;
+mod privileges;
 mod publisher;
 
 use super::named_object::{bare, is_free, row_named, skipping};
 use super::owner::check_object_owner;
 use super::text_search::lock_own;
-use crate::remote::{ConnectionInfo, quoted};
+use crate::remote::quoted;
 use options::Options;
+pub(super) use privileges::check_may_redefine;
+use publisher::connect_in;
 pub use publisher::{connect, local_table, name_list};
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{self, Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::replication::format_lsn;
 use redoubt_sql::tree::{DefElem, Ident, ListAction, ObjectType, SubscriptionAction as Action};
@@ -20,9 +23,11 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 const SETTABLE: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error"];
+const SETTABLE_LATER: &[&str] = &["password_required", "run_as_owner", "failover", "origin", "two_phase"];
 
 /// A worker has this lock, shared, in each of its transactions.
 pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
@@ -102,17 +107,21 @@ pub(super) fn statement(
     lock(tx, oid, LockMode::AccessExclusive)?;
     let (scope, address) = lock_own(tx, ObjectType::Subscription, &bare(name))?;
     let mut row: PgSubscription = scope.catalog().row_by_oid(address.object)?;
+    if !matches!(action, Action::Drop { .. }) {
+        privileges::check_may_change(tx, &row)?;
+    }
     match action {
         Action::Create { .. } => unreachable!("it has been carried out"),
         Action::Drop { .. } => return remove(&scope, &row),
         Action::Connection(text) => {
-            row.subconninfo = ConnectionInfo::parse(text).map(|_| text.as_str().into())?
+            row.subconninfo = text.as_str().into();
+            privileges::connection_info(&row, scope.catalog().is_superuser(row.subowner)?)?;
         }
         Action::Enable(true) if row.subslotname.is_none() => {
             return Err(unfit("cannot enable subscription that does not have a slot name"));
         }
         Action::Enable(is_on) => row.subenabled = *is_on,
-        Action::Set => Options::read(options, SETTABLE)?.store(tx, &mut row)?,
+        Action::Set => set(&scope, &mut row, &Options::read(options, &settable())?)?,
         Action::Skip => row.subskiplsn = skip_lsn(&scope, &row, options)?,
         Action::Refresh => {
             refresh(&scope, &row, "ALTER SUBSCRIPTION ... REFRESH", &Options::read(options, &["copy_data"])?)?
@@ -128,6 +137,43 @@ pub(super) fn statement(
     Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, row.oid, |old| *old = row)
 }
 
+fn settable() -> Vec<&'static str> {
+    [SETTABLE, Behavior::AddedOptions.choose(SETTABLE_LATER, &[])].concat()
+}
+
+fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'_>) -> PgResult<()> {
+    options.store(scope.tx, row)?;
+    privileges::check_may_change(scope.tx, row)?;
+    for name in ["two_phase", "failover"] {
+        if options.flag(name)?.is_some() && row.subenabled {
+            return Err(unfit(&format!("cannot set option \"{name}\" for enabled subscription")));
+        }
+    }
+    let Some(failover) = options.flag("failover")? else { return Ok(()) };
+    let Some(slot) = &row.subslotname else {
+        return Err(unfit(
+            "cannot set option \"failover\" for a subscription that does not have a slot name",
+        ));
+    };
+    scope.tx.check_outside("ALTER SUBSCRIPTION ... SET (failover)")?;
+    connect_in(scope, row)?
+        .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER {failover})", quoted(slot)))
+        .map(drop)
+}
+
+fn not_connected() -> PgError {
+    let warning = |message| PgError::report(Severity::Warning, code::WARNING, message);
+    if Behavior::RevisedMessages.is_on() {
+        warning("subscription was created, but is not connected").hint(
+            "To initiate replication, you must manually create the replication slot, enable the subscription, and refresh the subscription.",
+        )
+    } else {
+        warning(
+            "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables",
+        )
+    }
+}
+
 fn create(
     tx: Transaction<'_>,
     name: &Ident,
@@ -137,7 +183,7 @@ fn create(
 ) -> PgResult<()> {
     let options = Options::read(
         options,
-        &[SETTABLE, &["connect", "enabled", "create_slot", "copy_data", "two_phase"]].concat(),
+        &[&settable()[..], &["connect", "enabled", "create_slot", "copy_data", "two_phase"]].concat(),
     )?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -149,11 +195,11 @@ fn create(
         subowner: tx.facts.user_oid(),
         subenabled: false,
         subbinary: false,
-        substream: 'f',
-        subtwophasestate: if options.flag("two_phase")? == Some(true) { 'p' } else { 'd' },
+        substream: Behavior::AddedOptions.choose('p', 'f'),
+        subtwophasestate: 'd',
         subdisableonerr: false,
         subpasswordrequired: true,
-        subrunasowner: true,
+        subrunasowner: !Behavior::UnprivilegedSubscriptions.is_on(),
         subfailover: false,
         suborigin: "any".into(),
         subconninfo: connection.into(),
@@ -168,23 +214,24 @@ fn create(
     if creates_slot {
         tx.check_outside("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
     }
-    check_superuser(tx, "create subscriptions")?;
+    privileges::check_may_create(&scope)?;
+    privileges::check_may_change(tx, &row)?;
     is_free(&scope, class::SUBSCRIPTION, None, name, false)?;
-    ConnectionInfo::parse(connection)?;
+    privileges::connection_info(&row, tx.facts.superuser())?;
     change_publications(&mut row, ListAction::Set, publications)?;
     row.oid = ddl.allocate_oid()?;
     ddl.create_object(&row, row.oid, &ObjectTies { owner: row.subowner, ..Default::default() })?;
     tx.host.subscription_changes(row.oid, false);
     if options.flag("connect")? == Some(false) {
-        let message = "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables";
-        tx.warn(code::WARNING, message.into());
+        tx.notice(not_connected());
         return Ok(());
     }
-    let mut remote = connect(tx, &row)?;
+    let mut remote = connect_in(&scope, &row)?;
     publisher::take_tables(&scope, &mut remote, &row, copies)?;
     if let Some(slot) = row.subslotname.filter(|_| creates_slot) {
-        let created = remote
-            .query(&format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput NOEXPORT_SNAPSHOT", quoted(&slot)));
+        let how = if row.subfailover { "(SNAPSHOT 'nothing', FAILOVER)" } else { "NOEXPORT_SNAPSHOT" };
+        let created =
+            remote.query(&format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {how}", quoted(&slot)));
         created.map_err(|error| {
             // It may be waiting for transactions, and must not be made later.
             let _is_given_up = remote.clear_up("");
@@ -198,11 +245,11 @@ fn create(
 fn remove(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<()> {
     let (tx, ddl) = (scope.tx, Ddl::new(scope.store(), &scope.path));
     tables_of(scope, row.oid)?.iter().try_for_each(|table| remove_table(&ddl, table))?;
-    ddl.drop_objects(&[ObjectAddress::new(class::SUBSCRIPTION, row.oid)], Behavior::Restrict)?;
+    ddl.drop_objects(&[ObjectAddress::new(class::SUBSCRIPTION, row.oid)], ddl::Behavior::Restrict)?;
     let Some(slot) = &row.subslotname else { return Ok(()) };
     tx.check_outside("DROP SUBSCRIPTION")?;
     tx.host.subscription_changes(row.oid, true);
-    let dropped = connect(tx, row)
+    let dropped = connect_in(scope, row)
         .and_then(|mut remote| remote.query(&format!("DROP_REPLICATION_SLOT {} WAIT", quoted(slot))));
     dropped.map_err(|error| {
         error
@@ -224,7 +271,7 @@ fn refresh(
     scope.tx.check_outside(what)?;
     publisher::take_tables(
         scope,
-        &mut connect(scope.tx, row)?,
+        &mut connect_in(scope, row)?,
         row,
         options.flag("copy_data")? != Some(false),
     )
@@ -266,7 +313,9 @@ fn change_publications(row: &mut PgSubscription, action: ListAction, names: &[Id
 
 fn skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem]) -> PgResult<u64> {
     let invalid = |message| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
-    check_superuser(scope.tx, "skip transaction")?;
+    if !Behavior::UnprivilegedSubscriptions.is_on() {
+        check_superuser(scope.tx, "skip transaction")?;
+    }
     let Some(text) = Options::read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none") else {
         return Ok(0);
     };

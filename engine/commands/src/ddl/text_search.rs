@@ -54,6 +54,9 @@ pub(super) fn rename(
 ) -> PgResult<()> {
     let (scope, address) = lock_own(tx, object, target)?;
     scope.check_may_create_in(owner_and_schema(&scope, address)?.1)?;
+    if object == ObjectType::Subscription {
+        super::subscription::check_may_redefine(&scope, address.object)?;
+    }
     Ddl::new(scope.store(), &scope.path).rename_object(address, name)
 }
 

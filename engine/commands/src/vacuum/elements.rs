@@ -33,7 +33,11 @@ pub(super) fn slots(scope: &StatementScope<'_>, values: &[&Datum], target: usize
 }
 
 fn of_arrays(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<Slot> {
-    let arrays = thinned(values.iter().filter_map(|value| Some(&value.as_array().ok()?.elems[..])).collect());
+    let arrays = values.iter().filter_map(|value| match value {
+        Datum::Array(array) => Some(&array.elems[..]),
+        _ => None,
+    });
+    let arrays = thinned(arrays.collect());
     let (mut all, mut counts) = (Vec::new(), Vec::new());
     for array in &arrays {
         let mut distinct = Vec::from_iter(array.iter().filter(|value| !value.is_null()));

@@ -5,7 +5,7 @@ use redoubt_catalog::common_combinations::CommonCombinations;
 use redoubt_catalog::ddl::Identity;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
-use redoubt_catalog::rows::{CatalogRow, PgClass, PgProc};
+use redoubt_catalog::rows::PgProc;
 use redoubt_commands::ddl::event_trigger::{DROP, END, REWRITE, text_array};
 use redoubt_commands::postgres_fdw::{self, Connections};
 use redoubt_error::{PgError, PgResult, code};
@@ -44,7 +44,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     "postgres_fdw:postgres_fdw_get_connections(bool)": |env, context, args| {
         results(env, context, Connections::of(env.tx).list(env.scope, args[0].as_bool()?)?.into_iter().map(Vec::from).collect())
     };
-    "pg_get_publication_tables": published_tables;
+    "pg_get_publication_tables": super::publications::published_tables;
     "pg_stats_ext_mcvlist_items": common_combinations;
 };
 
@@ -116,33 +116,6 @@ fn event_rows(env: &StatementEnv<'_>, context: &CallContext<'_>, wanted: &str) -
     let which = if wanted == END { "an".to_string() } else { format!("a {wanted}") };
     let message = format!("{name}() can only be called in {which} event trigger function");
     Err(PgError::new(code::E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED, message))
-}
-
-fn published_tables(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let (name, all) = (args[0].as_str()?, env.catalog.publications()?);
-    let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"));
-    let publication = all.iter().find(|row| *row.pubname == *name).ok_or_else(missing)?;
-    let mut tables = env.catalog.scan::<PgClass>()?;
-    tables.retain(|table| table.is_publishable() && (table.relkind == 'r' || publication.pubviaroot));
-    tables.sort_by_key(|table| table.oid);
-    let mut rows = Vec::new();
-    for table in tables {
-        if env
-            .catalog
-            .published_as(publication, &env.scope.relation(table.oid)?)?
-            .is_none_or(|shown| shown.oid != table.oid)
-        {
-            continue;
-        }
-        // With its schema a table is published whole.
-        let is_whole = env.catalog.published_schema(publication.oid, table.relnamespace)?.is_some();
-        let member = env.catalog.published_table(publication.oid, table.oid)?.filter(|_| !is_whole);
-        rows.push(match member.map(|row| row.to_datums()).as_deref() {
-            Some([.., filter, columns]) => vec![Datum::Oid(table.oid), columns.clone(), filter.clone()],
-            _ => vec![Datum::Oid(table.oid), Datum::Null, Datum::Null],
-        });
-    }
-    results(env, context, rows)
 }
 
 fn validate_connection(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {

@@ -15,6 +15,8 @@ use rustc_hash::FxHashMap;
 /// The form in which a client gets changes. Nothing is sent for a call that leaves `out` empty.
 pub(super) trait Plugin {
     fn is_binary(&self) -> bool;
+    /// Whether changes that came from another database are left out.
+    fn is_only_local(&self) -> bool;
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8>;
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>>;
     /// A table is met for the first time, or has changed. `description.tables` is not empty.
@@ -80,7 +82,12 @@ impl Decoder {
             sink.attend()?;
             let (values, lsn) =
                 (&mut Values::new(change.bytes), if is_transaction { change.lsn } else { commit.end_lsn() });
-            match u8::read(values)? {
+            let first = match u8::read(values)? {
+                kind::REPLAYED if plugin.is_only_local() => return Ok(()),
+                kind::REPLAYED => u8::read(values)?,
+                other => other,
+            };
+            match first {
                 kind::DESCRIPTION => {
                     let description = Description::read(values)?;
                     let table = description.tables.first().ok_or_else(damaged)?;

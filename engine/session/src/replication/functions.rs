@@ -3,7 +3,7 @@
 use super::decoding::{Decoder, Sink};
 use super::{invalid, refuse_two_phase, retention_bytes};
 use crate::functions::{
-    Family, SetFamily, all_rows, columns, may_see, record, row, session_functions, session_sets,
+    Family, SetFamily, columns, declared_rows, may_see, record, row, session_functions, session_sets,
 };
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
@@ -72,8 +72,13 @@ fn slot_at(name: &Datum, column: &str, lsn: Lsn) -> Datum {
 fn create(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (session, name, plugin) = (replicator(env)?, args[0].as_str()?.into(), args[1].as_str()?.into());
     refuse_two_phase(args[3].as_bool()?)?;
-    let definition =
-        SlotDefinition { name, plugin, database: env.facts.database, is_temporary: args[2].as_bool()? };
+    let definition = SlotDefinition {
+        name,
+        plugin,
+        database: env.facts.database,
+        is_temporary: args[2].as_bool()?,
+        failover: args.get(4).map_or(Ok(false), Datum::as_bool)?,
+    };
     Ok(slot_at(&args[0], "lsn", session.create_slot(definition)?.lsn()))
 }
 
@@ -85,6 +90,7 @@ fn copy(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         is_temporary: args.get(2).map_or(Ok(source.is_temporary), Datum::as_bool)?,
         plugin: args.get(3).map_or(Ok(source.plugin.as_str()), Datum::as_str)?.into(),
         database: source.database,
+        failover: false,
     })?;
     slot.start_like(&source.name).map(|()| slot_at(&args[1], "lsn", slot.confirmed_lsn()))
 }
@@ -172,7 +178,7 @@ fn plugin_options(array: &Datum) -> PgResult<Options> {
 }
 
 /// A slot holds no row versions back, so it has no `xmin`.
-fn slots(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let limit = retention_bytes(&env.tx.settings.borrow());
     let rows = Session::of(env.tx).txns().slots().into_iter().map(|slot| {
         let room = limit.zip(slot.retained_bytes).map(|(limit, retained)| limit as i64 - retained as i64);
@@ -199,9 +205,19 @@ fn slots(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
             ),
             ("safe_wal_size", INT8, room.map_or(Datum::Null, Datum::Int8)),
             ("two_phase", BOOL, Datum::Bool(false)),
+            ("two_phase_at", PG_LSN, Datum::Null),
+            ("inactive_since", TIMESTAMPTZ, slot.inactive_since_us.map_or(Datum::Null, Datum::TimestampTz)),
+            ("conflicting", BOOL, Datum::Bool(false)),
+            (
+                "invalidation_reason",
+                TEXT,
+                slot.retained_bytes.map_or_else(|| Datum::text("wal_removed"), |_| Datum::Null),
+            ),
+            ("failover", BOOL, Datum::Bool(slot.definition.failover)),
+            ("synced", BOOL, Datum::Bool(false)),
         ])
     });
-    Ok(all_rows(rows.collect()))
+    declared_rows(env, context, rows.collect())
 }
 
 /// Decoding neither spills nor streams.

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Attribute, Datum, Encoding, Env, Oid, TupleDesc, builtin_type, io};
 use redoubt_page::Lsn;
-use redoubt_sql::replication::Options;
+use redoubt_sql::replication::{Options, origin_is_none};
 use redoubt_statement::changes::format::{
     Column, Description, Membership, Message, RowChange, Table, Truncation, damaged,
 };
@@ -16,12 +16,14 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::split_identifiers;
 use redoubt_statement::stored_text::read_over;
 use redoubt_txn::LoggedCommit;
+use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
 
 struct PgOutput {
     publications: Vec<String>,
     sends_binary: bool,
     sends_messages: bool,
+    is_only_local: bool,
     encoding: Encoding,
     tables: FxHashMap<Oid, Published>,
 }
@@ -43,6 +45,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
     check_distinct(options)?;
     let (mut version, mut publications, mut sends_binary, mut sends_messages, mut streams) =
         (0, Vec::new(), false, false, false);
+    let (mut is_only_local, mut is_parallel, newest) = (false, false, Behavior::AddedOptions.choose(4, 3));
     for (name, value) in options {
         let text = value.as_deref().unwrap_or_default();
         match name.as_str() {
@@ -54,7 +57,11 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
             "binary" => sends_binary = boolean(name, value)?,
             "messages" => sends_messages = boolean(name, value)?,
             // It allows the server to send what has not committed, which the server need not do.
+            "streaming" if Behavior::AddedOptions.is_on() && text.eq_ignore_ascii_case("parallel") => {
+                is_parallel = true
+            }
             "streaming" => streams = boolean(name, value)?,
+            "origin" if Behavior::AddedOptions.is_on() => is_only_local = origin_is_none(text)?,
             "two_phase" => refuse_two_phase(boolean(name, value)?)?,
             _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
         }
@@ -62,9 +69,14 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
     let refuse = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     match version {
         0 => return refuse("client sent proto_version=0 but we only support protocol 1 or higher".into()),
-        4.. => {
+        _ if version > newest => {
             return refuse(format!(
-                "client sent proto_version={version} but we only support protocol 3 or lower"
+                "client sent proto_version={version} but we only support protocol {newest} or lower"
+            ));
+        }
+        ..4 if is_parallel => {
+            return refuse(format!(
+                "requested proto_version={version} does not support parallel streaming, need 4 or higher"
             ));
         }
         1 if streams => {
@@ -78,6 +90,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
         publications,
         sends_binary,
         sends_messages,
+        is_only_local,
         encoding,
         tables: FxHashMap::default(),
     }))
@@ -86,6 +99,10 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
 impl Plugin for PgOutput {
     fn is_binary(&self) -> bool {
         true
+    }
+
+    fn is_only_local(&self) -> bool {
+        self.is_only_local
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
@@ -219,7 +236,7 @@ impl Published {
             |column: &Column| own.columns.iter().position(|own| own.name == column.name).ok_or_else(damaged);
         let sent_by = |member: &Membership| -> Vec<usize> {
             let is_sent = |column: &Column| {
-                !column.is_generated && member.columns.as_ref().is_none_or(|list| list.contains(&column.name))
+                member.columns.as_ref().map_or(!column.is_generated, |list| list.contains(&column.name))
             };
             (0..shown.columns.len()).filter(|at| is_sent(&shown.columns[*at])).collect()
         };

@@ -16,6 +16,7 @@ struct TestDecoding {
     hides_xids: bool,
     shows_time: bool,
     is_binary: bool,
+    is_only_local: bool,
     tables: FxHashMap<Oid, Table>,
 }
 
@@ -28,8 +29,9 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
             "force-binary" => plugin.is_binary = boolean(name, value)?,
             // Empty transactions are not in the log, and none is sent before it has committed.
             "skip-empty-xacts" | "stream-changes" => drop(boolean(name, value)?),
-            "only-local" | "include-rewrites" if !boolean(name, value)? => {}
-            "only-local" | "include-rewrites" => {
+            "only-local" => plugin.is_only_local = boolean(name, value)?,
+            "include-rewrites" if !boolean(name, value)? => {}
+            "include-rewrites" => {
                 return Err(redoubt_error::PgError::unsupported(format!(
                     "option \"{name}\" of test_decoding"
                 )));
@@ -54,6 +56,10 @@ impl TestDecoding {
 impl Plugin for TestDecoding {
     fn is_binary(&self) -> bool {
         self.is_binary
+    }
+
+    fn is_only_local(&self) -> bool {
+        self.is_only_local
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {

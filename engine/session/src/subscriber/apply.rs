@@ -1,8 +1,13 @@
 //! Applying the publisher's changes, each as a statement with parameters whose plan is kept.
 
+use super::{
+    Conflict,
+    roles::{as_applier, check_no_owners_code},
+    worker::Definition,
+};
 use crate::session::Session;
 use redoubt_catalog::Relation;
-use redoubt_catalog::rows::{PgNamespace, PgSubscriptionRel};
+use redoubt_catalog::rows::PgNamespace;
 use redoubt_commands::ddl::subscription::local_table;
 use redoubt_commands::remote::{Fields, quoted, text, violation};
 use redoubt_error::{PgError, PgResult, code};
@@ -18,6 +23,8 @@ use std::sync::Arc;
 
 /// The publisher's tables, and the local ones that take their rows.
 pub(super) struct Tables {
+    subscription: Oid,
+    run_as_owner: bool,
     /// The subscription's tables, each with the position of its initial copy.
     copied_at: FxHashMap<Oid, u64>,
     described: FxHashMap<Oid, Published>,
@@ -51,9 +58,15 @@ struct Parameters {
 }
 
 impl Tables {
-    pub(super) fn new(tables: &[PgSubscriptionRel]) -> Tables {
+    pub(super) fn new(Definition { row, tables, .. }: &Definition) -> Tables {
         let copied_at = tables.iter().map(|table| (table.srrelid, table.srsublsn.unwrap_or(0))).collect();
-        Tables { copied_at, described: FxHashMap::default(), targets: FxHashMap::default() }
+        Tables {
+            subscription: row.oid,
+            run_as_owner: row.subrunasowner,
+            copied_at,
+            described: FxHashMap::default(),
+            targets: FxHashMap::default(),
+        }
     }
 
     pub(super) fn forget_locks(&mut self) {
@@ -84,40 +97,45 @@ impl Tables {
         if action == b'T' {
             return self.truncate(tx, message, final_lsn);
         }
+        let run_as_owner = self.run_as_owner;
         let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { return Ok(()) };
-        let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
-        let first = target.read_row(&scope, &mut message)?;
-        let sql = match action {
-            b'I' => target.insertion(
-                target
-                    .columns
-                    .iter()
-                    .zip(&first)
-                    .filter(|(_, value)| value.is_some())
-                    .map(|(column, value)| (column, parameters.add(column, value))),
-            ),
-            b'D' => {
-                format!("DELETE FROM {} WHERE {}", target.only(), target.finding(&first, &mut parameters)?)
-            }
-            b'U' if message.0.is_empty() => return target.update(&scope, &first, &first),
-            b'U' => return target.update(&scope, &first, &target.read_row(&scope, &mut message)?),
-            _ => return Err(violation()),
+        let changed = as_applier(tx, &target.relation, run_as_owner, || target.change(tx, action, message));
+        let conflict = match (action, changed.as_ref().map_err(PgError::code)) {
+            (b'I', Err(code::UNIQUE_VIOLATION)) => Conflict::InsertExists,
+            (b'U', Err(code::UNIQUE_VIOLATION)) => Conflict::UpdateExists,
+            (b'U', Ok(0)) => Conflict::UpdateMissing,
+            (b'D', Ok(0)) => Conflict::DeleteMissing,
+            _ => return changed.map(drop),
         };
-        parameters.run(tx, &sql).map(drop)
+        let subscriptions = &Session::of(tx).instance.subscriptions;
+        subscriptions.with_status(self.subscription, |status| status.conflicts[conflict as usize] += 1);
+        changed.map(drop)
     }
 
     /// What CASCADE has reached on the publisher is listed. Tables that only the subscriber has are never emptied.
     fn truncate(&mut self, tx: Transaction<'_>, mut message: Fields<'_>, final_lsn: u64) -> PgResult<()> {
         let (count, flags, mut names) = (message.u32()?, message.u8()?, Vec::new());
+        let (run_as_owner, mut tables) = (self.run_as_owner, Vec::new());
         for _ in 0..count {
-            names.extend(self.target(tx, message.u32()?, final_lsn)?.map(Target::only));
+            let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { continue };
+            as_applier(tx, &target.relation, run_as_owner, || Ok(()))?;
+            names.push(target.only());
+            tables.push(target.relation.clone());
         }
         let sql = format!(
             "TRUNCATE {} {} IDENTITY",
             names.join(", "),
             if flags & 2 != 0 { "RESTART" } else { "CONTINUE" }
         );
-        if names.is_empty() { Ok(()) } else { run_utility(Session::of(tx), &sql, &mut Captured::default()) }
+        let Some(first) = tables.first() else { return Ok(()) };
+        // Foreign keys allow only one statement for all, which has one role.
+        let is_mixed = !run_as_owner && tables.iter().any(|table| table.owner != first.owner);
+        if is_mixed {
+            check_no_owners_code(tx, &tables)?;
+        }
+        as_applier(tx, first, run_as_owner || is_mixed, || {
+            run_utility(Session::of(tx), &sql, &mut Captured::default())
+        })
     }
 
     /// Where a change goes, unless the table is not subscribed or its initial copy has the change.
@@ -185,6 +203,28 @@ impl Target {
         Ok(Target { name: format!("{}.{}", quoted(schema), quoted(name)), relation, columns, key })
     }
 
+    /// Says how many rows it has changed.
+    fn change(&self, tx: Transaction<'_>, action: u8, mut message: Fields<'_>) -> PgResult<u64> {
+        let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
+        let first = self.read_row(&scope, &mut message)?;
+        let sql = match action {
+            b'I' => self.insertion(
+                self.columns
+                    .iter()
+                    .zip(&first)
+                    .filter(|(_, value)| value.is_some())
+                    .map(|(column, value)| (column, parameters.add(column, value))),
+            ),
+            b'D' => {
+                format!("DELETE FROM {} WHERE {}", self.only(), self.finding(&first, &mut parameters)?)
+            }
+            b'U' if message.0.is_empty() => return self.update(&scope, &first, &first),
+            b'U' => return self.update(&scope, &first, &self.read_row(&scope, &mut message)?),
+            _ => return Err(violation()),
+        };
+        parameters.run(tx, &sql)
+    }
+
     fn only(&self) -> String {
         format!("{}{}", if self.relation.kind == 'r' { "ONLY " } else { "" }, self.name)
     }
@@ -247,7 +287,7 @@ impl Target {
         Ok(format!("{tests} AND ctid = (SELECT ctid FROM {} WHERE {tests} LIMIT 1 FOR UPDATE)", self.only()))
     }
 
-    fn update(&self, scope: &StatementScope<'_>, old: &Row, new: &Row) -> PgResult<()> {
+    fn update(&self, scope: &StatementScope<'_>, old: &Row, new: &Row) -> PgResult<u64> {
         let mut parameters = Parameters::default();
         let (table, found) = (self.only(), self.finding(old, &mut parameters)?);
         let sent = self.columns.iter().zip(new).filter(|(_, value)| value.is_some());
@@ -263,7 +303,7 @@ impl Target {
         let is_done = !set.is_empty()
             && parameters.run(scope.tx, &format!("UPDATE {table} SET {set} WHERE {found}{kept}"))? > 0;
         if is_done || kept.is_empty() {
-            return Ok(());
+            return Ok(is_done.into());
         }
         // No UPDATE can give a value to a column that is GENERATED ALWAYS AS IDENTITY.
         let all =
@@ -278,9 +318,7 @@ impl Target {
                 },
             );
         let deletion = format!("DELETE FROM {table} WHERE {found} AND NOT (true{kept}) RETURNING *");
-        parameters
-            .run(scope.tx, &format!("WITH gone AS ({deletion}) {} FROM gone", self.insertion(all)))
-            .map(drop)
+        parameters.run(scope.tx, &format!("WITH gone AS ({deletion}) {} FROM gone", self.insertion(all)))
     }
 }
 
@@ -293,7 +331,11 @@ impl Parameters {
 
     /// Says how many rows the statement has changed.
     fn run(&self, tx: Transaction<'_>, sql: &str) -> PgResult<u64> {
-        let mut execution = Execution::new(tx.internal_plan(sql, &self.types)?, &self.values);
+        let plan = tx.internal_plan(sql, &self.types)?;
+        if !tx.facts.superuser() {
+            tx.check_permissions(&StatementScope::current(tx)?, &plan)?;
+        }
+        let mut execution = Execution::new(plan, &self.values);
         redoubt_statement::run::fetch(
             tx,
             &StatementScope::current(tx)?,

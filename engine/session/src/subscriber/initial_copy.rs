@@ -18,7 +18,7 @@ use std::rc::Rc;
 pub(super) fn copy_tables(
     session: &mut Session,
     mut remote: Remote,
-    Definition { row, tables }: &Definition,
+    Definition { row, tables, .. }: &Definition,
 ) -> PgResult<()> {
     let slot = format!("pg_{}_sync_{}", row.oid, timestamp::now_us());
     remote.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
@@ -60,7 +60,9 @@ pub(super) fn copy_tables(
             copy_source: Some(Box::new(move || remote.borrow_mut().copy_data())),
             ..Captured::default()
         };
-        super::apply::run_utility(session, &sql, &mut client)?;
+        super::roles::as_applier(session.tx(), &relation, row.subrunasowner, || {
+            super::apply::run_utility(session, &sql, &mut client)
+        })?;
         session.commit()?;
     }
     remote.borrow_mut().query("COMMIT").map(drop)
@@ -70,6 +72,7 @@ pub(super) fn copy_tables(
 fn begin_copy(remote: &mut Remote, row: &PgSubscription, schema: &str, table: &str) -> PgResult<String> {
     let name = format!("{}.{}", quoted(schema), quoted(table));
     let (filter, is_sent) = match remote.major_version {
+        18.. => ("rowfilter", "attname = ANY (attnames)"),
         15.. => ("rowfilter", "attgenerated = '' AND attname = ANY (attnames)"),
         12.. => ("NULL", "attgenerated = ''"),
         _ => ("NULL", "true"),

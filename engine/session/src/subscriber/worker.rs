@@ -11,7 +11,7 @@ use redoubt_commands::ddl::subscription;
 use redoubt_commands::remote::{Fields, Remote, quoted, violation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, timestamp};
-use redoubt_sql::replication::format_lsn;
+use redoubt_sql::replication::{format_lsn, origin_is_none};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::LockMode;
@@ -34,6 +34,7 @@ const SETTINGS: &[(&str, &str)] = &[
 pub(super) struct Definition {
     pub row: PgSubscription,
     pub tables: Vec<PgSubscriptionRel>,
+    owner_is_superuser: bool,
 }
 
 /// Works until the subscription changes or something fails, and says whether something has.
@@ -45,6 +46,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
         return Ok(true);
     };
     session.registration.activity.lock().applies = true;
+    session.tx().set_has_origin(true);
     SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
     session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
@@ -76,7 +78,7 @@ fn work(session: &mut Session, row: &PgSubscription, is_copying: &mut Option<boo
         return Ok(());
     };
     session.commit()?;
-    let mut remote = subscription::connect(session.tx(), row)?;
+    let mut remote = subscription::connect(session.tx(), row, definition.owner_is_superuser)?;
     if *is_copying.insert(definition.tables.iter().any(|table| table.srsubstate == 'i')) {
         return initial_copy::copy_tables(session, remote, &definition);
     }
@@ -88,8 +90,9 @@ fn work(session: &mut Session, row: &PgSubscription, is_copying: &mut Option<boo
         format_lsn(applied_lsn),
         if row.subbinary && remote.major_version >= 14 { ", binary 'true'" } else { "" },
     );
-    remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary})"))?;
-    let tables = Tables::new(&definition.tables);
+    let origin = if origin_is_none(&row.suborigin)? { ", origin 'none'" } else { "" };
+    remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary}{origin})"))?;
+    let tables = Tables::new(&definition);
     let reported = (0, Instant::now());
     let mut stream = Stream {
         session,
@@ -129,11 +132,12 @@ impl Definition {
     pub(super) fn read(session: &Session, oid: Oid) -> PgResult<Option<Definition>> {
         let scope = Definition::lock(session, oid)?;
         let tables = subscription::tables_of(&scope, oid)?;
-        Ok(scope
-            .catalog()
-            .probe(index::SUBSCRIPTION_OID, &[Datum::Oid(oid)])?
-            .pop()
-            .map(|row| Definition { row, tables }))
+        let owner_is_superuser = scope.catalog().is_superuser(session.facts.user_oid())?;
+        Ok(scope.catalog().probe(index::SUBSCRIPTION_OID, &[Datum::Oid(oid)])?.pop().map(|row| Definition {
+            row,
+            tables,
+            owner_is_superuser,
+        }))
     }
 }
 
@@ -255,8 +259,7 @@ impl Stream<'_> {
         if std::mem::replace(&mut self.catalogs, catalogs) == catalogs && catalogs.is_some() {
             return Ok(true);
         }
-        Ok(scope.catalog().is_superuser(row.subowner)?
-            && Definition::read(session, row.oid)?.as_ref() == Some(&self.definition))
+        Ok(Definition::read(session, row.oid)?.as_ref() == Some(&self.definition))
     }
 
     fn end_transaction(&mut self, final_lsn: u64, end_lsn: u64) -> PgResult<()> {

@@ -58,6 +58,8 @@ pub mod kind {
     pub const TRUNCATION: u8 = b'T';
     /// A [`Message`](super::Message).
     pub const MESSAGE: u8 = b'M';
+    /// A change with its own kind follows, which a subscription has made, or a session with a replication origin.
+    pub const REPLAYED: u8 = b'O';
 }
 
 logged_structs! {
@@ -121,7 +123,7 @@ logged_structs! {
         shown_as: Oid,
         /// The row filter, as the catalog keeps it.
         filter: Option<Arc<str>>,
-        /// The column list.
+        /// The columns, unless they are all but the generated ones.
         columns: Option<Vec<Arc<str>>>,
     }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::register::Record;
 use super::ring::Ring;
 use super::{ChangeLog, ChangeReader, Cursor, LogEnd, State};
+use crate::manager::now_us;
 use crate::{Backend, CommandId, Snapshot, TxnManager, Xid};
 
 /// What a slot is made with.
@@ -25,6 +26,9 @@ pub struct SlotDefinition {
     pub database: u32,
     /// It ends with its session, and is never on the volume.
     pub is_temporary: bool,
+    /// Its client has asked that it survive a failover, as every slot on the volume does.
+    #[serde(default)]
+    pub failover: bool,
 }
 
 /// What has been read through a slot since this instance became the writer.
@@ -48,6 +52,8 @@ pub struct SlotStatus {
     pub confirmed_lsn: Option<u64>,
     /// How much of the change log it needs; nothing if that has been overwritten.
     pub retained_bytes: Option<u64>,
+    /// When it was last used, or this instance became the writer. Nothing while it is in use.
+    pub inactive_since_us: Option<i64>,
     /// Its counters.
     pub statistics: SlotStatistics,
 }
@@ -63,6 +69,8 @@ pub(super) struct Slot {
     pid: Option<i32>,
     #[serde(skip)]
     is_held: bool,
+    #[serde(skip, default = "now_us")]
+    released_us: i64,
     #[serde(skip)]
     statistics: SlotStatistics,
     /// Called at the next commit.
@@ -84,6 +92,7 @@ impl TxnManager {
         let status = |slot: &Slot| SlotStatus {
             definition: slot.definition.clone(),
             pid: slot.pid,
+            inactive_since_us: (!slot.is_held).then_some(slot.released_us),
             confirmed_lsn: slot.confirmed_lsn,
             retained_bytes: (!state.has_lost(slot))
                 .then(|| state.ring().end().page.saturating_sub(slot.cursor.first_page) * PAGE_BYTES as u64),
@@ -126,6 +135,7 @@ impl TxnManager {
             cursor: Cursor { place, first_page: place.page },
             pid: Some(pid),
             is_held: true,
+            released_us: 0,
             statistics: SlotStatistics::default(),
             waker: None,
         };
@@ -260,6 +270,18 @@ impl HeldSlot {
         self.store(&mut self.txns.inner.changes.state.lock(), reader.cursor, lsn)
     }
 
+    /// Changes [`SlotDefinition::failover`], durably.
+    ///
+    /// # Errors
+    /// As [`HeldSlot::confirm`].
+    pub fn set_failover(&mut self, failover: bool) -> PgResult<()> {
+        self.definition.failover = failover;
+        let confirmed = self.confirmed_lsn();
+        let cursor = self.slot().cursor;
+        let written = self.store(&mut self.txns.inner.changes.state.lock(), cursor, confirmed)?;
+        self.txns.space().pool().wait_durable(written)
+    }
+
     /// Drops the slot, durably.
     ///
     /// # Errors
@@ -283,7 +305,12 @@ impl HeldSlot {
     fn store(&self, state: &mut State, cursor: Cursor, confirmed: Lsn) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
         state.check_not_lost(name)?;
-        let mut slot = Slot { cursor, confirmed_lsn: Some(confirmed.get()), ..state.slot(name)?.clone() };
+        let mut slot = Slot {
+            definition: self.definition.clone(),
+            cursor,
+            confirmed_lsn: Some(confirmed.get()),
+            ..state.slot(name)?.clone()
+        };
         if slot.block.is_none() && !self.definition.is_temporary {
             slot.block = Some(state.register.allocate(space)?);
         }
@@ -300,6 +327,7 @@ impl Drop for HeldSlot {
         let Ok(slot) = state.slot(&self.definition.name) else { return };
         (slot.pid, slot.is_held, slot.waker) =
             (slot.pid.filter(|_| self.definition.is_temporary), false, None);
+        slot.released_us = now_us();
         if slot.confirmed_lsn.is_none() {
             state.slots.remove(&self.definition.name);
             log.is_on.store(!state.slots.is_empty(), Ordering::SeqCst);

@@ -5,6 +5,7 @@ use redoubt_catalog::rows::PgSubscription;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::DefElem;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 pub(super) struct Options<'a>(&'a [DefElem]);
 
@@ -46,11 +47,23 @@ impl<'a> Options<'a> {
 
     /// Takes over those that ALTER SUBSCRIPTION can set.
     pub(super) fn store(&self, tx: Transaction<'_>, row: &mut PgSubscription) -> PgResult<()> {
-        for (name, field) in [("binary", &mut row.subbinary), ("disable_on_error", &mut row.subdisableonerr)]
-        {
+        for (name, field) in [
+            ("binary", &mut row.subbinary),
+            ("disable_on_error", &mut row.subdisableonerr),
+            ("password_required", &mut row.subpasswordrequired),
+            ("run_as_owner", &mut row.subrunasowner),
+            ("failover", &mut row.subfailover),
+        ] {
             *field = self.flag(name)?.unwrap_or(*field);
         }
-        row.substream = self.flag("streaming")?.map_or(row.substream, |on| if on { 't' } else { 'f' });
+        row.substream = self.find("streaming").map_or(Ok(row.substream), streaming)?;
+        if let Some(is_on) = self.flag("two_phase")? {
+            row.subtwophasestate = if is_on { 'p' } else { 'd' };
+        }
+        if let Some(origin) = self.text("origin")? {
+            redoubt_sql::replication::origin_is_none(&origin)?;
+            row.suborigin = origin.into();
+        }
         match self.text("slot_name")?.as_deref() {
             None => {}
             Some("none") if row.subenabled => {
@@ -71,6 +84,15 @@ impl<'a> Options<'a> {
 
     fn find(&self, name: &str) -> Option<&DefElem> {
         self.0.iter().find(|option| option.name.as_str() == name)
+    }
+}
+
+fn streaming(option: &DefElem) -> PgResult<char> {
+    match option_boolean(option) {
+        Ok(is_on) => Ok(if is_on { 't' } else { 'f' }),
+        Err(error) if !Behavior::AddedOptions.is_on() => Err(error),
+        Err(_) if option.string().is_some_and(|text| text.eq_ignore_ascii_case("parallel")) => Ok('p'),
+        Err(_) => Err(syntax("streaming requires a Boolean value or \"parallel\"".into())),
     }
 }
 

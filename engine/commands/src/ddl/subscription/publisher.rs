@@ -1,7 +1,8 @@
 //! What a subscription asks its publisher.
 
+use super::privileges::{connection_info, needs_password, password_required};
 use crate::ddl::recreate::name_of;
-use crate::remote::{ConnectionInfo, Remote};
+use crate::remote::Remote;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
@@ -10,25 +11,42 @@ use redoubt_functions::quote_literal;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A replication connection to the publisher.
-pub fn connect(tx: Transaction<'_>, row: &PgSubscription) -> PgResult<Remote> {
-    // The owner may have stopped being one.
-    super::check_superuser(tx, "connect to a publisher")?;
+pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bool) -> PgResult<Remote> {
+    if !Behavior::UnprivilegedSubscriptions.is_on() {
+        // The owner may have stopped being one.
+        super::check_superuser(tx, "connect to a publisher")?;
+    }
     if row.subtwophasestate != 'd' {
         return Err(PgError::unsupported("a subscription with two_phase"));
     }
     let parameters = [("replication", "database"), ("application_name", &*row.subname)];
-    Remote::connect(tx, &ConnectionInfo::parse(&row.subconninfo)?, &parameters).map_err(|error| {
-        match error.code() {
-            code::CONNECTION_FAILURE => {
-                PgError::new(error.code(), format!("could not connect to the publisher: {}", error.message()))
+    let remote =
+        Remote::connect(tx, &connection_info(row, owner_is_superuser)?, &parameters).map_err(|error| {
+            if error.code() != code::CONNECTION_FAILURE {
+                return error;
             }
-            _ => error,
-        }
-    })
+            let who =
+                Behavior::RevisedMessages.choose(format!("subscription \"{}\" ", row.subname), String::new());
+            PgError::new(
+                error.code(),
+                format!("{who}could not connect to the publisher: {}", error.message()),
+            )
+        })?;
+    if needs_password(row, owner_is_superuser) && !remote.used_password {
+        return Err(password_required()
+            .detail("Non-superuser cannot connect if the server does not request a password."));
+    }
+    Ok(remote)
+}
+
+/// The same for a statement.
+pub(super) fn connect_in(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<Remote> {
+    connect(scope.tx, row, scope.catalog().is_superuser(row.subowner)?)
 }
 
 /// The names of its publications, for IN.
@@ -72,8 +90,36 @@ pub(super) fn take_tables(
     for gone in super::tables_of(scope, row.oid)?.iter().filter(|known| !new.remove(&known.srrelid)) {
         super::remove_table(&ddl, gone)?;
     }
+    if redoubt_sql::replication::origin_is_none(&row.suborigin)? {
+        check_origins(scope.tx, remote, row, copies && !new.is_empty())?;
+    }
     let srsubstate = if copies { 'i' } else { 'r' };
     new.into_iter().try_for_each(|srrelid| {
         ddl.insert(&PgSubscriptionRel { srsubid: row.oid, srrelid, srsubstate, srsublsn: None }).map(drop)
     })
+}
+
+/// For `origin = none`, which an initial copy cannot obey.
+fn check_origins(
+    tx: Transaction<'_>,
+    remote: &mut Remote,
+    row: &PgSubscription,
+    copies: bool,
+) -> PgResult<()> {
+    if remote.major_version < 16 {
+        return Err(PgError::unsupported("origin = none with a publisher before PostgreSQL 16"));
+    }
+    let subscribed = format!(
+        "SELECT 1 FROM pg_publication_tables, pg_subscription_rel, pg_class c, pg_namespace n
+         WHERE pubname IN ({}) AND c.oid = srrelid AND n.oid = relnamespace AND relname = tablename AND nspname = schemaname LIMIT 1",
+        name_list(row)
+    );
+    if copies && !remote.query(&subscribed)?.rows.is_empty() {
+        let message = format!(
+            "subscription \"{}\" requested copy_data with origin = NONE but might copy data that had a different origin",
+            row.subname
+        );
+        tx.warn(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    }
+    Ok(())
 }

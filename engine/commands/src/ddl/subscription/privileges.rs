@@ -1,0 +1,62 @@
+//! Who may have a subscription. Without a password, the publisher would take its owner for the account that this server runs as.
+
+use crate::ddl::schema::check_may_create_in_database;
+use crate::remote::ConnectionInfo;
+use redoubt_catalog::rows::PgSubscription;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+const PG_CREATE_SUBSCRIPTION: Oid = 6304;
+
+pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
+    if scope.facts().superuser() || !Behavior::UnprivilegedSubscriptions.is_on() {
+        return super::check_superuser(scope.tx, "create subscriptions");
+    }
+    if !scope.catalog().has_privileges_of(scope.facts().user_oid(), PG_CREATE_SUBSCRIPTION)? {
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "permission denied to create subscription")
+            .detail(
+                "Only roles with privileges of the \"pg_create_subscription\" role may create subscriptions.",
+            ));
+    }
+    check_may_create_in_database(scope)
+}
+
+pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgResult<()> {
+    if row.subpasswordrequired || tx.facts.superuser() {
+        return Ok(());
+    }
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "password_required=false is superuser-only").hint(
+        "Subscriptions with the password_required option set to false may only be created or modified by the superuser.",
+    ))
+}
+
+/// For RENAME TO and OWNER TO.
+pub(in crate::ddl) fn check_may_redefine(scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
+    if !Behavior::UnprivilegedSubscriptions.is_on() {
+        return Ok(());
+    }
+    check_may_change(scope.tx, &scope.catalog().row_by_oid(oid)?)?;
+    check_may_create_in_database(scope)
+}
+
+pub(super) fn needs_password(row: &PgSubscription, owner_is_superuser: bool) -> bool {
+    Behavior::UnprivilegedSubscriptions.is_on() && row.subpasswordrequired && !owner_is_superuser
+}
+
+/// The connection string, if the owner may use it.
+pub(super) fn connection_info(row: &PgSubscription, owner_is_superuser: bool) -> PgResult<ConnectionInfo> {
+    let info = ConnectionInfo::parse(&row.subconninfo)?;
+    if needs_password(row, owner_is_superuser) && info.get("password").is_none() {
+        return Err(
+            password_required().detail("Non-superusers must provide a password in the connection string.")
+        );
+    }
+    Ok(info)
+}
+
+pub(super) fn password_required() -> PgError {
+    PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required")
+}

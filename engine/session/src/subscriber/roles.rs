@@ -1,0 +1,68 @@
+//! The role that changes a subscribed table.
+
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// Runs `change` as the table's owner, whose triggers and defaults must not get the privileges of the subscription's owner.
+/// `run_as_owner` waives that.
+pub(super) fn as_applier<T>(
+    tx: Transaction<'_>,
+    table: &Relation,
+    run_as_owner: bool,
+    change: impl FnOnce() -> PgResult<T>,
+) -> PgResult<T> {
+    let user = tx.facts.user_oid();
+    let role = if run_as_owner { user } else { table.owner };
+    if role == user && tx.facts.superuser() {
+        return change();
+    }
+    let scope = StatementScope::current(tx)?;
+    if !scope.catalog().may_set_role(user, role)? {
+        let message = format!(
+            "role \"{}\" cannot SET ROLE to \"{}\"",
+            tx.facts.current_user(),
+            tx.role_name(&scope, role)?
+        );
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    }
+    if redoubt_analyze::is_under_policies(&scope.catalog(), role, table)? {
+        let message = format!(
+            "user \"{}\" cannot replicate into relation with row-level security enabled: \"{}\"",
+            tx.role_name(&scope, role)?,
+            table.name
+        );
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    drop(scope);
+    if role == user { change() } else { tx.as_owner_of(table.oid, change) }
+}
+
+/// Refuses to truncate tables as the subscription's owner if that would fire a trigger on one of them or of their partitions.
+pub(super) fn check_no_owners_code(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
+    /// A bit of `pg_trigger.tgtype`.
+    const ON_TRUNCATE: i16 = 32;
+    let mut open = Vec::from_iter(tables.iter().map(|table| table.oid));
+    while let Some(oid) = open.pop() {
+        tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::AccessExclusive)?;
+        let scope = StatementScope::current(tx)?;
+        let table = scope.relation(oid)?;
+        if table
+            .triggers
+            .iter()
+            .any(|row| row.tgtype & ON_TRUNCATE != 0 && matches!(row.tgenabled, 'A' | 'R'))
+        {
+            return Err(PgError::unsupported(
+                "replicating a TRUNCATE that fires triggers and has tables of several owners",
+            )
+            .hint("Set run_as_owner on the subscription."));
+        }
+        if table.kind == 'p' {
+            open.extend(scope.catalog().children_of(oid)?.iter().map(|row| row.inhrelid));
+        }
+    }
+    Ok(())
+}
