@@ -88,7 +88,7 @@ impl std::fmt::Display for Verifier {
 ///
 /// # Errors
 /// `XX000` when there are no random numbers.
-pub fn stored_password(password: &str, md5_for: Option<&str>) -> PgResult<String> {
+pub fn stored_password(password: &str, md5_for: Option<&str>, iterations: u32) -> PgResult<String> {
     if Verifier::parse(password).is_some() || is_md5(password) {
         return Ok(password.to_string());
     }
@@ -97,7 +97,7 @@ pub fn stored_password(password: &str, md5_for: Option<&str>) -> PgResult<String
     }
     let mut salt = vec![0; SALT_BYTES];
     getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
-    Ok(Verifier::of_password(&saslprep(password), salt, ITERATIONS).to_string())
+    Ok(Verifier::of_password(&saslprep(password), salt, iterations).to_string())
 }
 
 /// RFC 4013's normal form, which clients prove. As in PostgreSQL, a password that has none is used as it is.

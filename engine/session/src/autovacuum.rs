@@ -161,7 +161,10 @@ fn find_table(session: &mut Session, table: Oid) -> PgResult<Option<Arc<Relation
 }
 
 fn enqueue(instance: &Arc<Instance>, table: TableKey) {
-    let most = instance.settings().int(Parameter::AutovacuumMaxWorkers) as usize;
+    let limits = [Parameter::AutovacuumMaxWorkers, Parameter::AutovacuumWorkerSlots]
+        .into_iter()
+        .filter(|limit| limit.exists());
+    let most = limits.map(|limit| instance.settings().int(limit) as usize).fold(usize::MAX, usize::min);
     let mut queue = instance.autovacuum.queue.lock();
     if queue.due.insert(table) {
         queue.waiting.push_back(table);
@@ -221,13 +224,15 @@ fn needs(instance: &Instance, relation: &Relation, counted: &Counted) -> (bool, 
         // Only `autovacuum_vacuum_insert_threshold` may be negative: then insertions do not count.
         threshold >= 0.0 && count as f64 > threshold + scale * rows
     };
-    let vacuum =
-        over(counted.dead, Parameter::AutovacuumVacuumThreshold, Parameter::AutovacuumVacuumScaleFactor)
-            || over(
-                counted.inserted_since_vacuum,
-                Parameter::AutovacuumVacuumInsertThreshold,
-                Parameter::AutovacuumVacuumInsertScaleFactor,
-            );
+    let cap = Parameter::AutovacuumVacuumMaxThreshold;
+    let most_dead = own(cap).unwrap_or_else(|| settings.int(cap) as f64);
+    let vacuum = (cap.exists() && most_dead >= 0.0 && counted.dead as f64 > most_dead)
+        || over(counted.dead, Parameter::AutovacuumVacuumThreshold, Parameter::AutovacuumVacuumScaleFactor)
+        || over(
+            counted.inserted_since_vacuum,
+            Parameter::AutovacuumVacuumInsertThreshold,
+            Parameter::AutovacuumVacuumInsertScaleFactor,
+        );
     let analyze = over(
         counted.changed_since_analyze,
         Parameter::AutovacuumAnalyzeThreshold,

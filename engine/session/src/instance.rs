@@ -402,10 +402,17 @@ impl Instance {
         self.sessions.lock().len()
     }
 
+    /// How many more clients may connect after this session; `None` for a worker.
+    pub(crate) fn free_connections(&self, process_id: i32) -> Option<i64> {
+        let sessions = self.sessions.lock();
+        sessions.get(&process_id).filter(|session| !session.is_worker)?;
+        let clients = sessions.values().filter(|session| !session.is_worker).count();
+        Some(self.settings.read().int(Parameter::MaxConnections) - clients as i64)
+    }
+
     /// Enters a session into the register, within the limits on connections. Workers have limits of their own.
     pub(crate) fn register(
         self: &Arc<Self>,
-        superuser: bool,
         is_worker: bool,
         cancel_key: Option<(i32, i32)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
@@ -416,17 +423,10 @@ impl Instance {
         }
         let mut sessions = self.sessions.lock();
         let limit = self.settings.read().int(Parameter::MaxConnections) as usize;
-        let reserved = self.settings.read().int(Parameter::SuperuserReservedConnections) as usize;
         let clients = || sessions.values().filter(|session| !session.is_worker).count();
         let is_full = |limit: usize| !is_worker && sessions.len() >= limit && clients() >= limit;
         if is_full(limit) {
             return fatal(code::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
-        }
-        if !superuser && is_full(limit.saturating_sub(reserved)) {
-            return fatal(
-                code::TOO_MANY_CONNECTIONS,
-                "remaining connection slots are reserved for non-replication superuser connections",
-            );
         }
         let process_id = loop {
             let candidate = self.next_process_id.fetch_add(1, Ordering::Relaxed) & i32::MAX;

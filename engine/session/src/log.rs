@@ -160,7 +160,7 @@ impl Instance {
 
     /// A client has connected.
     pub fn log_arrival(&self, peer: Option<(IpAddr, u16)>) {
-        if self.settings().bool(Parameter::LogConnections) {
+        if self.settings().lists(Parameter::LogConnections, "receipt") {
             self.log(peer, &entry(format!("connection received: {}", host_and_port(peer))));
         }
     }
@@ -182,7 +182,7 @@ impl Session {
 
     /// The client has been let in.
     pub fn log_connection(&self) {
-        if self.settings.bool(Parameter::LogConnections) {
+        if self.settings.borrow().lists(Parameter::LogConnections, "authorization") {
             let Subject { user, database, .. } = &*self.subject;
             let application = match &*self.settings.text(Parameter::ApplicationName) {
                 "" => String::new(),

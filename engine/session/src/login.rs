@@ -5,10 +5,10 @@ use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, index_oids as index};
 use redoubt_commands::ddl::database_lock;
-use redoubt_commands::scram::{ITERATIONS, KEY_BYTES, Verifier};
+use redoubt_commands::scram::{KEY_BYTES, Verifier};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::{Datum, Oid, timestamp};
-use redoubt_statement::settings::{Settings, Source};
+use redoubt_statement::settings::{Parameter, Settings, Source};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
@@ -93,6 +93,7 @@ pub(crate) fn find(
         ));
     }
     if !role.rolsuper {
+        check_reserved(instance, &txn, role.oid)?;
         check_limits(instance, &txn, &row, role.oid, user, role.rolconnlimit)?;
     }
     let kept = with_catalog(instance, &txn, |catalog| kept_settings(catalog, row.oid, role.oid))?;
@@ -106,6 +107,30 @@ pub(crate) fn find(
         locale,
         kept,
     })
+}
+
+/// Keeps ordinary users out of the last connections. Clusters without `reserved_connections` reserve none.
+fn check_reserved(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
+    const USE_RESERVED_CONNECTIONS: Oid = 4550;
+    let free =
+        Parameter::ReservedConnections.exists().then(|| instance.free_connections(txn.backend().pid()));
+    let Some(free) = free.flatten() else { return Ok(()) };
+    let [for_superusers, for_members] =
+        [Parameter::SuperuserReservedConnections, Parameter::ReservedConnections]
+            .map(|count| instance.settings().int(count));
+    let needed = if free < for_superusers {
+        "the SUPERUSER attribute"
+    } else if free < for_superusers + for_members
+        && !with_catalog(instance, txn, |catalog| catalog.has_privileges_of(role, USE_RESERVED_CONNECTIONS))?
+    {
+        "privileges of the \"pg_use_reserved_connections\" role"
+    } else {
+        return Ok(());
+    };
+    Err(fatal(
+        code::TOO_MANY_CONNECTIONS,
+        format!("remaining connection slots are reserved for roles with {needed}"),
+    ))
 }
 
 /// What keeps ordinary users out: the privilege to connect, and how many may.
@@ -233,7 +258,12 @@ impl Instance {
             [..redoubt_commands::scram::SALT_BYTES]
             .to_vec();
         let (stored_key, server_key) = ([0; KEY_BYTES], [0; KEY_BYTES]);
-        Verifier { iterations: ITERATIONS, salt, stored_key, server_key }
+        Verifier {
+            iterations: self.settings().int(Parameter::ScramIterations) as u32,
+            salt,
+            stored_key,
+            server_key,
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use redoubt_functions::{CallContext, Datum, Oid, Rows};
 use redoubt_page::Lsn;
 use redoubt_statement::client::Client;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -164,12 +165,17 @@ impl Session {
         !self.said.borrow().notified.is_empty()
     }
 
+    fn queue_bytes(&self) -> usize {
+        QUEUE_MAX_BYTES
+            .min(self.settings.int(Parameter::MaxNotifyQueuePages) as usize * redoubt_page::PAGE_BYTES)
+    }
+
     /// Before a commit: whether what the transaction has said can be queued.
     ///
     /// # Errors
     /// `54000` when listeners that do not take their notifications fill the queue.
     pub(crate) fn check_room_to_speak(&self) -> PgResult<()> {
-        if self.speaks() && self.instance.notifications.waiting_bytes() >= QUEUE_MAX_BYTES {
+        if self.speaks() && self.instance.notifications.waiting_bytes() >= self.queue_bytes() {
             let message = "too many notifications in the NOTIFY queue";
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }

@@ -119,7 +119,7 @@ impl Session {
         cancel_key: Option<(i32, i32)>,
     ) -> PgResult<Session> {
         let mut backend = None;
-        let registration = instance.register(true, is_worker, cancel_key, |process_id| {
+        let registration = instance.register(is_worker, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
             backend = Some(connected);

@@ -7,6 +7,7 @@ use redoubt_functions::random::Prng;
 use redoubt_sql::tree::TransactionModes;
 use redoubt_sql::tree::{SetAction, SetStatement};
 use redoubt_statement::settings::{Context, Flag, Parameter, Settings, Source};
+use redoubt_version::Behavior;
 
 /// What ALTER SYSTEM does to `postgresql.auto.conf`.
 #[derive(Debug)]
@@ -42,6 +43,12 @@ impl Session {
     /// ALTER SYSTEM. The change counts once the configuration is read again.
     pub(crate) fn alter_system(&self, set: &SetStatement) -> PgResult<()> {
         self.tx().check_outside("ALTER SYSTEM")?;
+        if !self.settings.bool(Parameter::AllowAlterSystem) {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "ALTER SYSTEM is not allowed in this environment",
+            ));
+        }
         let denied = |what: &str| {
             Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {what}")))
         };
@@ -60,8 +67,15 @@ impl Session {
         if !self.tx().has_parameter_privilege(name, redoubt_catalog::acl::Privileges::ALTER_SYSTEM)? {
             return denied(&format!("set parameter \"{name}\""));
         }
-        // A custom parameter must be known to the session.
-        self.settings.show(name)?;
+        // In PostgreSQL 15, a custom parameter must be known to the session. What an upgrade has left can be reset.
+        let is_word = |part: &str| {
+            part.starts_with(|c: char| !c.is_ascii_digit())
+                && part.chars().all(|c| c.is_alphanumeric() || c == '_')
+        };
+        let is_custom = name.contains('.') && name.split('.').all(is_word);
+        if !(Behavior::RevisedChecks.is_on() && (is_custom || value.is_none())) {
+            self.settings.show(name)?;
+        }
         if Parameter::by_name(name).is_some_and(|parameter| {
             parameter.definition().context == Context::Internal || parameter.is(Flag::NoResetAll)
         }) {
@@ -69,7 +83,7 @@ impl Session {
             return Err(PgError::new(code::CANT_CHANGE_RUNTIME_PARAM, message));
         }
         let Some(value) = value else { return instance.alter_system(&SystemChange::Reset(name)) };
-        Settings::default().set_base(name, &value, Source::ConfigurationFile)?;
+        Settings::default().set_base(name, &value, Source::Global)?;
         if value.contains('\n') {
             let message = "parameter value for ALTER SYSTEM must not contain a newline";
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));

@@ -452,6 +452,10 @@ impl Session {
     /// What SET and `set_config` do.
     pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
         match Parameter::by_name(name) {
+            Some(parameter) if text.is_none() && parameter.is(redoubt_statement::settings::Flag::NoReset) => {
+                let message = format!("parameter \"{name}\" cannot be reset");
+                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+            }
             Some(Parameter::DefaultTableAccessMethod) => {
                 ddl::check_default_table_method(self.tx(), text.unwrap_or_default())?
             }

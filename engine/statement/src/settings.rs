@@ -17,6 +17,7 @@ mod reload;
 mod reports;
 pub mod table;
 pub mod value;
+mod versions;
 
 pub use calls::BeforeCall;
 use checks::{check_context, unrecognized};
@@ -101,22 +102,23 @@ pub struct Settings {
     formats: Arc<FormatSettings>,
     search_path: Arc<[String]>,
     reported: Vec<Parameter>,
+    /// The search path that the client was last told of, if that is known.
+    reported_path: Option<String>,
+    ignored: Vec<String>,
     /// The most recent first.
     combinations: Vec<Arc<derived::Combination>>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        let mut values: Vec<(Value, Source)> = DEFINITIONS
+        let values: Vec<(Value, Source)> = table::ALL
             .iter()
-            .map(|definition| {
+            .map(|parameter| {
+                let definition = parameter.definition();
                 let value = value::parse(definition, definition.default).expect("defaults are valid");
                 (value, Source::Default)
             })
             .collect();
-        let version = redoubt_version::PostgresVersion::current();
-        values[Parameter::ServerVersion as usize].0 = Value::Text(format!("{} (Redoubt)", version.release()));
-        values[Parameter::ServerVersionNum as usize].0 = Value::Int(version.number().into());
         let mut settings = Settings {
             reset: values.clone(),
             values,
@@ -126,6 +128,8 @@ impl Default for Settings {
             formats: Arc::default(),
             search_path: Arc::from([]),
             reported: Vec::new(),
+            reported_path: None,
+            ignored: Vec::new(),
             combinations: Vec::new(),
         };
         settings.refresh();
@@ -143,11 +147,18 @@ impl Settings {
             self.custom.insert(name.to_ascii_lowercase(), value);
             return Ok(());
         }
-        let parameter = Parameter::by_name(name).ok_or_else(|| unrecognized(name))?;
-        if parameter.definition().context == Context::Internal {
-            check_context(parameter, true)?;
+        let checked = Parameter::by_name(name).ok_or_else(|| unrecognized(name)).and_then(|parameter| {
+            if parameter.definition().context == Context::Internal {
+                check_context(parameter, true)?;
+            }
+            Ok((parameter, self.check(parameter, text)?))
+        });
+        let is_the_servers = matches!(source, Source::ConfigurationFile | Source::CommandLine);
+        if checked.is_err() && is_the_servers && self.suits_another_version(name, text) {
+            self.ignored.push(format!("{name} = '{text}'"));
+            return Ok(());
         }
-        let value = self.check(parameter, text)?;
+        let (parameter, value) = checked?;
         self.reset[parameter as usize] = (value.clone(), source);
         self.values[parameter as usize] = (value, source);
         self.refresh_base();
@@ -371,6 +382,12 @@ impl Settings {
             Value::Text(text) => text,
             other => unreachable!("{parameter:?} is not text: {other:?}"),
         }
+    }
+
+    /// Whether a parameter that lists words, or is on for all of them, has this one.
+    pub fn lists(&self, parameter: Parameter, word: &str) -> bool {
+        let words = split_identifiers(&self.show_parameter(parameter)).unwrap_or_default();
+        words.iter().any(|listed| [word, "all", "on"].iter().any(|word| listed.eq_ignore_ascii_case(word)))
     }
 
     /// The current, reset and source values for `pg_settings`.

@@ -250,6 +250,9 @@ fn fire(
     tag: &str,
     rows: impl FnOnce() -> PgResult<Vec<Vec<Datum>>>,
 ) -> PgResult<()> {
+    if !tx.settings.bool(Parameter::EventTriggers) {
+        return Ok(());
+    }
     let role = if &*tx.settings.text(Parameter::SessionReplicationRole) == "replica" { 'R' } else { 'O' };
     let mut triggers = StatementScope::current(tx)?.catalog().scan::<PgEventTrigger>()?;
     triggers.retain(|row| {

@@ -4,11 +4,13 @@ use super::membership::add_member;
 use crate::scram::stored_password;
 use redoubt_catalog::ddl::{Ddl, NewRole};
 use redoubt_catalog::rows::PgAuthid;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree::{RoleKind, RoleOption, RoleOptionKind as Kind, RoleSpec};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 use std::mem::discriminant;
 use std::sync::Arc;
 
@@ -164,9 +166,32 @@ fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Opt
             Ok(None)
         }
         Some(text) => {
-            let by_md5 =
-                &*tx.settings.text(redoubt_statement::settings::Parameter::PasswordEncryption) == "md5";
-            Ok(Some(stored_password(text, by_md5.then_some(role))?.into()))
+            /// What fits a row of `pg_authid` that is read before there is a database.
+            const MAX_STORED_BYTES: usize = 512;
+            let by_md5 = &*tx.settings.text(Parameter::PasswordEncryption) == "md5";
+            let stored = stored_password(
+                text,
+                by_md5.then_some(role),
+                tx.settings.int(Parameter::ScramIterations) as u32,
+            )?;
+            if stored.len() > MAX_STORED_BYTES && Behavior::RevisedChecks.is_on() {
+                return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
+                    .detail(format!(
+                        "Encrypted passwords must be no longer than {MAX_STORED_BYTES} bytes."
+                    )));
+            }
+            let warnings = Parameter::Md5PasswordWarnings;
+            if crate::scram::is_md5(&stored) && warnings.exists() && tx.settings.bool(warnings) {
+                let detail = "MD5 password support is deprecated and will be removed in a future release of PostgreSQL.";
+                let hint = "Refer to the PostgreSQL documentation for details about migrating to another password type.";
+                let warning = PgError::report(
+                    Severity::Warning,
+                    code::WARNING_DEPRECATED_FEATURE,
+                    "setting an MD5-encrypted password",
+                );
+                tx.notice(warning.detail(detail).hint(hint));
+            }
+            Ok(Some(stored.into()))
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::derived::Derived;
 use super::value::Value;
 use super::{Parameter, Settings, Source, Target, Undo, check_context};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
 /// What a parameter was before a call that sets it.
@@ -47,6 +47,10 @@ impl Settings {
             return Ok(BeforeCall { target, previous, undo, after: before.clone(), before });
         };
         check_context(parameter, superuser)?;
+        if parameter.is(super::Flag::NoReset) {
+            let message = format!("parameter \"{name}\" cannot be set locally in functions");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
         let value = (self.check(parameter, text)?, Source::Session);
         if parameter == Parameter::TransactionReadOnly
             && self.bool(parameter)

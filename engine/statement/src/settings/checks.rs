@@ -1,7 +1,7 @@
 //! Who may set a parameter, and to what where its text has a structure.
 
 use super::value::{self, Value};
-use super::{Context, Definition, Parameter, Settings, datestyle, split_identifiers};
+use super::{Context, Definition, Kind, Parameter, Settings, datestyle, split_identifiers};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
 use redoubt_functions::timezone::Zone;
@@ -9,12 +9,28 @@ use std::sync::Arc;
 
 /// The most that `max_stack_depth` may be, as PostgreSQL's under the usual limit of 8 MB.
 const MAX_STACK_KB: i64 = 7680;
+/// Making a verifier cannot be cancelled, so it must be short.
+const MAX_SCRAM_ITERATIONS: i64 = 1_000_000;
 
 impl Settings {
     /// Checks a value, with the hooks of the parameters whose text has a structure.
     pub fn check(&self, parameter: Parameter, text: &str) -> PgResult<Value> {
-        let definition = parameter.definition();
+        self.check_as(parameter, parameter.definition(), text)
+    }
+
+    pub(super) fn check_as(
+        &self,
+        parameter: Parameter,
+        definition: &Definition,
+        text: &str,
+    ) -> PgResult<Value> {
         match parameter {
+            Parameter::CreateroleSelfGrant => list_of(definition, text, &["set", "inherit"]),
+            Parameter::LogConnections if definition.kind == Kind::Text => {
+                let stages = ["receipt", "authentication", "authorization", "setup_durations", "all"];
+                value::parse(&Definition { kind: Kind::Bool, ..*definition }, text)
+                    .or_else(|_| list_of(definition, text, &stages))
+            }
             Parameter::DateStyle => datestyle::parse(text, self.formats.date_format, self.formats.date_order)
                 .map(|(format, order)| Value::Text(datestyle::show(format, order)))
                 .map_err(|key| {
@@ -65,6 +81,9 @@ impl Settings {
                     let detail = format!("\"max_stack_depth\" must not exceed {MAX_STACK_KB}kB.");
                     Err(invalid_value(definition, text).detail(detail))
                 }
+                (Parameter::ScramIterations, Value::Int(count)) if count > MAX_SCRAM_ITERATIONS => {
+                    Err(PgError::unsupported(format!("scram_iterations above {MAX_SCRAM_ITERATIONS}")))
+                }
                 (_, value) => Ok(value),
             },
         }
@@ -101,6 +120,17 @@ fn fixed_by_name(text: &str) -> Option<Arc<Zone>> {
 
 pub(super) fn unrecognized(name: &str) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+}
+
+fn list_of(definition: &Definition, text: &str, known: &[&str]) -> PgResult<Value> {
+    let words = split_identifiers(text)
+        .ok_or_else(|| invalid_value(definition, text).detail("List syntax is invalid."))?;
+    match words.iter().find(|word| !known.iter().any(|known| word.eq_ignore_ascii_case(known))) {
+        Some(word) => {
+            Err(invalid_value(definition, text).detail(format!("Unrecognized key word: \"{word}\".")))
+        }
+        None => Ok(Value::Text(text.to_string())),
+    }
 }
 
 fn invalid_value(definition: &Definition, text: &str) -> PgError {

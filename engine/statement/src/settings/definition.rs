@@ -78,6 +78,12 @@ pub enum Flag {
     List,
     /// It has no meaning here.
     Inert,
+    /// It cannot be reset, nor set for the time of a call.
+    NoReset,
+    /// Clusters before PostgreSQL 18 do not have it.
+    AddedIn18,
+    /// Clusters from PostgreSQL 18 on do not have it.
+    RemovedIn18,
 }
 
 impl Flag {
@@ -85,11 +91,17 @@ impl Flag {
     pub fn shown(self) -> Option<&'static str> {
         match self {
             Flag::Explain => Some("EXPLAIN"),
+            Flag::NoReset => Some("NO_RESET"),
             Flag::NoResetAll => Some("NO_RESET_ALL"),
             Flag::NoShowAll => Some("NO_SHOW_ALL"),
             Flag::NotInSample => Some("NOT_IN_SAMPLE"),
             Flag::RuntimeComputed => Some("RUNTIME_COMPUTED"),
-            Flag::Report | Flag::SuperuserOnly | Flag::List | Flag::Inert => None,
+            Flag::Report
+            | Flag::SuperuserOnly
+            | Flag::List
+            | Flag::Inert
+            | Flag::AddedIn18
+            | Flag::RemovedIn18 => None,
         }
     }
 }
@@ -119,7 +131,7 @@ impl Kind {
 }
 
 /// One parameter.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Definition {
     /// Its name as `SHOW` prints it.
     pub name: &'static str,

@@ -5,7 +5,15 @@ use super::{Flag, Parameter, Settings, table};
 impl Settings {
     /// Reported parameters that changed since the last call, with their values.
     pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
-        let reported = std::mem::take(&mut self.reported);
+        let mut reported = std::mem::take(&mut self.reported);
+        // Functions and maintenance set the path and set it back.
+        if let Some(at) = reported.iter().position(|parameter| *parameter == Parameter::SearchPath) {
+            let path = Some(self.show_parameter(Parameter::SearchPath));
+            if path == self.reported_path {
+                reported.remove(at);
+            }
+            self.reported_path = path;
+        }
         reported
             .into_iter()
             .map(|parameter| (parameter.definition().name, self.show_parameter(parameter)))
@@ -16,7 +24,7 @@ impl Settings {
     pub fn all_reports(&self) -> Vec<(&'static str, String)> {
         table::ALL
             .iter()
-            .filter(|parameter| parameter.is(Flag::Report))
+            .filter(|parameter| parameter.is(Flag::Report) && parameter.exists())
             .map(|parameter| (parameter.definition().name, self.show_parameter(*parameter)))
             .collect()
     }

@@ -28,7 +28,7 @@ macro_rules! parameters {
         #[repr(usize)]
         pub enum Parameter { $($id),* }
 
-        /// Every parameter, in the order of [`Parameter`].
+        /// Every parameter as the first version with it defines it, in the order of [`Parameter`].
         pub static DEFINITIONS: &[Definition] = &[$(Definition {
             name: $name, kind: $kind, default: $default, context: Context::$context, flags: &[$(Flag::$flag),*],
             category: $category, description: $description,
@@ -117,7 +117,7 @@ parameters! {
     DataDirectoryMode "data_directory_mode" Kind::Int(0, 511, Unit::Mode), "448", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_FEATURE;
     DataSyncRetry "data_sync_retry" Kind::Bool, "off", Postmaster, [Inert], "Error Handling", NO_WAL;
     DateStyle "DateStyle" Kind::Text, "ISO, MDY", User, [Report List], "Client Connection Defaults / Locale and Formatting", "Text form of dates and times, and the order of ambiguous fields.";
-    DbUserNamespace "db_user_namespace" Kind::Only(&Kind::Bool, &["off"]), "off", Sighup, [], "Connections and Authentication / Authentication", "User names for each database.";
+    DbUserNamespace "db_user_namespace" Kind::Only(&Kind::Bool, &["off"]), "off", Sighup, [RemovedIn18], "Connections and Authentication / Authentication", "User names for each database.";
     DeadlockTimeout "deadlock_timeout" Kind::Int(1, MAX_INT, Unit::Ms), "1000", Superuser, [], "Lock Management", "How long a lock is waited for before a deadlock is looked for.";
     DebugAssertions "debug_assertions" Kind::Bool, "off", Internal, [NotInSample], "Preset Options", "Whether this build checks its debug assertions.";
     DebugDiscardCaches "debug_discard_caches" Kind::Int(0, 0, Unit::None), "0", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
@@ -160,7 +160,7 @@ parameters! {
     EscapeStringWarning "escape_string_warning" Kind::Bool, "on", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Warns of backslashes in plain string constants while standard_conforming_strings is off.";
     EventSource "event_source" Kind::Text, "PostgreSQL", Postmaster, [Inert], "Reporting and Logging / Where to Log", NO_LOG;
     ExitOnError "exit_on_error" Kind::Bool, "off", User, [], "Error Handling", "Every error ends the session.";
-    ExtensionDestdir "extension_destdir" Kind::Text, "", Superuser, [SuperuserOnly Inert], "File Locations", NO_FEATURE;
+    ExtensionDestdir "extension_destdir" Kind::Text, "", Superuser, [SuperuserOnly Inert RemovedIn18], "File Locations", NO_FEATURE;
     ExternalPidFile "external_pid_file" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [SuperuserOnly], "File Locations", "A file for the process id.";
     ExtraFloatDigits "extra_float_digits" Kind::Int(-15, 3, Unit::None), "1", User, [], "Client Connection Defaults / Locale and Formatting", "Digits of floating-point output; above 0 the shortest exact form.";
     ForceParallelMode "force_parallel_mode" Kind::Enum(&["off", "on", "regress"]), "off", User, [Explain NotInSample Inert], "Developer Options", NO_WORKERS;
@@ -212,8 +212,8 @@ parameters! {
     JoinCollapseLimit "join_collapse_limit" Kind::Int(1, MAX_INT, Unit::None), "8", User, [Explain], "Query Tuning / Other Planner Options", "FROM items above which explicit joins keep their order.";
     KrbCaseinsUsers "krb_caseins_users" Kind::Bool, "off", Sighup, [Inert], "Connections and Authentication / Authentication", NO_FEATURE;
     KrbServerKeyfile "krb_server_keyfile" Kind::Text, "", Sighup, [SuperuserOnly Inert], "Connections and Authentication / Authentication", NO_FEATURE;
-    LcCollate "lc_collate" Kind::Text, "C", Internal, [NotInSample], "Preset Options", "Collation order of the database.";
-    LcCtype "lc_ctype" Kind::Text, "C", Internal, [NotInSample], "Preset Options", "Character classes of the database.";
+    LcCollate "lc_collate" Kind::Text, "C", Internal, [NotInSample RemovedIn18], "Preset Options", "Collation order of the database.";
+    LcCtype "lc_ctype" Kind::Text, "C", Internal, [NotInSample RemovedIn18], "Preset Options", "Character classes of the database.";
     LcMessages "lc_messages" Kind::Only(&Kind::Text, &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"]), "C", Superuser, [], "Client Connection Defaults / Locale and Formatting", "Language of messages.";
     LcMonetary "lc_monetary" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of amounts of money.";
     LcNumeric "lc_numeric" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of numbers.";
@@ -287,7 +287,7 @@ parameters! {
     MinParallelIndexScanSize "min_parallel_index_scan_size" Kind::Int(0, 715_827_882, Unit::Pages), "64", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     MinParallelTableScanSize "min_parallel_table_scan_size" Kind::Int(0, 715_827_882, Unit::Pages), "1024", User, [Explain], "Query Tuning / Planner Cost Constants", "The smallest table whose scan is divided among readers.";
     MinWalSize "min_wal_size" Kind::Int(2, MAX_INT, Unit::MB), "80", Sighup, [Inert], "Write-Ahead Log / Checkpoints", NO_WAL;
-    OldSnapshotThreshold "old_snapshot_threshold" Kind::Int(-1, 86400, Unit::Min), "-1", Postmaster, [Inert], "Resource Usage / Asynchronous Behavior", NO_FREEZING;
+    OldSnapshotThreshold "old_snapshot_threshold" Kind::Int(-1, 86400, Unit::Min), "-1", Postmaster, [Inert RemovedIn18], "Resource Usage / Asynchronous Behavior", NO_FREEZING;
     ParallelLeaderParticipation "parallel_leader_participation" Kind::Bool, "on", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     ParallelSetupCost "parallel_setup_cost" Kind::Real(0.0, f64::MAX, Unit::None), "1000", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     ParallelTupleCost "parallel_tuple_cost" Kind::Real(0.0, f64::MAX, Unit::None), "0.1", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
@@ -310,7 +310,7 @@ parameters! {
     PreAuthDelay "pre_auth_delay" Kind::Int(0, 60, Unit::S), "0", Sighup, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     PrimaryConninfo "primary_conninfo" Kind::Only(&Kind::Text, &[""]), "", Sighup, [SuperuserOnly], "Replication / Standby Servers", "The server that a standby follows.";
     PrimarySlotName "primary_slot_name" Kind::Text, "", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
-    PromoteTriggerFile "promote_trigger_file" Kind::Text, "", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
+    PromoteTriggerFile "promote_trigger_file" Kind::Text, "", Sighup, [Inert RemovedIn18], "Replication / Standby Servers", NO_REPLICATION;
     QuoteAllIdentifiers "quote_all_identifiers" Kind::Bool, "off", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Quotes every identifier in generated SQL.";
     RandomPageCost "random_page_cost" Kind::Real(0.0, f64::MAX, Unit::None), "4", User, [Explain], "Query Tuning / Planner Cost Constants", "Cost of a page read out of sequence.";
     RdsExtensions "rds.extensions" Kind::Text, "aurora_stat_utils", User, [], "Customized Options", "Tells AWS's drivers that aurora_replica_status() lists the instances.";
@@ -430,7 +430,7 @@ parameters! {
     TimeZone "TimeZone" Kind::Text, "GMT", User, [Report], "Client Connection Defaults / Locale and Formatting", "Zone in which timestamps are shown and read.";
     TimezoneAbbreviations "timezone_abbreviations" Kind::Only(&Kind::Text, &["Default"]), "Default", User, [], "Client Connection Defaults / Locale and Formatting", "Which abbreviations of time zones are known.";
     TraceNotify "trace_notify" Kind::Bool, "off", User, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
-    TraceRecoveryMessages "trace_recovery_messages" Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "log", Sighup, [NotInSample Inert], "Developer Options", NO_REPLICATION;
+    TraceRecoveryMessages "trace_recovery_messages" Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "log", Sighup, [NotInSample Inert RemovedIn18], "Developer Options", NO_REPLICATION;
     TraceSort "trace_sort" Kind::Bool, "off", User, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     TrackActivities "track_activities" Kind::Only(&Kind::Bool, &["on"]), "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Shows statements in pg_stat_activity.";
     TrackActivityQuerySize "track_activity_query_size" Kind::Int(100, 1_048_576, Unit::B), "1024", Postmaster, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
@@ -453,7 +453,7 @@ parameters! {
     VacuumCostPageDirty "vacuum_cost_page_dirty" Kind::Int(0, 10000, Unit::None), "20", User, [Inert], "Resource Usage / Cost-Based Vacuum Delay", NO_FREEZING;
     VacuumCostPageHit "vacuum_cost_page_hit" Kind::Int(0, 10000, Unit::None), "1", User, [Inert], "Resource Usage / Cost-Based Vacuum Delay", NO_FREEZING;
     VacuumCostPageMiss "vacuum_cost_page_miss" Kind::Int(0, 10000, Unit::None), "2", User, [Inert], "Resource Usage / Cost-Based Vacuum Delay", NO_FREEZING;
-    VacuumDeferCleanupAge "vacuum_defer_cleanup_age" Kind::Int(0, 1_000_000, Unit::None), "0", Sighup, [Inert], "Replication / Primary Server", NO_REPLICATION;
+    VacuumDeferCleanupAge "vacuum_defer_cleanup_age" Kind::Int(0, 1_000_000, Unit::None), "0", Sighup, [Inert RemovedIn18], "Replication / Primary Server", NO_REPLICATION;
     VacuumFailsafeAge "vacuum_failsafe_age" Kind::Int(0, 2_100_000_000, Unit::None), "1600000000", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FREEZING;
     VacuumFreezeMinAge "vacuum_freeze_min_age" Kind::Int(0, 1_000_000_000, Unit::None), "50000000", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FREEZING;
     VacuumFreezeTableAge "vacuum_freeze_table_age" Kind::Int(0, 2_000_000_000, Unit::None), "150000000", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FREEZING;
@@ -484,6 +484,58 @@ parameters! {
     Xmlbinary "xmlbinary" Kind::Enum(&["base64", "hex"]), "base64", User, [], "Client Connection Defaults / Statement Behavior", "How bytea is written in XML.";
     XmlOption "xmloption" Kind::Enum(&["content", "document"]), "content", User, [], "Client Connection Defaults / Statement Behavior", "Whether a text that becomes xml must be a document.";
     ZeroDamagedPages "zero_damaged_pages" Kind::Bool, "off", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
+    AllowAlterSystem "allow_alter_system" Kind::Bool, "on", Sighup, [AddedIn18], "Version and Platform Compatibility / Other Platforms and Clients", "Whether ALTER SYSTEM may be used.";
+    AutovacuumVacuumMaxThreshold "autovacuum_vacuum_max_threshold" Kind::Int(-1, MAX_INT, Unit::None), "100000000", Sighup, [AddedIn18], "Vacuuming / Automatic Vacuuming", "Dead rows above which a table of any size is vacuumed; -1 is no such limit.";
+    AutovacuumWorkerSlots "autovacuum_worker_slots" Kind::Int(1, 262_143, Unit::None), "16", Postmaster, [AddedIn18], "Vacuuming / Automatic Vacuuming", "The most that autovacuum_max_workers counts for.";
+    CommitTimestampBuffers "commit_timestamp_buffers" Kind::Int(0, 131_072, Unit::Pages), "0", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    CreateroleSelfGrant "createrole_self_grant" Kind::Text, "", User, [List AddedIn18], "Client Connection Defaults / Statement Behavior", "Options, of set and inherit, with which a role becomes a member of the roles that it creates.";
+    DebugIoDirect "debug_io_direct" Kind::Text, "", Postmaster, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
+    DebugLogicalReplicationStreaming "debug_logical_replication_streaming" Kind::Enum(&["buffered", "immediate"]), "buffered", User, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
+    EnableDistinctReordering "enable_distinct_reordering" Kind::Bool, "on", User, [Explain Inert AddedIn18], "Query Tuning / Planner Method Configuration", NO_PLAN;
+    EnableGroupByReordering "enable_group_by_reordering" Kind::Bool, "on", User, [Explain Inert AddedIn18], "Query Tuning / Planner Method Configuration", NO_PLAN;
+    EnablePresortedAggregate "enable_presorted_aggregate" Kind::Bool, "on", User, [Explain Inert AddedIn18], "Query Tuning / Planner Method Configuration", NO_PLAN;
+    EnableSelfJoinElimination "enable_self_join_elimination" Kind::Bool, "on", User, [Explain Inert AddedIn18], "Query Tuning / Planner Method Configuration", NO_PLAN;
+    EventTriggers "event_triggers" Kind::Bool, "on", Superuser, [AddedIn18], "Client Connection Defaults / Statement Behavior", "Whether event triggers fire.";
+    ExtensionControlPath "extension_control_path" Kind::Text, "$system", Superuser, [SuperuserOnly AddedIn18], "Client Connection Defaults / Other Defaults", "Directories whose subdirectory extension has control files; $system is redoubt.extension_path.";
+    FileCopyMethod "file_copy_method" Kind::Enum(&["copy", "clone"]), "copy", User, [Inert AddedIn18], "Resource Usage / Disk", NO_WAL;
+    FileExtendMethod "file_extend_method" Kind::Enum(&["posix_fallocate", "write_zeros"]), "posix_fallocate", Sighup, [Inert AddedIn18], "Resource Usage / Disk", NO_WAL;
+    GssAcceptDelegation "gss_accept_delegation" Kind::Bool, "off", Sighup, [Inert AddedIn18], "Connections and Authentication / Authentication", NO_FEATURE;
+    HugePagesStatus "huge_pages_status" Kind::Enum(&["off", "on", "unknown"]), "off", Internal, [NotInSample Inert AddedIn18], "Preset Options", NO_SHARED_MEMORY;
+    IcuValidationLevel "icu_validation_level" Kind::Enum(&["disabled", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "warning", User, [Inert AddedIn18], "Client Connection Defaults / Locale and Formatting", NO_FEATURE;
+    IdleReplicationSlotTimeout "idle_replication_slot_timeout" Kind::Only(&Kind::Int(0, MAX_INT, Unit::S), &["0"]), "0", Sighup, [AddedIn18], "Replication / Sending Servers", "Idle time after which a replication slot is invalidated.";
+    IoCombineLimit "io_combine_limit" Kind::Int(1, 128, Unit::Pages), "16", User, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
+    IoMaxCombineLimit "io_max_combine_limit" Kind::Int(1, 128, Unit::Pages), "16", Postmaster, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
+    IoMaxConcurrency "io_max_concurrency" Kind::Int(-1, 1024, Unit::None), "-1", Postmaster, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
+    BackendIoMethod "io_method" Kind::Enum(&["sync", "worker", "io_uring"]), "worker", Postmaster, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
+    IoWorkers "io_workers" Kind::Int(1, 32, Unit::None), "3", Sighup, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
+    LogLockFailures "log_lock_failures" Kind::Bool, "off", Superuser, [Inert AddedIn18], "Reporting and Logging / What to Log", NO_LOG;
+    MaxActiveReplicationOrigins "max_active_replication_origins" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [Inert AddedIn18], "Replication / Subscribers", NO_SHARED_MEMORY;
+    MaxNotifyQueuePages "max_notify_queue_pages" Kind::Int(64, MAX_INT, Unit::None), "1048576", Postmaster, [AddedIn18], "Resource Usage / Disk", "Pages of notifications that may wait for listeners, up to 256 MB.";
+    MaxParallelApplyWorkersPerSubscription "max_parallel_apply_workers_per_subscription" Kind::Int(0, 1024, Unit::None), "2", Sighup, [Inert AddedIn18], "Replication / Subscribers", NO_WORKERS;
+    Md5PasswordWarnings "md5_password_warnings" Kind::Bool, "on", User, [AddedIn18], "Connections and Authentication / Authentication", "Warns when a password is stored as an MD5 hash.";
+    MultixactMemberBuffers "multixact_member_buffers" Kind::Int(16, 131_072, Unit::Pages), "32", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    MultixactOffsetBuffers "multixact_offset_buffers" Kind::Int(16, 131_072, Unit::Pages), "16", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    NotifyBuffers "notify_buffers" Kind::Int(16, 131_072, Unit::Pages), "16", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    NumOsSemaphores "num_os_semaphores" Kind::Int(0, MAX_INT, Unit::None), "0", Internal, [NotInSample RuntimeComputed Inert AddedIn18], "Preset Options", NO_SHARED_MEMORY;
+    OauthValidatorLibraries "oauth_validator_libraries" Kind::Only(&Kind::Text, &[""]), "", Sighup, [AddedIn18], "Connections and Authentication / Authentication", "Libraries that check OAuth tokens; none can be loaded.";
+    OutputPluginLibraries "output_plugin_libraries" Kind::Only(&Kind::Text, &["pgoutput, test_decoding"]), "pgoutput, test_decoding", Superuser, [AddedIn18], "Replication / Sending Servers", "Output plugins that slots may use.";
+    ReservedConnections "reserved_connections" Kind::Int(0, 262_143, Unit::None), "0", Postmaster, [AddedIn18], "Connections and Authentication / Connection Settings", "Sessions kept free for members of pg_use_reserved_connections.";
+    ScramIterations "scram_iterations" Kind::Int(1, MAX_INT, Unit::None), "4096", User, [Report AddedIn18], "Connections and Authentication / Authentication", "Iterations of new SCRAM verifiers.";
+    SendAbortForCrash "send_abort_for_crash" Kind::Bool, "off", Sighup, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
+    SendAbortForKill "send_abort_for_kill" Kind::Bool, "off", Sighup, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
+    SerializableBuffers "serializable_buffers" Kind::Int(16, 131_072, Unit::Pages), "32", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    SslTls13Ciphers "ssl_tls13_ciphers" Kind::Only(&Kind::Text, &[""]), "", Sighup, [AddedIn18], "Connections and Authentication / SSL", "Cipher suites of TLS 1.3; those of rustls are used.";
+    SubtransactionBuffers "subtransaction_buffers" Kind::Int(0, 131_072, Unit::Pages), "0", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    SummarizeWal "summarize_wal" Kind::Only(&Kind::Bool, &["off"]), "off", Sighup, [AddedIn18], "Write-Ahead Log / Summarization", "Summaries of the log for incremental base backups.";
+    SyncReplicationSlots "sync_replication_slots" Kind::Bool, "off", Sighup, [Inert AddedIn18], "Replication / Standby Servers", NO_REPLICATION;
+    SynchronizedStandbySlots "synchronized_standby_slots" Kind::Text, "", Sighup, [Inert AddedIn18], "Replication / Primary Server", NO_REPLICATION;
+    TraceConnectionNegotiation "trace_connection_negotiation" Kind::Bool, "off", Postmaster, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
+    TrackCostDelayTiming "track_cost_delay_timing" Kind::Bool, "off", Superuser, [Inert AddedIn18], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
+    TransactionBuffers "transaction_buffers" Kind::Int(0, 131_072, Unit::Pages), "0", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    VacuumBufferUsageLimit "vacuum_buffer_usage_limit" Kind::Int(0, 16_777_216, Unit::KB), "2048", User, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
+    VacuumMaxEagerFreezeFailureRate "vacuum_max_eager_freeze_failure_rate" Kind::Real(0.0, 1.0, Unit::None), "0.03", User, [Inert AddedIn18], "Vacuuming / Freezing", NO_FREEZING;
+    VacuumTruncate "vacuum_truncate" Kind::Bool, "on", User, [AddedIn18], "Vacuuming / Default Behavior", "Whether vacuum gives up empty pages at a table's end, unless the table or the command says.";
+    WalSummaryKeepTime "wal_summary_keep_time" Kind::Int(0, 35_791_394, Unit::Min), "14400", Sighup, [Inert AddedIn18], "Write-Ahead Log / Summarization", NO_WAL;
     DefaultWithOids "default_with_oids" Kind::Bool, "off", User, [NoShowAll NotInSample], "Ungrouped", "Old dumps turn it off; it cannot be on.";
     Seed "seed" Kind::Real(-1.0, 1.0, Unit::None), "0", User, [NoResetAll NoShowAll NotInSample], "Ungrouped", "Seeds random(), as setseed() does.";
     SslRenegotiationLimit "ssl_renegotiation_limit" Kind::Int(0, 0, Unit::None), "0", User, [NoShowAll NotInSample], "Ungrouped", "Old drivers set it to 0.";
@@ -492,7 +544,7 @@ parameters! {
 impl Parameter {
     /// Its definition.
     pub fn definition(self) -> &'static Definition {
-        &DEFINITIONS[self as usize]
+        self.definition_in(redoubt_version::PostgresVersion::current())
     }
 
     /// Whether it has a flag.
@@ -502,8 +554,11 @@ impl Parameter {
 
     /// Those that SHOW ALL and `pg_settings` list, in their order.
     pub fn listed() -> Vec<Parameter> {
-        let mut listed: Vec<Parameter> =
-            ALL.iter().copied().filter(|parameter| !parameter.is(Flag::NoShowAll)).collect();
+        let mut listed: Vec<Parameter> = ALL
+            .iter()
+            .copied()
+            .filter(|parameter| parameter.exists() && !parameter.is(Flag::NoShowAll))
+            .collect();
         listed.sort_by_cached_key(|parameter| parameter.definition().name.to_lowercase());
         listed
     }
@@ -511,7 +566,7 @@ impl Parameter {
     /// Looks a parameter up by name, whatever the case; `TIME ZONE`-like spellings are the
     /// statement layer's business.
     pub fn by_name(name: &str) -> Option<Parameter> {
-        ALL.iter().copied().find(|parameter| parameter.definition().name.eq_ignore_ascii_case(name))
+        Parameter::named_in(redoubt_version::PostgresVersion::current(), name)
     }
 }
 

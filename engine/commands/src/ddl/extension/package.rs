@@ -186,7 +186,16 @@ fn libraries(script: &str) -> impl Iterator<Item = &str> {
 fn directories(tx: Transaction<'_>) -> Vec<PathBuf> {
     let (path, home) =
         (tx.settings.text(Parameter::ExtensionPath), tx.settings.text(Parameter::DataDirectory));
-    path.split(':').filter(|part| !part.is_empty()).map(|part| Path::new(&*home).join(part)).collect()
+    let (home, mut found) = (Path::new(&*home), Vec::new());
+    for top in tx.settings.text(Parameter::ExtensionControlPath).split(':') {
+        match top {
+            "" | "$system" => {
+                found.extend(path.split(':').filter(|part| !part.is_empty()).map(|part| home.join(part)))
+            }
+            _ => found.push(home.join(top).join("extension")),
+        }
+    }
+    found
 }
 
 /// The names in a directory that have an ending, without it.

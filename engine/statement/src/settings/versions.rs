@@ -1,0 +1,89 @@
+//! Which parameters a PostgreSQL version has, and where it defines them differently.
+
+use super::definition::Unit;
+use super::table::ALL;
+use super::{Context, DEFINITIONS, Definition, Flag, Kind, Parameter, Settings};
+use redoubt_version::PostgresVersion;
+use std::sync::LazyLock;
+
+static OF_18: LazyLock<Vec<Definition>> = LazyLock::new(|| ALL.iter().copied().map(revised_in_18).collect());
+
+impl Parameter {
+    /// Whether the cluster's version has it. If not, it keeps its default.
+    pub fn exists(self) -> bool {
+        self.exists_in(PostgresVersion::current())
+    }
+
+    fn exists_in(self, version: PostgresVersion) -> bool {
+        !self.is(match version {
+            PostgresVersion::V15 => Flag::AddedIn18,
+            PostgresVersion::V18 => Flag::RemovedIn18,
+        })
+    }
+
+    pub(super) fn definition_in(self, version: PostgresVersion) -> &'static Definition {
+        match version {
+            PostgresVersion::V15 => &DEFINITIONS[self as usize],
+            PostgresVersion::V18 => &OF_18[self as usize],
+        }
+    }
+
+    /// A renamed parameter keeps its first name too, since functions, roles and databases have stored it.
+    pub(super) fn named_in(version: PostgresVersion, name: &str) -> Option<Parameter> {
+        let find = |version| {
+            ALL.iter().copied().find(|one| one.definition_in(version).name.eq_ignore_ascii_case(name))
+        };
+        let first = PostgresVersion::ALL[0];
+        find(first)
+            .or_else(|| (version != first).then(|| find(version))?)
+            .filter(|found| found.exists_in(version))
+    }
+}
+
+impl Settings {
+    /// Assignments of files and of the command line that only another version understands.
+    pub fn ignored(&self) -> &[String] {
+        &self.ignored
+    }
+
+    /// Files are read before the volume tells its version, and outlive an upgrade.
+    pub(super) fn suits_another_version(&self, name: &str, text: &str) -> bool {
+        PostgresVersion::ALL.into_iter().any(|version| {
+            Parameter::named_in(version, name).is_some_and(|parameter| {
+                let definition = parameter.definition_in(version);
+                definition.context != Context::Internal && self.check_as(parameter, definition, text).is_ok()
+            })
+        })
+    }
+}
+
+fn revised_in_18(parameter: Parameter) -> Definition {
+    use Parameter as P;
+    let mut new = DEFINITIONS[parameter as usize];
+    match parameter {
+        P::AutovacuumMaxWorkers => new.context = Context::Sighup,
+        P::EffectiveIoConcurrency | P::MaintenanceIoConcurrency => new.default = "16",
+        P::ForceParallelMode => new.name = "debug_parallel_query",
+        P::LogConnections => (new.kind, new.default, new.flags) = (Kind::Text, "", &[Flag::List]),
+        P::LogRotationSize => new.kind = Kind::Int(0, i32::MAX.into(), Unit::KB),
+        P::MaintenanceWorkMem => new.kind = Kind::Int(64, i32::MAX.into(), Unit::KB),
+        P::SearchPath => new.flags = &[Flag::Explain, Flag::List, Flag::Report],
+        P::Seed => new.flags = &[Flag::NoReset, Flag::NoResetAll, Flag::NoShowAll, Flag::NotInSample],
+        P::SslEcdhCurve => (new.name, new.default) = ("ssl_groups", "X25519:prime256v1"),
+        P::TransactionDeferrable | P::TransactionIsolation | P::TransactionReadOnly => {
+            new.flags = &[Flag::NoReset, Flag::NoResetAll, Flag::NotInSample];
+        }
+        _ => {}
+    }
+    let mentions = |words: [&str; 2]| words.iter().any(|word| new.name.contains(word));
+    new.category = match new.category {
+        "Autovacuum" => "Vacuuming / Automatic Vacuuming",
+        "Resource Usage / Cost-Based Vacuum Delay" => "Vacuuming / Cost-Based Vacuum Delay",
+        "Resource Usage / Asynchronous Behavior" if mentions(["_io_", "flush"]) => "Resource Usage / I/O",
+        "Resource Usage / Asynchronous Behavior" => "Resource Usage / Worker Processes",
+        _ if mentions(["freeze", "failsafe"]) => "Vacuuming / Freezing",
+        _ if mentions(["tcp_", "connection_check"]) => "Connections and Authentication / TCP Settings",
+        same => same,
+    };
+    new
+}
