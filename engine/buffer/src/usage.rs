@@ -143,9 +143,10 @@ impl AddAssign for Usage {
 #[derive(Default)]
 pub struct Reads([Stripe; STRIPES]);
 
+/// The counts, then the time of the last scan.
 #[derive(Default)]
 #[repr(align(64))]
-struct Stripe([AtomicU64; BY_RELATION]);
+struct Stripe([AtomicU64; BY_RELATION + 1]);
 
 impl Reads {
     /// Counts for the relation and for this thread.
@@ -168,6 +169,21 @@ impl Reads {
     /// The total of all threads.
     pub fn total(&self, count: Count) -> u64 {
         self.0.iter().map(|stripe| stripe.0[count as usize].load(Ordering::Relaxed)).sum()
+    }
+
+    /// Notes when a scan took place.
+    pub fn scanned_at(&self, time_us: i64) {
+        self.0[STRIPE.with(|stripe| *stripe)].0[BY_RELATION]
+            .store(time_us.cast_unsigned(), Ordering::Relaxed);
+    }
+
+    /// The latest such time.
+    pub fn last_scan_us(&self) -> Option<i64> {
+        self.0
+            .iter()
+            .map(|stripe| stripe.0[BY_RELATION].load(Ordering::Relaxed).cast_signed())
+            .max()
+            .filter(|time_us| *time_us != 0)
     }
 
     /// Takes over the numbers of other storage.

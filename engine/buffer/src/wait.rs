@@ -38,6 +38,22 @@ thread_local! {
 }
 
 impl Wait {
+    /// Every event, with what is waited for.
+    pub const ALL: [(Wait, &'static str); 12] = [
+        (Wait::QuorumCommit, "a write quorum to have a commit"),
+        (Wait::PageFetch, "a page from a storage node"),
+        (Wait::DataFileRead, "a page from the file cache"),
+        (Wait::BufferIo, "a page that another session fetches"),
+        (Wait::WalWrite, "room in the log"),
+        (Wait::BufFileRead, "a read from a temporary file"),
+        (Wait::BufFileWrite, "a write to a temporary file"),
+        (Wait::SyncRep, "another instance of the cluster"),
+        (Wait::Admission, "its turn to begin a transaction"),
+        (Wait::PgSleep, "the end of pg_sleep"),
+        (Wait::ClientRead, "bytes from the client"),
+        (Wait::ClientWrite, "the client to take its answers"),
+    ];
+
     /// `wait_event_type` and `wait_event`.
     pub fn names(self) -> (&'static str, &'static str) {
         match self {

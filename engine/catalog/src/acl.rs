@@ -6,6 +6,7 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_version::Behavior;
 use std::fmt;
 use std::sync::Arc;
 
@@ -42,7 +43,7 @@ impl Privileges {
     pub const SET: Self = Self(1 << 12);
     /// `A`
     pub const ALTER_SYSTEM: Self = Self(1 << 13);
-    /// `m`, of PostgreSQL 17. ALL does not include it, and owners have it without an entry.
+    /// `m`, of PostgreSQL 17. In a cluster of 15, ALL does not include it, and owners have it without an entry.
     pub const MAINTAIN: Self = Self(1 << 14);
 
     /// No privilege.
@@ -226,9 +227,12 @@ impl AclObject {
         if is_grant { self.all() } else { self.known() }
     }
 
-    /// The privileges that the kind has in PostgreSQL 15.
+    /// The privileges that the kind has in the cluster's version.
     pub fn all(self) -> Privileges {
         match self {
+            AclObject::Table if Behavior::MaintainPrivilege.is_on() => {
+                Privileges::ALL_TABLE.union(Privileges::MAINTAIN)
+            }
             AclObject::Table => Privileges::ALL_TABLE,
             AclObject::Column => Privileges::ALL_COLUMN,
             AclObject::Sequence => Privileges::ALL_SEQUENCE,

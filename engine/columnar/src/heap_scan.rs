@@ -217,6 +217,7 @@ impl ExecutionPlan for HeapScanExec {
             return Err(to_datafusion(PgError::internal("a scan is run twice")));
         };
         source.heap.reads().note(Count::Scans, u64::from(partition == 0));
+        source.heap.reads().scanned_at(redoubt_functions::timestamp::now_us());
         let batches = Batches {
             stretches: None,
             run,

@@ -11,6 +11,7 @@ use redoubt_statement::block::State;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// What to lock how.
@@ -156,6 +157,11 @@ pub(crate) fn kinds(kind: char) -> &'static str {
 fn sufficient(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {
+        // Who may take a lock may take the weaker ones.
+        LockMode::AccessShare if Behavior::RevisedChecks.is_on() => {
+            sufficient(LockMode::RowExclusive).union(Privileges::SELECT)
+        }
+        LockMode::RowShare if Behavior::RevisedChecks.is_on() => sufficient(LockMode::RowExclusive),
         LockMode::AccessShare => Privileges::SELECT,
         LockMode::RowExclusive => changes.union(Privileges::INSERT),
         _ => changes,

@@ -8,6 +8,7 @@ pub(crate) mod cluster;
 mod elements;
 mod extended;
 mod full;
+pub mod import;
 mod indexes;
 mod sample;
 mod tree;
@@ -29,11 +30,14 @@ use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, Ident, Vacuum, VacuumRelation};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
+use redoubt_statement::settings::{Parameter, value};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::Command;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_version::Behavior;
 use sample::analyze_table;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// What a VACUUM or ANALYZE is to do.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +53,10 @@ struct Options {
     /// PARALLEL, if it was said.
     workers: Option<usize>,
     process_toast: bool,
+    process_main: bool,
+    /// ONLY_DATABASE_STATS. They are the oldest unfrozen numbers, which never change here.
+    only_database: bool,
+    buffer_limit_pages: Option<u32>,
     /// Whether autovacuum asks.
     automatic: bool,
     /// Into new storage.
@@ -69,6 +77,9 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
     steps.tx().check_outside(&verb.to_uppercase())?;
     check_columns(statement, options)?;
+    if options.only_database {
+        return Ok(());
+    }
     steps.tx().ensure_transaction()?;
     let targets = vacuum_targets(steps.tx(), &statement.relations, verb)?;
     // The transaction that found the tables must not hold their dead rows back.
@@ -78,7 +89,7 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
             steps.tx().ensure_transaction()?;
             // The storage of catalogs is found by number, before there is a catalog to look into.
             let stays = target.relid < FIRST_NORMAL_OID;
-            let is_done = match options.full && !stays {
+            let is_done = match options.full && options.process_main && !stays {
                 true => vacuum_full(steps.tx(), target, options)?,
                 false => vacuum_table(steps.tx(), target, options)?,
             };
@@ -126,7 +137,8 @@ fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgRe
         false => "table or database owner",
     };
     let message = format!("skipping \"{}\" --- only {who} can {verb} it", class.relname);
-    scope.tx.warn(code::WARNING, message);
+    let revised = format!("permission denied to {verb} \"{}\", skipping it", class.relname);
+    scope.tx.warn(code::WARNING, Behavior::MaintainPrivilege.choose(revised, message));
     Ok(false)
 }
 
@@ -159,14 +171,24 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
             let columns = columns_of(&relation, &one.columns)?;
             targets.push(Target { relid: relation.oid, name: Some(relation.name.clone()), columns });
         }
-        if relation.kind != 'p' {
+        if one.only && relation.kind == 'p' && verb == "vacuum" {
+            tx.warn(
+                code::WARNING,
+                format!("VACUUM ONLY of partitioned table \"{}\" has no effect", relation.name),
+            );
+        }
+        // Children by inheritance are included where ONLY can exclude them.
+        if one.only || (relation.kind != 'p' && !Behavior::AddedOptions.is_on()) {
             continue;
         }
         for (part, _) in catalog.tree_of(relation.oid)?.into_iter().skip(1) {
-            if !may_maintain(&scope, &scope.relation(part)?.class, verb)? {
+            let child = scope.relation(part)?;
+            let is_foreign_temporary =
+                child.persistence == 't' && scope.own_temporary_schema() != Some(child.namespace);
+            if is_foreign_temporary || !may_maintain(&scope, &child.class, verb)? {
                 continue;
             }
-            let columns = columns_of(&*scope.relation(part)?, &one.columns)?;
+            let columns = columns_of(&child, &one.columns)?;
             targets.push(Target { relid: part, name: None, columns });
         }
     }
@@ -219,6 +241,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     if relation.kind == 'p' {
         return Ok(true);
     }
+    let began = Instant::now();
     let _shown = tx.facts.backend.show_progress(Command::Vacuum, relation.oid, &[]);
     let scope = StatementScope::current(tx)?;
     let table = scope.open(relation.oid)?;
@@ -240,8 +263,13 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         workers: Workers(workers_for(tx).0.min(options.workers.unwrap_or(usize::MAX))),
         max_dead_rows: memory_for(tx) / size_of::<Tid>(),
         long_values: options.process_toast,
+        buffer_limit_pages: options.buffer_limit_pages,
         pause: pause_of(&relation).filter(|_| options.automatic),
     };
+    if !options.process_main {
+        return redoubt_buffer::blocking(|| table.heap.vacuum_long_values(&tx.facts.backend, how))
+            .map(|()| true);
+    }
     let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
     let stats = redoubt_buffer::blocking(run)?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
@@ -250,9 +278,10 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     if stats.index_passes > 0 && indexes.iter().any(|index| index.method == redoubt_catalog::HNSW) {
         crate::ddl::index_nearest::vacuum_graphs(tx, relation.oid, memory_for(tx))?;
     }
-    let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate")).unwrap_or(true);
+    let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate"));
+    let truncate = truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate));
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
-    note_sizes(tx, &relation, &table.heap, &stats)?;
+    note_sizes(tx, &relation, &table.heap, &stats, began)?;
     if options.verbose {
         inform(
             tx,
@@ -312,6 +341,7 @@ fn note_sizes(
     relation: &Relation,
     heap: &redoubt_access::Heap,
     stats: &VacuumStats,
+    began: Instant,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     // Pages that were passed over hold as many rows as they did when they were counted.
@@ -320,7 +350,11 @@ fn note_sizes(
     let old_pages = f64::from(relation.class.relpages.max(0));
     let before = if old_pages > 0.0 { known / old_pages * skipped } else { 0.0 };
     let rows = (before + stats.rows_left as f64 - stats.rows_recently_dead as f64).max(0.0);
-    tx.count_vacuum((relation.database, relation.oid), Some(rows), stats.rows_recently_dead);
+    tx.count_vacuum(
+        (relation.database, relation.oid),
+        Some((rows, began.elapsed())),
+        stats.rows_recently_dead,
+    );
     let visible = heap.all_visible_blocks()?;
     let pages = heap.nblocks();
     scope.store().set_relation_size(relation.oid, pages as i32, rows as f32, visible as i32)?;
@@ -351,6 +385,9 @@ pub fn look_after_table(
         skip_locked: true,
         index_cleanup: None,
         process_toast: true,
+        process_main: true,
+        only_database: false,
+        buffer_limit_pages: None,
         automatic: true,
         workers: Some(0),
         all_pages: false,
@@ -396,6 +433,9 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         skip_locked: false,
         index_cleanup: None,
         process_toast: true,
+        process_main: true,
+        only_database: false,
+        buffer_limit_pages: None,
         automatic: false,
         workers: None,
         all_pages: false,
@@ -403,6 +443,7 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         full: false,
     };
     let command = if statement.is_vacuum { "VACUUM" } else { "ANALYZE" };
+    let (has_more, mut does_work) = (Behavior::AddedOptions.is_on(), false);
     for element in &statement.options {
         match (element.name.as_str(), statement.is_vacuum) {
             ("verbose", _) => options.verbose = option_boolean(element)?,
@@ -411,8 +452,12 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
             ("disable_page_skipping", true) => options.all_pages = option_boolean(element)?,
             ("truncate", true) => options.truncate = Some(option_boolean(element)?),
             // Rows are never frozen.
-            ("freeze", true) => {
-                option_boolean(element)?;
+            ("freeze", true) => does_work |= option_boolean(element)?,
+            ("skip_database_stats", true) if has_more => does_work |= option_boolean(element)?,
+            ("only_database_stats", true) if has_more => options.only_database = option_boolean(element)?,
+            ("process_main", true) if has_more => options.process_main = option_boolean(element)?,
+            ("buffer_usage_limit", _) if has_more => {
+                options.buffer_limit_pages = Some(buffer_limit(element)?)
             }
             ("full", true) => options.full = option_boolean(element)?,
             ("index_cleanup", true) => {
@@ -428,9 +473,20 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         }
     }
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    does_work |= options.full || options.analyze || options.skip_locked || options.all_pages;
     match options.full {
         true if options.workers > Some(0) => refuse("VACUUM FULL cannot be performed in parallel"),
         true if options.all_pages => refuse("VACUUM option DISABLE_PAGE_SKIPPING cannot be used with FULL"),
+        true if options.buffer_limit_pages.is_some() && !options.analyze => {
+            refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
+        }
+        true if has_more && !options.process_toast => refuse("PROCESS_TOAST required with VACUUM FULL"),
+        _ if options.only_database && !statement.relations.is_empty() => {
+            refuse("ONLY_DATABASE_STATS cannot be specified with a list of tables")
+        }
+        _ if options.only_database && does_work => {
+            refuse("ONLY_DATABASE_STATS cannot be specified with other VACUUM options")
+        }
         _ => Ok(options),
     }
 }
@@ -443,6 +499,19 @@ fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
     let delay_ms = number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0)?;
     let pages = (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_LIMIT) / PAGE_COST).ceil();
     Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
+}
+
+/// BUFFER_USAGE_LIMIT in pages.
+fn buffer_limit(element: &DefElem) -> PgResult<u32> {
+    match value::parse(Parameter::VacuumBufferUsageLimit.definition(), &element.string().unwrap_or_default())
+    {
+        Ok(value::Value::Int(0)) => Ok(u32::MAX),
+        Ok(value::Value::Int(size_kib @ 128..)) => Ok((size_kib / 8) as u32),
+        _ => Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            "BUFFER_USAGE_LIMIT option must be 0 or between 128 kB and 16777216 kB",
+        )),
+    }
 }
 
 /// Workers to use at most.

@@ -4,6 +4,7 @@ use crate::exec::Exec;
 use redoubt_access::Heap;
 use redoubt_buffer::{Count, RelKey, RelNode, Relation};
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -16,6 +17,8 @@ pub struct Changes {
     pub updated: u64,
     /// Those of them that needed no index entries.
     pub hot_updated: u64,
+    /// Those whose new version lies on another page.
+    pub new_page_updated: u64,
     /// Rows deleted.
     pub deleted: u64,
     /// Dead versions that updates have pruned.
@@ -33,8 +36,13 @@ impl Changes {
         Changes { deleted, ..Self::default() }
     }
 
-    pub(crate) fn update(is_hot: bool) -> Self {
-        Changes { updated: 1, hot_updated: is_hot.into(), ..Self::default() }
+    pub(crate) fn update(is_hot: bool, on_new_page: bool) -> Self {
+        Changes {
+            updated: 1,
+            hot_updated: is_hot.into(),
+            new_page_updated: on_new_page.into(),
+            ..Self::default()
+        }
     }
 
     /// By how many rows the table has grown.
@@ -48,6 +56,7 @@ impl std::ops::AddAssign for Changes {
         self.inserted += more.inserted;
         self.updated += more.updated;
         self.hot_updated += more.hot_updated;
+        self.new_page_updated += more.new_page_updated;
         self.deleted += more.deleted;
         self.pruned += more.pruned;
     }
@@ -115,6 +124,9 @@ impl Drop for ScanTally {
     fn drop(&mut self) {
         if let Some(relation) = &self.relation {
             relation.reads.note(Count::Scans, self.scans);
+            if self.scans > 0 && Behavior::DetailedStatistics.is_on() {
+                relation.reads.scanned_at(redoubt_functions::timestamp::now_us());
+            }
             relation.reads.note(Count::Returned, self.returned);
             relation.reads.note(Count::Fetched, self.fetched);
         }

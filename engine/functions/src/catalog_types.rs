@@ -3,6 +3,7 @@
 use crate::io::TypeIo;
 use crate::{Datum, Env, Oid, RegKind};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// A type whose values only the server makes; clients see them as text.
 macro_rules! stored_text {
@@ -85,8 +86,7 @@ fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
     let end = letters.find(|c: char| !c.is_ascii_alphabetic() && c != '*').unwrap_or(letters.len());
     let (letters, rest) = letters.split_at(end);
     if letters.chars().any(|c| c != '*' && !LETTERS.contains(c)) {
-        // The message is PostgreSQL 15's, which has no MAINTAIN.
-        let listed = LETTERS.trim_end_matches('m');
+        let listed = Behavior::MaintainPrivilege.choose(LETTERS, LETTERS.trim_end_matches('m'));
         return Err(syntax_error(&format!("invalid mode character: must be one of \"{listed}\"")));
     }
     let (grantor, rest) = match rest.strip_prefix('/') {

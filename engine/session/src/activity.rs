@@ -7,6 +7,7 @@ use redoubt_error::{PgError, code};
 use redoubt_functions::{Oid, timestamp};
 use redoubt_plan::Plan;
 use redoubt_statement::settings::Parameter;
+use redoubt_version::Behavior;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -79,9 +80,22 @@ impl Activity {
     /// The row for others. To its client, a statement runs until its answer has left.
     pub(crate) fn seen(&self, wait: Option<Wait>, lock: Option<&'static str>) -> Activity {
         let doing = if wait.is_some() { Doing::Active } else { self.doing };
-        let wait = wait.or((doing != Doing::Active).then_some(Wait::ClientRead)).map(Wait::names);
+        let wait = wait.or((doing != Doing::Active).then_some(Wait::ClientRead)).map(wait_names);
         Activity { doing, wait: lock.map(|kind| ("Lock", kind)).or(wait), ..self.clone() }
     }
+}
+
+/// `wait_event_type` and `wait_event`, as the cluster's version spells them.
+pub(crate) fn wait_names(wait: Wait) -> (&'static str, &'static str) {
+    let (kind, name) = wait.names();
+    let revised = match wait {
+        Wait::BufferIo => "BufferIo",
+        Wait::WalWrite => "WalWrite",
+        Wait::BufFileRead => "BuffileRead",
+        Wait::BufFileWrite => "BuffileWrite",
+        _ => name,
+    };
+    (kind, Behavior::RevisedMessages.choose(revised, name))
 }
 
 impl Default for Activity {

@@ -23,6 +23,7 @@ mod definitions;
 mod extensions;
 mod index_properties;
 mod inspection;
+mod io_statistics;
 mod languages;
 pub(crate) mod large_objects;
 mod objects;
@@ -143,6 +144,7 @@ static FAMILIES: &[Family] = &[
     class_validation::BUILTINS,
     index_properties::BUILTINS,
     inspection::BUILTINS,
+    io_statistics::BUILTINS,
     large_objects::BUILTINS,
     objects::BUILTINS,
     parameters::BUILTINS,
@@ -179,6 +181,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     definitions::SETS,
     extensions::SETS,
     inspection::SETS,
+    io_statistics::SETS,
     objects::SETS,
     parameters::SETS,
     partitions::SETS,

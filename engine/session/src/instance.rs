@@ -26,7 +26,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 mod member;
-mod statistics;
+pub(crate) mod statistics;
 
 /// The durable end of the log, waited for without blocking a thread.
 pub trait Durability: Send + Sync {
@@ -145,6 +145,9 @@ impl Instance {
         settings: Settings,
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
+        for assignment in settings.ignored() {
+            tracing::warn!("{assignment} is ignored: it belongs to another PostgreSQL version");
+        }
         redoubt_statement::work::clean(&settings);
         redoubt_statement::executor::cache_columns_in_file(&settings);
         redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));

@@ -1,5 +1,6 @@
 //! What a connection and its session know of each other's end while a statement runs.
 
+use crate::instance::statistics::Total;
 use parking_lot::Mutex;
 use redoubt_buffer::{Usage, WaitSign};
 use redoubt_error::PgResult;
@@ -20,6 +21,7 @@ struct Shared {
     terminated: AtomicBool,
     wait: WaitSign,
     used: Mutex<Usage>,
+    total: Mutex<Total>,
 }
 
 impl Interruptible for Shared {
@@ -36,6 +38,7 @@ impl Lifeline {
             terminated: AtomicBool::new(false),
             wait: WaitSign::default(),
             used: Mutex::default(),
+            total: Mutex::default(),
         }))
     }
 
@@ -68,6 +71,11 @@ impl Lifeline {
     /// What has been counted in [`Lifeline::attend`] since the last call.
     pub(crate) fn take_usage(&self) -> Usage {
         std::mem::take(&mut self.0.used.lock())
+    }
+
+    /// What has been collected of this session alone.
+    pub(crate) fn total(&self) -> &Mutex<Total> {
+        &self.0.total
     }
 
     /// The client has closed its connection under a statement that has run for so long.

@@ -277,11 +277,6 @@ impl Notifications {
         self.take_from(&mut state, process_id);
     }
 
-    /// The share of the queue that is filled.
-    fn usage(&self) -> f64 {
-        self.waiting_bytes() as f64 / QUEUE_MAX_BYTES as f64
-    }
-
     /// The channels that a session listens to.
     pub(crate) fn channels(&self, process_id: i32) -> Vec<Arc<str>> {
         let state = self.state.lock();
@@ -332,7 +327,8 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
 }
 
 fn queue_usage(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Float8(Session::of(env.tx).instance.notifications.usage()))
+    let session = Session::of(env.tx);
+    Ok(Datum::Float8(session.instance.notifications.waiting_bytes() as f64 / session.queue_bytes() as f64))
 }
 
 fn listening_channels(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {

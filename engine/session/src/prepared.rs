@@ -1,7 +1,7 @@
 //! PREPARE, EXECUTE and DEALLOCATE; the statements are those of the extended protocol.
 
 use crate::extended::Prepared;
-use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::functions::{SetFamily, columns, declared_rows, row, session_sets};
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
@@ -332,17 +332,18 @@ pub(crate) const SETS: SetFamily = session_sets! {
     "pg_prepared_statement": prepared_statements;
 };
 
-const COLUMNS: [(&str, Oid); 7] = [
+const COLUMNS: [(&str, Oid); 8] = [
     ("name", types::TEXT),
     ("statement", types::TEXT),
     ("prepare_time", types::TIMESTAMPTZ),
     ("parameter_types", types::REGTYPE_ARRAY),
+    ("result_types", types::REGTYPE_ARRAY),
     ("from_sql", types::BOOL),
     ("generic_plans", types::INT8),
     ("custom_plans", types::INT8),
 ];
 
-fn prepared_statements(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&COLUMNS);
     // The unnamed statement belongs to the protocol.
     let prepared = Session::of(env.tx).prepared.borrow();
@@ -350,16 +351,19 @@ fn prepared_statements(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum])
     named.sort_by_key(|(name, _)| *name);
     let rows = named.into_iter().map(|(name, prepared)| {
         let params = prepared.param_types.iter().map(|oid| Datum::Oid(*oid)).collect();
+        let results = prepared.columns.iter().map(|column| Datum::Oid(column.type_oid)).collect();
+        let results = Datum::Array(Arc::new(ArrayValue::from_elems(types::REGTYPE, results)));
         let fields = vec![
             Datum::text(name.as_str()),
             Datum::Text(prepared.text.clone()),
             Datum::TimestampTz(prepared.prepared_us),
             Datum::Array(Arc::new(ArrayValue::from_elems(types::REGTYPE, params))),
+            if prepared.returns_rows() { results } else { Datum::Null },
             Datum::Bool(prepared.from_sql),
             Datum::Int8(prepared.generic_plans.load(Ordering::Relaxed) as i64),
             Datum::Int8(prepared.custom_plans.load(Ordering::Relaxed) as i64),
         ];
         row(&desc, fields)
     });
-    Ok(all_rows(rows.collect()))
+    declared_rows(env, context, rows.collect())
 }

@@ -13,6 +13,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{LockMode, LockTag, LockWait};
+use redoubt_version::Behavior;
 use std::sync::{Arc, LazyLock};
 
 /// By C symbol.
@@ -23,6 +24,7 @@ pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
     "setval_oid": setval;
     "setval3_oid": setval;
     "pg_sequence_last_value": last_value;
+    "pg_get_sequence_data": data;
     "pg_sequence_parameters": parameters;
 };
 
@@ -109,9 +111,36 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
 /// What `pg_sequences.last_value` shows: NULL before the first `nextval`.
 fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
-    allowed(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
+    let privileges = Privileges::SELECT.union(Privileges::USAGE);
+    if Behavior::RevisedChecks.is_on() && !is_readable(env, &sequence, privileges)? {
+        return Ok(Datum::Null);
+    }
+    allowed(env, &sequence, privileges)?;
     let row = read_row(env, &sequence)?;
     Ok(if row.is_called { Datum::Int8(row.last_value) } else { Datum::Null })
+}
+
+/// What `pg_dump` reads of all sequences at once, so one that is gone or forbidden is NULL and no error.
+fn data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let oid = args[0].as_oid()?;
+    env.tx.lock_relation(env.scope, oid, LockMode::AccessShare)?;
+    let (last_value, is_called) = match StatementScope::current(env.tx)?.catalog().relation_by_oid(oid)? {
+        Some(sequence) if sequence.kind == 'S' && is_readable(env, &sequence, Privileges::SELECT)? => {
+            let row = read_row(env, &sequence)?;
+            (Datum::Int8(row.last_value), Datum::Bool(row.is_called))
+        }
+        _ => (Datum::Null, Datum::Null),
+    };
+    Ok(crate::functions::record([
+        ("last_value", types::INT8, last_value),
+        ("is_called", types::BOOL, is_called),
+    ]))
+}
+
+fn is_readable(env: &StatementEnv<'_>, sequence: &Relation, any_of: Privileges) -> PgResult<bool> {
+    let held = env.catalog.privileges_on_relation(env.facts.user_oid(), sequence)?;
+    Ok(!held.intersection(any_of).is_empty()
+        && (sequence.persistence != 't' || env.scope.own_temporary_schema() == Some(sequence.namespace)))
 }
 
 static PARAMETERS: LazyLock<TupleDesc> = LazyLock::new(|| {

@@ -47,11 +47,11 @@ impl Session {
                 return self
                     .run_in_steps(utility, |s| ddl::create_index_concurrently(&mut s.steps(), create));
             }
-            UtilityStatement::Reindex { kind, options, name: Some(name) }
+            UtilityStatement::Reindex { kind, options, name }
                 if ddl::ReindexOptions::read(options)?.concurrently =>
             {
                 return self.run_in_steps(utility, |s| {
-                    ddl::reindex_concurrently(&mut s.steps(), *kind, name, options)
+                    ddl::reindex_concurrently(&mut s.steps(), *kind, name.as_ref(), options)
                 });
             }
             UtilityStatement::AlterTable(alter) if ddl::detach_concurrently(&mut self.steps(), alter)? => {

@@ -7,6 +7,7 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_version::Behavior;
 
 impl Transaction<'_> {
     /// Runs such an operation on a table.
@@ -16,7 +17,18 @@ impl Transaction<'_> {
         let was_for_another = for_another.replace(for_another.get() || owner != self.facts.user_oid());
         let was_restricted = self.state.triggers.deferred.borrow_mut().restrict(true);
         let changes = self.settings.changes();
-        let result = self.as_owner(owner, run);
+        let result = self.as_owner(owner, || {
+            if Behavior::MaintainPrivilege.is_on() {
+                self.settings.set(
+                    "search_path",
+                    Some("pg_catalog, pg_temp"),
+                    true,
+                    self.setting_level(),
+                    true,
+                )?;
+            }
+            run()
+        });
         if self.settings.undo_since(changes) {
             self.host.apply_timeouts();
         }

@@ -211,6 +211,10 @@ impl LockTag {
             Self::Advisory { .. } => "advisory",
         }
     }
+
+    /// All that [`LockTag::type_name`] can be.
+    pub const TYPE_NAMES: [&'static str; 7] =
+        ["relation", "tuple", "transactionid", "spectoken", "virtualxid", "object", "advisory"];
 }
 
 /// As messages name it.

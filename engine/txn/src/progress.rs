@@ -34,6 +34,8 @@ impl Param {
     pub const VACUUM_INDEX_VACUUM_COUNT: Param = Param(Command::Vacuum, 5);
     pub const VACUUM_MAX_DEAD_TUPLES: Param = Param(Command::Vacuum, 6);
     pub const VACUUM_NUM_DEAD_TUPLES: Param = Param(Command::Vacuum, 7);
+    pub const VACUUM_INDEXES_TOTAL: Param = Param(Command::Vacuum, 9);
+    pub const VACUUM_INDEXES_PROCESSED: Param = Param(Command::Vacuum, 10);
     pub const ANALYZE_PHASE: Param = Param(Command::Analyze, 1);
     pub const ANALYZE_SAMPLE_BLKS_TOTAL: Param = Param(Command::Analyze, 2);
     pub const ANALYZE_SAMPLE_BLKS_SCANNED: Param = Param(Command::Analyze, 3);

@@ -51,6 +51,8 @@ behaviors! {
         UnprivilegedSubscriptions,
         /// Stored generated columns can be published, and must be if they are in a replica identity.
         PublishedGeneratedColumns,
+        /// Statistics have the time of the last scan, and count the progress of VACUUM in bytes.
+        DetailedStatistics,
         /// Numbers may be hexadecimal, octal or binary, and have underscores.
         ExtendedNumbers,
         /// Intervals may be infinite.

@@ -46,6 +46,8 @@ pub struct VacuumOptions {
     pub workers: Workers,
     /// Vacuum the long values too.
     pub long_values: bool,
+    /// A larger table does not displace other pages from the pool. Without it, the size of the pool decides.
+    pub buffer_limit_pages: Option<u32>,
     /// After how many pages to pause, and for how long.
     pub pause: Option<(u32, std::time::Duration)>,
 }
@@ -58,6 +60,7 @@ impl Default for VacuumOptions {
             index_cleanup: None,
             workers: Workers(0),
             long_values: true,
+            buffer_limit_pages: None,
             pause: None,
         }
     }
@@ -121,7 +124,9 @@ impl Heap {
     ) -> PgResult<VacuumStats> {
         let horizon = self.txns.horizon();
         let stats = VacuumStats { pages: self.nblocks(), ..VacuumStats::default() };
-        let access = if self.is_large(stats.pages) { Access::Once } else { Access::Normal };
+        let is_large =
+            options.buffer_limit_pages.map_or(self.is_large(stats.pages), |limit| stats.pages > limit);
+        let access = if is_large { Access::Once } else { Access::Normal };
         let mut vacuum = Vacuum { heap: self, backend, indexes, horizon, access, dead: Vec::new(), stats };
         let mut fetched_to = 0;
         vacuum.report(Param::VACUUM_HEAP_BLKS_TOTAL, stats.pages as usize);
@@ -158,12 +163,19 @@ impl Heap {
         if !self.is_overflow {
             self.save_free_space()?;
         }
-        if let Some(overflow) = self.overflow()?.filter(|_| options.long_values) {
-            // Its pieces are rows that no index entry points to.
-            overflow.vacuum(backend, &[], options)?;
-        }
+        self.vacuum_long_values(backend, options)?;
         vacuum.stats.empty_tail_pages = self.nblocks() - self.end_of_rows()?;
         Ok(vacuum.stats)
+    }
+
+    /// The part of [`Heap::vacuum`] that removes dead long values, if the options ask for it.
+    ///
+    /// # Errors
+    /// As for that.
+    pub fn vacuum_long_values(&self, backend: &Backend, options: VacuumOptions) -> PgResult<()> {
+        let overflow = self.overflow()?.filter(|_| options.long_values);
+        // Its pieces are rows that no index entry points to.
+        overflow.map_or(Ok(()), |overflow| overflow.vacuum(backend, &[], options).map(drop))
     }
 
     /// One past the last block that has anything on it.
@@ -280,10 +292,15 @@ impl Vacuum<'_> {
         let dead = std::mem::take(&mut self.dead);
         self.report(Param::VACUUM_PHASE, VACUUMING_INDEXES);
         let large = self.indexes.iter().filter(|index| index.nblocks() >= WORKER_BLOCKS).count();
-        let horizon = &self.horizon;
+        self.report(Param::VACUUM_INDEXES_TOTAL, self.indexes.len());
+        let (horizon, progress) = (&self.horizon, &self.backend.progress);
         let done = Workers(workers.0.min(large.saturating_sub(1))).map(self.indexes.iter(), |index| {
-            index.vacuum(horizon, &mut |tid| dead.binary_search(&tid).is_ok())
+            index
+                .vacuum(horizon, &mut |tid| dead.binary_search(&tid).is_ok())
+                .inspect(|_| progress.add(Param::VACUUM_INDEXES_PROCESSED, 1))
         })?;
+        self.report(Param::VACUUM_INDEXES_TOTAL, 0);
+        self.report(Param::VACUUM_INDEXES_PROCESSED, 0);
         self.stats.index_entries_removed += done.iter().map(|done| done.entries_removed).sum::<u64>();
         self.stats.index_passes += 1;
         self.report(Param::VACUUM_INDEX_VACUUM_COUNT, self.stats.index_passes as usize);

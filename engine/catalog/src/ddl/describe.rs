@@ -122,6 +122,7 @@ impl CatalogView<'_> {
                     'S' => "sequences",
                     'f' => "functions",
                     'T' => "types",
+                    'L' => "large objects",
                     _ => "schemas",
                 };
                 let role = self.role_by_oid(row.defaclrole)?;

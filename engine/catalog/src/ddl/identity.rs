@@ -250,6 +250,7 @@ impl CatalogView<'_> {
             'S' => "sequences",
             'f' => "functions",
             'T' => "types",
+            'L' => "large objects",
             _ => "schemas",
         };
         Ok(Identity::of(format!("for role {text} on {objects}"), names, vec![row.defaclobjtype.into()]))

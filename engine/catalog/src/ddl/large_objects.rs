@@ -101,7 +101,12 @@ impl Ddl<'_> {
             }
         }
         self.insert(&PgLargeobjectMetadata { oid, lomowner: owner, lomacl: None })?;
-        self.record_owner(ObjectAddress::new(class::LARGE_OBJECT, oid), owner).map(|()| oid)
+        let object = ObjectAddress::new(class::LARGE_OBJECT, oid);
+        self.record_owner(object, owner)?;
+        match self.acl_of_new('L', crate::acl::AclObject::LargeObject, owner, 0)? {
+            None => Ok(oid),
+            acl => self.set_object_acl(object, acl).map(|()| oid),
+        }
     }
 
     /// Overwrites or extends a large object.

@@ -62,6 +62,27 @@ impl CatalogView<'_> {
             || self.roles_through(role, Some(MembershipOption::Set))?.contains(&to))
     }
 
+    /// Whether `role` is a superuser or, through any memberships, has the admin option on `of`.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn is_admin_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
+        Ok(self.is_superuser(role)? || self.first_admin(&self.roles_of(role, false)?, of)?.is_some())
+    }
+
+    /// The first of some roles that has itself been granted the admin option on `of`.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn first_admin(&self, roles: &[Oid], of: Oid) -> PgResult<Option<Oid>> {
+        for role in roles {
+            if self.memberships_of(*role)?.iter().any(|row| row.roleid == of && row.admin_option) {
+                return Ok(Some(*role));
+            }
+        }
+        Ok(None)
+    }
+
     /// An option of a membership, if its GRANT has named it.
     ///
     /// # Errors

@@ -6,10 +6,13 @@ use crate::relation::Relation;
 use crate::rows::{PgClass, PgParameterAcl};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
+use redoubt_version::Behavior;
 
 /// The predefined roles that may read, and write, everything.
 const READ_ALL_DATA: Oid = 6181;
 const WRITE_ALL_DATA: Oid = 6182;
+/// `pg_maintain`.
+const MAINTAIN: Oid = 6337;
 
 impl CatalogView<'_> {
     /// The rows of `pg_attribute` for a relation's system columns.
@@ -44,10 +47,19 @@ impl CatalogView<'_> {
     /// # Errors
     /// Those of reading pages.
     pub fn may_maintain(&self, role: Oid, class: &PgClass) -> PgResult<bool> {
-        Ok(self.has_privileges_of(role, class.relowner)?
+        let without_entry = Behavior::MaintainPrivilege.choose(MAINTAIN, class.relowner);
+        Ok(self.has_privileges_of(role, without_entry)?
             || self
                 .privileges(role, AclObject::Table, class.relowner, class.relacl.as_ref())?
                 .contains(Privileges::MAINTAIN))
+    }
+
+    /// Whether a role has the privileges of `pg_maintain`.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn maintains_everything(&self, role: Oid) -> PgResult<bool> {
+        Ok(Behavior::MaintainPrivilege.is_on() && self.has_privileges_of(role, MAINTAIN)?)
     }
 
     /// What has been granted on a configuration parameter.
@@ -115,11 +127,14 @@ impl CatalogView<'_> {
         if !held.contains(write) && self.has_privileges_of(role, WRITE_ALL_DATA)? {
             held = held.union(write);
         }
+        if !held.contains(Privileges::MAINTAIN) && self.maintains_everything(role)? {
+            held = held.union(Privileges::MAINTAIN);
+        }
         let is_catalog = relation.namespace == crate::ddl::PG_CATALOG
             && relation.oid < crate::memory::FIRST_NORMAL_OID
             && relation.kind != 'v';
         if is_catalog && !self.is_superuser(role)? {
-            held = held.intersection(read.union(Privileges::REFERENCES).union(Privileges::TRIGGER));
+            held = held.minus(write.union(Privileges::TRUNCATE));
         }
         Ok(held)
     }

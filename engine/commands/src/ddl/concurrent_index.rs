@@ -121,9 +121,10 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
 pub fn reindex_concurrently(
     steps: &mut dyn Steps,
     kind: ReindexKind,
-    name: &ObjectName,
+    name: Option<&ObjectName>,
     options: &[redoubt_sql::tree::DefElem],
 ) -> PgResult<()> {
+    let name = &super::reindex::or_database(steps.tx(), name);
     let options = &super::ReindexOptions::read(options)?;
     steps.tx().check_outside("REINDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;

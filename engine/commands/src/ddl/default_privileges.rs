@@ -11,6 +11,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{AlterDefaultPrivileges, DropBehavior, ObjectType, RoleSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// Changes the privileges that objects will get which the roles make from now on.
 pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivileges) -> PgResult<()> {
@@ -21,6 +22,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     let (letter, kind) = match grant.object {
         ObjectType::Table => ('r', AclObject::Table),
         ObjectType::Sequence => ('S', AclObject::Sequence),
+        ObjectType::LargeObject => ('L', AclObject::LargeObject),
         ObjectType::Type => ('T', AclObject::Type),
         ObjectType::Schema => ('n', AclObject::Schema),
         ObjectType::Function | ObjectType::Routine => ('f', AclObject::Function),
@@ -29,8 +31,9 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
             return Err(PgError::unsupported(what));
         }
     };
-    if letter == 'n' && !alter.schemas.is_empty() {
-        return Err(invalid("cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS"));
+    if matches!(letter, 'n' | 'L') && !alter.schemas.is_empty() {
+        let kind = grant.object.tag_words();
+        return Err(invalid(&format!("cannot use IN SCHEMA clause when using GRANT/REVOKE ON {kind}S")));
     }
     let wanted = wanted_privileges(grant)?;
     if !wanted.columns.is_empty() {
@@ -50,7 +53,11 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     let mut roles = Vec::new();
     for role in &alter.roles {
         let role = role_oid(&scope, role)?;
-        check_may_become(&scope, role)?;
+        if !Behavior::MembershipsByGrantor.is_on() {
+            check_may_become(&scope, role)?;
+        } else if !scope.catalog().has_privileges_of(tx.facts.user_oid(), role)? {
+            return Err(super::role::denied("permission denied to change default privileges".into()));
+        }
         roles.push(role);
     }
     if roles.is_empty() {

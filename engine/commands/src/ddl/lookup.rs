@@ -9,6 +9,7 @@ use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// The relation of this name, locked; nothing if there is none and that is `allowed`. The name is looked up again
@@ -65,6 +66,10 @@ pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation
     let table = scope.catalog().index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);
     if scope.catalog().may_maintain(scope.facts().user_oid(), &scope.relation(table)?.class)? {
         return Ok(());
+    }
+    if Behavior::MaintainPrivilege.is_on() {
+        let kind = redoubt_statement::object_names::kind_word(relation.kind);
+        return Err(super::role::denied(format!("permission denied for {kind} {}", relation.name)));
     }
     check_object_owner(scope, ObjectAddress::relation(relation.oid), false)
 }

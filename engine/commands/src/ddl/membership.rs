@@ -144,20 +144,9 @@ fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     if scope.catalog().is_superuser(role)? {
         return Err(denied("must be superuser to alter superusers".into()));
     }
-    if may_create_roles(scope)? || is_admin_of(scope, role)? {
+    if may_create_roles(scope)? || scope.catalog().is_admin_of(scope.facts().user_oid(), role)? {
         return Ok(());
     }
     let name = scope.tx.role_name(scope, role)?;
     Err(denied(format!("must have admin option on role \"{name}\"")))
-}
-
-/// Whether the current role, or one that it inherits from, may give the role on.
-fn is_admin_of(scope: &StatementScope<'_>, role: Oid) -> PgResult<bool> {
-    let catalog = scope.catalog();
-    for own in catalog.roles_of(scope.facts().user_oid(), false)? {
-        if catalog.memberships_of(own)?.iter().any(|row| row.roleid == role && row.admin_option) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }

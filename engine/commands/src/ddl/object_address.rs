@@ -15,6 +15,7 @@ use redoubt_sql::tree::{
     CommentTarget, FunctionParameter, Ident, ObjectName, ObjectRef, ObjectType, ParameterMode,
 };
 use redoubt_statement::scope::StatementScope;
+use redoubt_version::Behavior;
 
 /// The kinds that statements can name too. Most are called as in command tags.
 fn object_type(kind: &str) -> PgResult<ObjectType> {
@@ -108,7 +109,7 @@ pub fn object_address(
         "default acl" => {
             let ([objects], user) = (exactly(args, "argument")?, at_least(names, 1)?[0]);
             let letter = objects.chars().next().unwrap_or(' ');
-            if !"rSfTn".contains(letter) {
+            if !Behavior::AddedClauses.choose("rSfTnL", "rSfTn").contains(letter) {
                 return Err(invalid(format!("unrecognized default ACL object type \"{letter}\"")));
             }
             let key = (

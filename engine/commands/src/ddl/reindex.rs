@@ -28,7 +28,7 @@ pub fn reindex(
     if options.concurrently {
         return Err(redoubt_statement::transaction::not_from_inside("REINDEX CONCURRENTLY"));
     }
-    let name = name.ok_or_else(|| PgError::internal("REINDEX names something"))?;
+    let name = &or_database(tx, name);
     match kind {
         ReindexKind::Index => {
             tx.ensure_transaction()?;
@@ -63,6 +63,12 @@ pub fn reindex(
             reindex_each(tx, options, tables_to_reindex(tx, kind, name)?)
         }
     }
+}
+
+/// What REINDEX names; without a name, the current database.
+pub(super) fn or_database(tx: Transaction<'_>, name: Option<&ObjectName>) -> ObjectName {
+    let database = redoubt_sql::tree::Ident { name: tx.facts.database_name.clone(), pos: 0 };
+    name.cloned().unwrap_or_else(|| ObjectName { parts: vec![database] })
 }
 
 fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectName) -> PgResult<()> {
@@ -147,10 +153,13 @@ pub(super) fn tables_to_reindex(
             "can only reindex the currently open database",
         ));
     };
-    check_object_owner(&scope, whole, false)?;
+    let may_all = tx.facts.superuser() || scope.catalog().maintains_everything(tx.facts.user_oid())?;
+    if !may_all {
+        check_object_owner(&scope, whole, false)?;
+    }
     classes.retain(|class| {
         matches!(class.relkind, 'r' | 'm')
-            && (!class.relisshared || tx.facts.superuser())
+            && (!class.relisshared || may_all)
             && (class.relpersistence != 't' || scope.own_temporary_schema() == Some(class.relnamespace))
     });
     classes.sort_by_key(|class| class.oid);

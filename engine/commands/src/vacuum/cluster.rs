@@ -18,6 +18,7 @@ use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// CLUSTER of one table.
@@ -55,10 +56,7 @@ fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgRe
         let scope = StatementScope::current(tx)?;
         let Some(part) = scope.catalog().index_by_oid(part)? else { continue };
         let partition = scope.relation(part.table)?;
-        if partition.kind == 'r'
-            && (tx.facts.superuser()
-                || scope.catalog().may_maintain(tx.facts.user_oid(), &partition.class)?)
-        {
+        if partition.kind == 'r' && may_cluster(&scope, &partition)? {
             tx.lock_relation(&scope, partition.oid, LockMode::AccessExclusive)?;
             drop(scope);
             order_by_index(tx, verbose, &partition, &part)?;
@@ -79,9 +77,7 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
     for index in indexes {
         let table = scope.catalog().relation_by_oid(index.indrelid)?;
         let Some(table) = table.filter(|table| table.kind != 'p') else { continue };
-        if steps.tx().facts.superuser()
-            || scope.catalog().may_maintain(steps.tx().facts.user_oid(), &table.class)?
-        {
+        if may_cluster(&scope, &table)? {
             tables.push((index.indrelid, index.indexrelid));
         }
     }
@@ -100,6 +96,15 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
         }
     }
     Ok(())
+}
+
+/// Whether a table that the statement does not name is clustered or passed over.
+fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
+    let may = scope.catalog().may_maintain(scope.facts().user_oid(), &table.class)?;
+    if !may && Behavior::MaintainPrivilege.is_on() {
+        scope.tx.warn(code::WARNING, format!("permission denied to cluster \"{}\", skipping it", table.name));
+    }
+    Ok(may)
 }
 
 /// Remembers an index, or none, as the one that the table is clustered by (ALTER TABLE ... CLUSTER ON).

@@ -43,6 +43,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         // Statistics of statistics: its values are of all types at once. PostgreSQL skips it silently, too.
         return Ok(());
     }
+    let began = std::time::Instant::now();
     let (backend, phase) =
         (&tx.facts.backend, if relation.kind == 'p' { SAMPLING_INHERITED } else { SAMPLING });
     let _shown = backend.show_progress(Command::Analyze, relation.oid, &[(Param::ANALYZE_PHASE, phase)]);
@@ -95,7 +96,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         backend.progress.set(Param::ANALYZE_PHASE, SAMPLING_INHERITED);
         analyze_tree(&scope, &relation, &columns, options)?;
     }
-    tx.count_analyze((relation.database, relation.oid), rows.table_rows);
+    tx.count_analyze((relation.database, relation.oid), rows.table_rows, began.elapsed());
     tx.txn().advance_command()
 }
 

@@ -8,6 +8,7 @@ use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 use redoubt_txn::progress::Command;
 use redoubt_txn::{Extent, Interrupt, LockInfo, LockTag, PredicateLock};
+use redoubt_version::Behavior;
 use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -31,6 +32,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_stat_get_activity": activity;
     "pg_stat_get_backend_idset": backend_ids;
     "pg_stat_get_progress_info": progress;
+    "pg_get_wait_events": wait_events;
     "pg_lock_status": locks;
 };
 
@@ -71,7 +73,10 @@ fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
         return Ok(Datum::Bool(false));
     };
-    check_may_signal(env, other.user, interrupt)?;
+    const SIGNAL_AUTOVACUUM_WORKER: Oid = 6392;
+    if !other.automatic || !env.catalog.has_privileges_of(env.facts.user_oid(), SIGNAL_AUTOVACUUM_WORKER)? {
+        check_may_signal(env, other.user, interrupt)?;
+    }
     let is_told = Session::of(env.tx).instance.interrupt(pid, interrupt, None);
     // Whoever has named himself is told at once.
     env.facts.backend.check_for_interrupts()?;
@@ -141,10 +146,17 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         backends.filter_map(|backend| Some((backend.pid(), backend.progress.of(command)?))).collect();
     let mut rows = Vec::new();
     for (pid, seen) in Session::of(env.tx).instance.activities() {
-        let Some((_, (relation, params))) = running.iter().find(|(own, _)| *own == pid) else { continue };
+        let Some(&(_, (relation, mut params))) = running.iter().find(|(own, _)| *own == pid) else {
+            continue;
+        };
+        if matches!(command, Command::Vacuum) && Behavior::DetailedStatistics.is_on() {
+            // The limit and the number of dead rows become bytes, and the number follows them.
+            let row_bytes = size_of::<redoubt_access::Tid>() as i64;
+            [params[5], params[6], params[7]] = [params[5] * row_bytes, params[6] * row_bytes, params[6]];
+        }
         let mut fields = vec![Datum::Int4(pid), Datum::Oid(seen.database)];
         if may_see(env, seen.user)? {
-            fields.extend([Datum::Oid(*relation)].into_iter().chain(params.map(Datum::Int8)));
+            fields.extend([Datum::Oid(relation)].into_iter().chain(params.map(Datum::Int8)));
         }
         fields.resize(desc.len(), Datum::Null);
         rows.push(row(&desc, fields));
@@ -152,7 +164,7 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(rows))
 }
 
-fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&ACTIVITY_COLUMNS);
     let only = if args[0].is_null() { None } else { Some(args[0].as_int4()?) };
     let backends = env.facts.shared.engine.txns().backends();
@@ -191,7 +203,7 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
             fields[11] = time(seen.state_change_us);
             fields[14] = Datum::Int4(seen.client_address.map_or(-1, |(_, port)| i32::from(port)));
             fields[18] = Datum::Bool(seen.encryption.is_some());
-            (fields[25], fields[27]) = (Datum::Bool(false), Datum::Bool(false));
+            [fields[25], fields[27], fields[30]] = [false; 3].map(Datum::Bool);
             if let Some(encryption) = &seen.encryption {
                 fields[19] = Datum::text(encryption.version.as_str());
                 fields[20] = Datum::text(encryption.cipher.as_str());
@@ -210,7 +222,7 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         }
         rows.push(row(&desc, fields));
     }
-    Ok(all_rows(rows))
+    super::declared_rows(env, context, rows)
 }
 
 fn serial_number(bytes: &[u8]) -> PgResult<Datum> {
@@ -221,7 +233,7 @@ fn serial_number(bytes: &[u8]) -> PgResult<Datum> {
     bytes.iter().try_fold(Numeric::from(0), append).map(Datum::numeric)
 }
 
-const ACTIVITY_COLUMNS: [(&str, Oid); 30] = [
+const ACTIVITY_COLUMNS: [(&str, Oid); 31] = [
     ("datid", types::OID),
     ("pid", types::INT4),
     ("usesysid", types::OID),
@@ -252,6 +264,7 @@ const ACTIVITY_COLUMNS: [(&str, Oid); 30] = [
     ("gss_enc", types::BOOL),
     ("leader_pid", types::INT4),
     ("query_id", types::INT8),
+    ("gss_delegation", types::BOOL),
 ];
 
 /// Sessions are numbered from 1, in order of process id.
@@ -330,6 +343,19 @@ fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     let database = args[0].as_oid()?;
     let all = Session::of(env.tx).instance.activities();
     Ok(Datum::Int4(all.iter().filter(|(_, seen)| seen.database == database).count() as i32))
+}
+
+/// The events that can occur here.
+fn wait_events(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = columns(&["type", "name", "description"].map(|name| (name, types::TEXT)));
+    let locks =
+        LockTag::TYPE_NAMES.map(|name| (("Lock", name), format!("Waiting for a lock of type {name}")));
+    let others = redoubt_buffer::Wait::ALL
+        .map(|(wait, what)| (crate::activity::wait_names(wait), format!("Waiting for {what}")));
+    let events = locks.into_iter().chain(others);
+    Ok(all_rows(
+        events.map(|((kind, name), text)| row(&desc, [kind, name, &text].map(Datum::text).into())).collect(),
+    ))
 }
 
 const LOCK_COLUMNS: [(&str, Oid); 16] = [

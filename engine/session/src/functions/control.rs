@@ -2,12 +2,13 @@
 
 use super::{Family, record, session_functions};
 use crate::session::Session;
-use redoubt_error::PgResult;
-use redoubt_functions::types::{BOOL, INT4, INT8, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types::{BOOL, INT4, INT8, NUMERIC, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Xid;
+use redoubt_version::Behavior;
 
 pub(super) const BUILTINS: Family = session_functions! {
     "xid_age": transaction_age;
@@ -15,6 +16,8 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_control_checkpoint": checkpoint;
     "pg_control_init": layout;
     "pg_control_recovery": recovery;
+    "pg_get_wal_summarizer_state": summarizer;
+    "pg_split_walfile_name": split_segment_name;
     "pg_walfile_name": |_, _, args| Ok(place_in_segment(&args[0])?.0);
     "pg_walfile_name_offset": |_, _, args| {
         let (name, offset) = place_in_segment(&args[0])?;
@@ -47,9 +50,9 @@ fn system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
     ]))
 }
 
-fn layout(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn layout(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let setting = |name, parameter| (name, INT4, Datum::Int4(env.tx.settings.int(parameter) as i32));
-    Ok(record([
+    let all = record([
         ("max_data_alignment", INT4, Datum::Int4(align_of::<u64>() as i32)),
         setting("database_block_size", Parameter::BlockSize),
         setting("blocks_per_segment", Parameter::SegmentSize),
@@ -66,7 +69,9 @@ fn layout(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
         ("large_object_chunk_size", INT4, Datum::Int4(redoubt_page::PAGE_BYTES as i32 / 4)),
         ("float8_pass_by_value", BOOL, Datum::Bool(true)),
         ("data_page_checksum_version", INT4, Datum::Int4(1)),
-    ]))
+        ("default_char_signedness", BOOL, Datum::Bool(true)),
+    ]);
+    super::declared(env, context, all)
 }
 
 /// An instance never has to reach a position, or a backup's end, to be consistent.
@@ -110,10 +115,34 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
     ]))
 }
 
-/// The name that PostgreSQL gives the segment which ends at or after a position, and the offset in it.
+/// The name that PostgreSQL gives a position's segment, and the offset in it. In 15, a boundary belongs to the one before.
 fn place_in_segment(position: &Datum) -> PgResult<(Datum, Datum)> {
     let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
-    let last = lsn.wrapping_sub(1);
+    let last = Behavior::RevisedInput.choose(*lsn, lsn.wrapping_sub(1));
     let name = format!("{TIMELINE:08X}{:08X}{:08X}", last >> 32, last as u32 >> SEGMENT_BITS);
     Ok((Datum::text(name), Datum::Int4((lsn % (1 << SEGMENT_BITS)) as i32)))
+}
+
+fn split_segment_name(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let name = args[0].as_str()?;
+    let number = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 24 && !name.starts_with('+'));
+    let number = number.ok_or_else(|| {
+        PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid WAL file name \"{name}\""))
+    })?;
+    let [timeline, high, low] = [64, 32, 0].map(|shift| i64::from((number >> shift) as u32));
+    let segment = redoubt_functions::numeric::Numeric::from((high << (32 - SEGMENT_BITS)) + low);
+    Ok(record([
+        ("segment_number", NUMERIC, Datum::numeric(segment)),
+        ("timeline_id", INT8, Datum::Int8(timeline)),
+    ]))
+}
+
+/// `summarize_wal` cannot be on.
+fn summarizer(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(record([
+        ("summarized_tli", INT8, Datum::Int8(0)),
+        ("summarized_lsn", PG_LSN, Datum::Lsn(0)),
+        ("pending_lsn", PG_LSN, Datum::Lsn(0)),
+        ("summarizer_pid", INT4, Datum::Null),
+    ]))
 }

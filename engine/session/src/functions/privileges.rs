@@ -2,12 +2,14 @@
 //! (PostgreSQL's src/backend/utils/adt/acl.c).
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
+use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
+use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, RegKind, Rows, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 macro_rules! variants {
@@ -49,6 +51,8 @@ pub(super) const BUILTINS: Family = variants! {
     server: "has_server_privilege_id", "has_server_privilege_id_id", "has_server_privilege_id_name",
         "has_server_privilege_name", "has_server_privilege_name_id", "has_server_privilege_name_name";
     parameter: "has_parameter_privilege_name", "has_parameter_privilege_id_name", "has_parameter_privilege_name_name";
+    large_object: "has_largeobject_privilege_id", "has_largeobject_privilege_id_id", "has_largeobject_privilege_name_id";
+    acl_of_object: "pg_get_acl";
     has_role: "pg_has_role_id", "pg_has_role_id_id", "pg_has_role_id_name", "pg_has_role_name",
         "pg_has_role_name_id", "pg_has_role_name_name";
     row_security: "row_security_active", "row_security_active_name";
@@ -81,7 +85,7 @@ fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
             None => (upper.as_str(), false),
         };
         // RULE is a privilege of old that nobody has.
-        if name == "RULE" && kind == AclObject::Table {
+        if name == "RULE" && kind == AclObject::Table && !Behavior::RevisedChecks.is_on() {
             return Ok(Wanted { privileges: Privileges::NONE, grantable });
         }
         match privilege_named(name).filter(|privileges| kind.known().contains(*privileges)) {
@@ -201,8 +205,8 @@ fn relation_held(env: &Env<'_>, role: Oid, relation: &Relation) -> PgResult<(Pri
     let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
     let (own, options) = held(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
     let own = if role == 0 { own } else { env.catalog.privileges_on_relation(role, relation)? };
-    // The owner has MAINTAIN without an entry.
-    Ok((own.union(options.intersection(Privileges::MAINTAIN)), options))
+    // The owner has what ALL leaves out without an entry.
+    Ok((own.union(options.minus(kind.all())), options))
 }
 
 fn parameter(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -422,6 +426,16 @@ fn server(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
+fn large_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let answer = check(env, args, AclObject::LargeObject, |arg| {
+        let row: Option<rows::PgLargeobjectMetadata> =
+            env.catalog.probe(index_oids::LARGEOBJECT_METADATA_OID, std::slice::from_ref(arg))?.pop();
+        Ok(row.map(|row| (row.lomowner, row.lomacl)))
+    })?;
+    let is_open = env.tx.settings.bool(redoubt_statement::settings::Parameter::LoCompatPrivileges);
+    Ok(if is_open && !answer.is_null() { Datum::Bool(true) } else { answer })
+}
+
 /// `pg_has_role`: MEMBER belongs to the role, SET may take it, USAGE has its privileges, with ADMIN OPTION grants it.
 fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, of, list) = usual(args);
@@ -435,7 +449,9 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             "USAGE WITH GRANT OPTION"
             | "USAGE WITH ADMIN OPTION"
             | "MEMBER WITH GRANT OPTION"
-            | "MEMBER WITH ADMIN OPTION" => is_admin(env, who, of)?,
+            | "MEMBER WITH ADMIN OPTION"
+            | "SET WITH GRANT OPTION"
+            | "SET WITH ADMIN OPTION" => env.catalog.is_admin_of(who, of)?,
             _ => {
                 let message = format!("unrecognized privilege type: \"{word}\"");
                 return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
@@ -446,19 +462,6 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
     }
     Ok(Datum::Bool(false))
-}
-
-fn is_admin(env: &Env<'_>, who: Oid, of: Oid) -> PgResult<bool> {
-    if env.catalog.is_superuser(who)? {
-        return Ok(true);
-    }
-    for member in env.catalog.roles_of(who, false)? {
-        let rows: Arc<Vec<Arc<rows::PgAuthMembers>>> = env.catalog.memberships_of(member)?;
-        if rows.iter().any(|row| row.roleid == of && row.admin_option) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Whether a table's policies bind the current role.
@@ -488,9 +491,30 @@ fn acl_default(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
             return Err(PgError::internal(message));
         }
     };
-    let acl = Acl::default_for(kind, args[1].as_oid()?);
+    Ok(acl_value(&Acl::default_for(kind, args[1].as_oid()?)))
+}
+
+fn acl_of_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let object =
+        ObjectAddress { class: args[0].as_oid()?, object: args[1].as_oid()?, sub: args[2].as_int4()? };
+    let acl = match object.class {
+        0 if object.object == 0 => None,
+        class::RELATION if object.sub != 0 => {
+            let columns: Vec<rows::PgAttribute> =
+                env.catalog.probe(index_oids::ATTRIBUTE_ATTNUM, &args[1..2])?;
+            columns
+                .into_iter()
+                .find(|row| i32::from(row.attnum) == object.sub && !row.attisdropped)
+                .and_then(|row| row.attacl)
+        }
+        _ => env.catalog.object_acl(object)?,
+    };
+    Ok(acl.as_ref().map_or(Datum::Null, acl_value))
+}
+
+fn acl_value(acl: &Acl) -> Datum {
     let items = acl.0.iter().map(|item| Datum::text(item.to_string())).collect();
-    Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::ACLITEM, items))))
+    Datum::Array(Arc::new(ArrayValue::from_elems(types::ACLITEM, items)))
 }
 
 fn make_item(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

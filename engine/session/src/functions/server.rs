@@ -19,6 +19,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_current_snapshot": current_snapshot;
     "mxid_age": multixact_age;
     "pg_relation_filepath": |_, _, _| Ok(Datum::Null);
+    "pg_numa_available": |_, _, _| Ok(Datum::Bool(false));
     "pg_current_logfile": log_file;
     "pg_current_logfile_1arg": log_file_of_format;
     "pg_rotate_logfile": rotate_log_file;
@@ -35,6 +36,11 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_get_keywords": key_words;
     "pg_get_shmem_allocations": none;
     "pg_get_backend_memory_contexts": none;
+    "pg_get_shmem_allocations_numa": none;
+    "pg_get_aios": none;
+    "pg_get_loaded_modules": none;
+    "pg_available_wal_summaries": none;
+    "pg_ls_summariesdir": none;
     "pg_stat_get_slru": none;
     "pg_ls_waldir": none;
     "pg_ls_archive_statusdir": none;

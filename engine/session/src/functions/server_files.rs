@@ -20,6 +20,10 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_read_binary_file": read_bytes;
     "pg_read_binary_file_off_len": read_bytes;
     "pg_read_binary_file_all": read_bytes;
+    "pg_read_file_all_missing": read_text;
+    "pg_read_file_off_len_missing": read_text;
+    "pg_read_binary_file_all_missing": read_bytes;
+    "pg_read_binary_file_off_len_missing": read_bytes;
     "pg_stat_file": stat;
     "pg_stat_file_1arg": stat;
 };
@@ -74,13 +78,15 @@ fn time(unix_s: i64) -> Datum {
 
 fn read_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let invalid = |message| PgError::new(code::INVALID_PARAMETER_VALUE, message);
+    let missing_ok = args.last().filter(|last| matches!(last, Datum::Bool(_)));
+    let args = &args[..args.len() - usize::from(missing_ok.is_some())];
     let (name, offset) = (args[0].as_str()?, args.get(1).map_or(Ok(0), Datum::as_int8)?);
     let length = u64::try_from(args.get(2).map_or(Ok(i64::MAX), Datum::as_int8)?)
         .map_err(|_| invalid("requested length cannot be negative"))?;
     let path = permitted_path(env, name)?;
     redoubt_buffer::blocking(|| {
         let opened =
-            unless_missing(File::open(path), args.get(3), &format!("open file \"{name}\" for reading"))?;
+            unless_missing(File::open(path), missing_ok, &format!("open file \"{name}\" for reading"))?;
         let Some(mut file) = opened else { return Ok(Datum::Null) };
         file.seek(u64::try_from(offset).map_or(SeekFrom::End(offset), SeekFrom::Start))
             .map_err(|error| file_error(&format!("seek in file \"{name}\""), &error))?;

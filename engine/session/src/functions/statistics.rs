@@ -2,16 +2,18 @@
 //! counted is NULL.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use crate::instance::statistics::{Total, Totals};
 use crate::session::Session;
 use redoubt_buffer::{Count, Fork, Reads, RelKey};
 use redoubt_catalog::rows::{PgClass, PgSubscription};
+use redoubt_commands::vacuum::import;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Changes;
-use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::statistics::calls::Calls;
 use redoubt_statement::statistics::counters::Counted;
+use redoubt_version::Behavior;
 
 macro_rules! answers {
     ($($function:ident: $($symbol:literal),* $(,)?;)*) => {
@@ -73,8 +75,19 @@ pub(super) const COUNTERS: Family = session_functions! {
     "pg_stat_get_db_conflict_all": |env, _, args| of_database(env, args, &[Count::LockConflicts, Count::SnapshotConflicts]).map(number);
     "pg_stat_get_db_stat_reset_time": database_reset_time;
     "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::of(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
-    "pg_stat_get_bgwriter_stat_reset_time": buffers_reset_time;
-    "pg_stat_get_wal": wal;
+    "pg_stat_get_bgwriter_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.buffers));
+    "pg_stat_get_checkpointer_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.checkpointer));
+    "pg_stat_get_lastscan": |env, _, args| Ok(time(with_reads(env, args[0].as_oid()?, Reads::last_scan_us)?.flatten()));
+    "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(number(counted(env, args)?.total.new_page_updated));
+    "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(number(pending(env, args)?.new_page_updated));
+    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds(counted(env, args)?.vacuums[0].spent_us));
+    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds(counted(env, args)?.vacuums[1].spent_us));
+    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds(counted(env, args)?.analyzes[0].spent_us));
+    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds(counted(env, args)?.analyzes[1].spent_us));
+    "pg_restore_relation_stats": import::restore_relation;
+    "pg_restore_attribute_stats": import::restore_attribute;
+    "pg_clear_relation_stats": import::clear_relation;
+    "pg_clear_attribute_stats": import::clear_attribute;
     "pg_stat_get_function_calls": |env, _, args| called(env, args, |calls| number(calls.count));
     "pg_stat_get_function_total_time": |env, _, args| called(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
     "pg_stat_get_function_self_time": |env, _, args| called(env, args, |calls| milliseconds(calls.own.as_micros() as u64));
@@ -95,10 +108,15 @@ pub(super) const BUILTINS: Family = answers! {
         "pg_stat_get_db_conflict_startup_deadlock", "pg_stat_get_bgwriter_timed_checkpoints",
         "pg_stat_get_bgwriter_requested_checkpoints", "pg_stat_get_bgwriter_buf_written_checkpoints",
         "pg_stat_get_bgwriter_buf_written_clean", "pg_stat_get_bgwriter_maxwritten_clean",
-        "pg_stat_get_buf_written_backend", "pg_stat_get_buf_fsync_backend";
+        "pg_stat_get_buf_written_backend", "pg_stat_get_buf_fsync_backend", "pg_stat_get_db_conflict_logicalslot",
+        "pg_stat_get_checkpointer_num_timed", "pg_stat_get_checkpointer_num_requested",
+        "pg_stat_get_checkpointer_num_performed", "pg_stat_get_checkpointer_restartpoints_timed",
+        "pg_stat_get_checkpointer_restartpoints_requested", "pg_stat_get_checkpointer_restartpoints_performed",
+        "pg_stat_get_checkpointer_buffers_written", "pg_stat_get_checkpointer_slru_written",
+        "pg_stat_get_db_parallel_workers_to_launch", "pg_stat_get_db_parallel_workers_launched";
     zero_float:
         "pg_stat_get_db_blk_write_time", "pg_stat_get_checkpoint_write_time",
-        "pg_stat_get_checkpoint_sync_time";
+        "pg_stat_get_checkpoint_sync_time", "pg_stat_get_checkpointer_write_time", "pg_stat_get_checkpointer_sync_time";
     null:
         "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure",
         "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
@@ -113,15 +131,15 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn number(count: u64) -> Datum {
+pub(super) fn number(count: u64) -> Datum {
     Datum::Int8(count.cast_signed())
 }
 
-fn milliseconds(time_us: u64) -> Datum {
+pub(super) fn milliseconds(time_us: u64) -> Datum {
     Datum::Float8(time_us as f64 / 1000.0)
 }
 
-fn time(at_us: Option<i64>) -> Datum {
+pub(super) fn time(at_us: Option<i64>) -> Datum {
     at_us.map_or(Datum::Null, Datum::TimestampTz)
 }
 
@@ -202,21 +220,28 @@ fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
     ))
 }
 
-fn buffers_reset_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let instance = &Session::of(env.tx).instance;
-    Ok(Datum::TimestampTz(instance.totals().buffers.reset_us.unwrap_or(instance.started_us())))
+fn reset_time(env: &Env<'_>, of: fn(&Totals) -> Total) -> Datum {
+    let total = of(&Session::of(env.tx).instance.totals());
+    time(super::io_statistics::since_start(env, total).reset_us)
 }
 
 /// A relation or a database has counters as long as it exists, a function from its first tracked call.
 fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (kind, database, object) = (args[0].as_str()?, args[1].as_oid()?, args[2].as_oid()?);
+    let (kind, database) = (args[0].as_str()?, args[1].as_oid()?);
+    let object = match &args[2] {
+        Datum::Int8(number) => Oid::try_from(*number).unwrap_or(Oid::MAX),
+        other => other.as_oid()?,
+    };
     Ok(Datum::Bool(match kind.to_ascii_lowercase().as_str() {
         "archiver" | "bgwriter" | "checkpointer" | "slru" | "wal" => true,
+        "io" if Behavior::DetailedStatistics.is_on() => true,
         "database" => object == 0 && env.catalog.database_by_oid(database)?.is_some(),
         "relation" => {
             env.catalog.relation_by_oid(object)?.is_some_and(|relation| relation.database == database)
         }
-        "function" => database == env.facts.database && !called(env, &args[2..], |_| Datum::Void)?.is_null(),
+        "function" => {
+            database == env.facts.database && !called(env, &[Datum::Oid(object)], |_| Datum::Void)?.is_null()
+        }
         "replslot" => (object as usize) < Session::of(env.tx).txns().slots().len(),
         "subscription" => env.catalog.scan::<PgSubscription>()?.iter().any(|row| row.oid == object),
         _ => {
@@ -242,19 +267,26 @@ fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum
 }
 
 fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let instance = &Session::of(env.tx).instance;
-    match args[0].as_str()? {
-        "wal" => instance.totals().wal.reset(),
-        "bgwriter" => instance.totals().buffers.reset(),
-        // The archiver's numbers are also those of `/metrics`, and stay.
-        "archiver" | "recovery_prefetch" => {}
-        other => {
-            return Err(PgError::new(
-                code::INVALID_PARAMETER_VALUE,
-                format!("unrecognized reset target: \"{other}\""),
-            ));
-        }
+    let target = (!args[0].is_null()).then(|| args[0].as_str()).transpose()?;
+    let known = Behavior::DetailedStatistics.choose::<&[&str]>(
+        &["archiver", "bgwriter", "checkpointer", "io", "recovery_prefetch", "slru", "wal"],
+        &["archiver", "bgwriter", "recovery_prefetch", "wal"],
+    );
+    if let Some(other) = target.filter(|target| !known.contains(target)) {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("unrecognized reset target: \"{other}\""),
+        ));
     }
+    // The archiver's numbers are also those of `/metrics`, and stay.
+    let mut totals = Session::of(env.tx).instance.totals();
+    let Totals { wal, buffers, checkpointer, io, .. } = &mut *totals;
+    let all = io.iter_mut().map(|total| ("io", total)).chain([
+        ("wal", wal),
+        ("bgwriter", buffers),
+        ("checkpointer", checkpointer),
+    ]);
+    all.filter(|(name, _)| target.is_none_or(|target| target == *name)).for_each(|(_, total)| total.reset());
     Ok(Datum::Void)
 }
 
@@ -273,28 +305,6 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 /// Counters are always current, and there are none of SLRU caches.
 fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
-}
-
-fn wal(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let desc = columns(&[
-        ("wal_records", types::INT8),
-        ("wal_fpi", types::INT8),
-        ("wal_bytes", types::NUMERIC),
-        ("wal_buffers_full", types::INT8),
-        ("wal_write", types::INT8),
-        ("wal_sync", types::INT8),
-        ("wal_write_time", types::FLOAT8),
-        ("wal_sync_time", types::FLOAT8),
-        ("stats_reset", types::TIMESTAMPTZ),
-    ]);
-    let instance = &Session::of(env.tx).instance;
-    let total = instance.totals().wal;
-    let bytes = Datum::numeric(Numeric::from(total.used[Count::RedoBytes].cast_signed()));
-    let mut fields = vec![number(total.used[Count::RedoRecords]), number(0), bytes];
-    // Storage nodes write and flush the log.
-    fields.extend([number(0), number(0), number(0), milliseconds(0), milliseconds(0)]);
-    fields.push(Datum::TimestampTz(total.reset_us.unwrap_or(instance.started_us())));
-    Ok(row(&desc, fields))
 }
 
 fn prefetch(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {

@@ -22,6 +22,22 @@ pub(crate) struct Totals {
     pub wal: Total,
     /// The same for `pg_stat_bgwriter`.
     pub buffers: Total,
+    /// For `pg_stat_io`, in the order of [`BACKEND_TYPES`].
+    pub io: [Total; BACKEND_TYPES.len()],
+    /// There are no checkpoints, so only the time of its reset counts.
+    pub checkpointer: Total,
+}
+
+/// The kinds of sessions that `pg_stat_io` tells apart.
+pub(crate) const BACKEND_TYPES: [&str; 4] =
+    ["client backend", "background worker", "autovacuum worker", "walsender"];
+
+/// A position in [`BACKEND_TYPES`].
+pub(crate) fn backend_type(activity: &Activity) -> usize {
+    [activity.applies, activity.automatic, activity.sender.is_some()]
+        .iter()
+        .position(|is| *is)
+        .map_or(0, |at| at + 1)
 }
 
 impl Total {
@@ -35,6 +51,8 @@ impl Totals {
         let used = lifeline.take_usage();
         if used != Usage::default() {
             self.databases.entry(activity.lock().database).or_default().used += used;
+            self.io[backend_type(&activity.lock())].used += used;
+            lifeline.total().lock().used += used;
             self.wal.used += used;
             self.buffers.used += used;
         }
@@ -48,6 +66,15 @@ impl Instance {
         let mut totals = self.totals.lock();
         sessions.values().for_each(|session| totals.collect(&session.activity, &session.lifeline));
         totals
+    }
+
+    /// One session, with its own total brought up to its last message.
+    pub(crate) fn counted_session(&self, pid: i32) -> Option<(Activity, Lifeline)> {
+        drop(self.totals());
+        self.sessions
+            .lock()
+            .get(&pid)
+            .map(|session| (session.activity.lock().clone(), session.lifeline.clone()))
     }
 
     /// What each session does, in order of process id.

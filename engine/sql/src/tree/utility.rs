@@ -515,6 +515,7 @@ pub struct Vacuum {
 /// A relation to vacuum or analyze.
 #[derive(Clone, Debug)]
 pub struct VacuumRelation {
+    pub only: bool,
     pub name: ObjectName,
     pub columns: Vec<Ident>,
 }

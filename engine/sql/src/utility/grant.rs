@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -203,14 +204,17 @@ impl Cursor<'_> {
         let option = self.option_for(is_grant)?;
         let privileges = self.privileges()?;
         self.expect("on")?;
-        let object =
+        let object = if Behavior::AddedClauses.is_on() && self.eat_phrase(&["large", "objects"])? {
+            O::LargeObject
+        } else {
             match self.expect_one(&["tables", "functions", "routines", "sequences", "types", "schemas"])? {
                 "tables" => O::Table,
                 "functions" | "routines" => O::Function,
                 "sequences" => O::Sequence,
                 "types" => O::Type,
                 _ => O::Schema,
-            };
+            }
+        };
         let target = GrantTarget::Objects(Vec::new());
         let action = self.grant_rest(is_grant, privileges, object, target, option.is_some())?;
         Ok(UtilityStatement::AlterDefaultPrivileges(AlterDefaultPrivileges { schemas, roles, action }))

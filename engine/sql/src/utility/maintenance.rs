@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::PgResult;
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -41,11 +42,14 @@ impl Cursor<'_> {
     }
 
     fn vacuum_relations(&mut self) -> PgResult<Vec<VacuumRelation>> {
-        if !self.at_col_id() {
+        let takes_only = Behavior::AddedOptions.is_on();
+        if !(self.at_col_id() || takes_only && self.at("only")) {
             return Ok(Vec::new());
         }
         self.comma_list(|c| {
-            Ok(VacuumRelation { name: c.qualified_name()?, columns: c.optional_column_list()? })
+            let only = takes_only && c.at("only");
+            let name = if takes_only { c.relation_expr()?.name } else { c.qualified_name()? };
+            Ok(VacuumRelation { only, name, columns: c.optional_column_list()? })
         })
     }
 
@@ -86,7 +90,9 @@ impl Cursor<'_> {
         if self.eat("concurrently") {
             options.push(Self::option("concurrently", None, pos));
         }
-        let name = Some(self.qualified_name()?);
+        let is_optional =
+            matches!(kind, ReindexKind::System | ReindexKind::Database) && Behavior::AddedOptions.is_on();
+        let name = (!is_optional || self.at_col_id()).then(|| self.qualified_name()).transpose()?;
         Ok(UtilityStatement::Reindex { kind, options, name })
     }
 

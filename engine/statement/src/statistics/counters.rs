@@ -36,11 +36,17 @@ pub struct Runs {
     pub count: u64,
     /// When last, if ever.
     pub last_us: Option<i64>,
+    /// How long they took. It is not saved.
+    pub spent_us: u64,
 }
 
 impl Runs {
-    pub(super) fn one_more(&mut self) {
-        *self = Runs { count: self.count + 1, last_us: Some(redoubt_functions::timestamp::now_us()) };
+    pub(super) fn one_more(&mut self, spent: std::time::Duration) {
+        *self = Runs {
+            count: self.count + 1,
+            last_us: Some(redoubt_functions::timestamp::now_us()),
+            spent_us: self.spent_us + spent.as_micros() as u64,
+        };
     }
 }
 
@@ -102,10 +108,13 @@ impl TableCounters {
     pub fn restore(&self, &(key, fields): &CounterRecord) {
         let [inserted, updated, hot_updated, deleted, rest @ ..] = fields;
         let [dead, inserted_since_vacuum, changed_since_analyze, live, runs @ ..] = rest;
-        let runs =
-            |at: usize| Runs { count: runs[at], last_us: (runs[at] > 0).then_some(runs[at + 1] as i64) };
+        let runs = |at: usize| Runs {
+            count: runs[at],
+            last_us: (runs[at] > 0).then_some(runs[at + 1] as i64),
+            spent_us: 0,
+        };
         let restored = Counted {
-            total: Changes { inserted, updated, hot_updated, deleted, pruned: 0 },
+            total: Changes { inserted, updated, hot_updated, deleted, ..Changes::default() },
             dead,
             inserted_since_vacuum,
             changed_since_analyze,

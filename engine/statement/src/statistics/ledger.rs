@@ -6,6 +6,7 @@ use redoubt_buffer::Count;
 use redoubt_exec::Changes;
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
+use std::time::Duration;
 
 /// The changes of one session's transaction.
 #[derive(Default)]
@@ -13,7 +14,7 @@ pub struct Ledger {
     /// The session is autovacuum's.
     pub is_automatic: bool,
     /// The tracked functions that run now, each with the time of those that it has called.
-    pub(super) calls: Vec<(Oid, std::time::Duration)>,
+    pub(super) calls: Vec<(Oid, Duration)>,
     /// The tracked calls of this transaction.
     pub called: FxHashMap<Oid, super::calls::Calls>,
     /// What it has read, also in subtransactions that have failed.
@@ -109,23 +110,24 @@ impl Transaction<'_> {
         level.shrink_to(KEPT);
     }
 
-    /// A vacuum has left so many rows. One that has rewritten the table gives no `live` ones and is not counted as a run.
-    pub fn count_vacuum(self, table: TableKey, live: Option<f64>, dead: u64) {
+    /// A vacuum has left so many rows, and taken so long. One that has rewritten the table gives no `live` ones and is not
+    /// counted as a run.
+    pub fn count_vacuum(self, table: TableKey, live: Option<(f64, Duration)>, dead: u64) {
         self.facts.shared.counters.change(table, |counted| {
             (counted.dead, counted.inserted_since_vacuum) = (dead, 0);
-            if let Some(live) = live {
+            if let Some((live, spent)) = live {
                 counted.live = live as i64;
-                counted.vacuums[usize::from(self.state.ledger.borrow().is_automatic)].one_more();
+                counted.vacuums[usize::from(self.state.ledger.borrow().is_automatic)].one_more(spent);
             }
         });
     }
 
     /// An analyze has found so many rows, among them those that this transaction has yet to publish.
-    pub fn count_analyze(self, table: TableKey, rows: f64) {
+    pub fn count_analyze(self, table: TableKey, rows: f64, spent: Duration) {
         let ledger = self.state.ledger.borrow();
         self.facts.shared.counters.change(table, |counted| {
             (counted.live, counted.changed_since_analyze) = (rows as i64 - ledger.of(table.1).growth(), 0);
-            counted.analyzes[usize::from(ledger.is_automatic)].one_more();
+            counted.analyzes[usize::from(ledger.is_automatic)].one_more(spent);
         });
     }
 }

@@ -90,7 +90,7 @@ impl ModifyTableState {
             let updated = heap.update_in_queue(&mut queue, &mut target.tuple, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
                 crosscheck(x, &heap, tid)?;
-                x.count_changes(&heap, Changes::update(updated.hot));
+                x.count_changes(&heap, Changes::update(updated.hot, updated.tid.block != tid.block));
                 if !updated.hot {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
                 }

@@ -218,7 +218,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
         TmResult::SelfModified { .. } => return Err(twice()),
         other => return Err(PgError::internal(format!("a locked row could not be updated: {other:?}"))),
     }
-    x.count_changes(&heap, Changes::update(updated.hot));
+    x.count_changes(&heap, Changes::update(updated.hot, updated.tid.block != tid.block));
     if !updated.hot {
         index_entries::insert_all(x, node, target, updated.tid, None)?;
     }
