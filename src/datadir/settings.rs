@@ -154,7 +154,7 @@ pub(crate) fn load_rules(
     };
     let path = place(Parameter::IdentFile);
     let ident = if path.is_file() { read(&path)? } else { String::new() };
-    let ident = IdentMaps::parse(&ident).context(path.display())?;
+    let ident = IdentMaps::parse(&ident, &path.with_file_name("")).context(path.display())?;
     let credentials = credentials::Credentials::of(directory);
     Ok(Rules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
 }
@@ -219,7 +219,8 @@ pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> Configuratio
             settings.push((path.display().to_string(), setting.map_err(|error| Unreadable { line, error })));
         }
     }
-    let mappings = IdentMaps::describe(&text(&directory.join(ident_file)));
+    let ident_file = directory.join(ident_file);
+    let mappings = IdentMaps::describe(&text(&ident_file), &ident_file.with_file_name(""));
     ConfigurationFiles {
         settings,
         mappings,

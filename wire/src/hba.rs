@@ -2,12 +2,13 @@
 //! (documentation, "The pg_hba.conf File").
 
 mod address;
-mod fields;
+pub(crate) mod fields;
 
 use address::AddressMatch;
 use fields::{Field, Token};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_session::{AccessRule, Unreadable};
+use redoubt_session::{AccessRule, Place};
+use regex_automata::meta::Regex;
 use std::cell::OnceCell;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -133,12 +134,19 @@ impl CertificateRule {
     }
 }
 
+/// A database or a role in a rule.
+#[derive(Clone, Debug)]
+struct Name {
+    token: Token,
+    pattern: Option<Regex>,
+}
+
 /// One rule.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 struct Rule {
     kind: Kind,
-    databases: Vec<Token>,
-    users: Vec<Token>,
+    databases: Vec<Name>,
+    users: Vec<Name>,
     address: AddressMatch,
     method: Method,
     certificate: CertificateRule,
@@ -175,7 +183,7 @@ pub(crate) struct Request<'a> {
 }
 
 /// The rules of a file, first match wins.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct HbaRules {
     rules: Vec<Rule>,
 }
@@ -193,19 +201,14 @@ host    all       all   all           scram-sha-256
 impl HbaRules {
     /// Reads a file's text, and the files that it names from `directory`. Errors name the line, in one sentence.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
-        let rule =
-            |(line, fields)| Rule::parse(fields, directory).map_err(|error| format!("line {line}: {error}"));
-        Ok(HbaRules { rules: fields::records(text).into_iter().map(rule).collect::<Result<_, _>>()? })
+        let rules =
+            read(text, directory).map(|(place, rule)| rule.map_err(|error| format!("{place}: {error}")));
+        Ok(HbaRules { rules: rules.collect::<Result<_, _>>()? })
     }
 
     /// What each line of a file's text says, for `pg_hba_file_rules`.
-    pub fn describe(text: &str, directory: &Path) -> Vec<Result<AccessRule, Unreadable>> {
-        let rule = |(line, fields)| {
-            Rule::parse(fields, directory)
-                .map(|rule| rule.describe(line))
-                .map_err(|error| Unreadable { line, error })
-        };
-        fields::records(text).into_iter().map(rule).collect()
+    pub fn describe(text: &str, directory: &Path) -> Vec<(Place, Result<AccessRule, String>)> {
+        read(text, directory).map(|(place, rule)| (place, rule.map(Rule::describe))).collect()
     }
 
     /// What the first matching rule asks for. Without one, the connection is refused.
@@ -228,11 +231,10 @@ impl Rule {
         let mut names = |what: &str| {
             let field = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
             let names = fields::expand(field, directory, 0)?;
-            // From PostgreSQL 16 on, this is a regular expression. Taken as a name, its rule would silently never match.
-            match names.iter().find(|name| name.text.starts_with('/')) {
-                Some(name) => Err(format!("{what} specification \"{}\" is not supported yet", name.text)),
-                None => Ok(names),
-            }
+            names
+                .into_iter()
+                .map(|token| Ok(Name { pattern: token.pattern()?, token }))
+                .collect::<Result<Vec<_>, String>>()
         };
         let (databases, users) = (names("database")?, names("role")?);
         let address = match kind {
@@ -247,11 +249,10 @@ impl Rule {
         Ok(Rule { kind, databases, users, address, method, certificate, options })
     }
 
-    fn describe(self, line: i32) -> AccessRule {
+    fn describe(self) -> AccessRule {
         let (address, netmask) = self.address.describe();
-        let texts = |tokens: Vec<Token>| tokens.into_iter().map(|token| token.text).collect();
+        let texts = |names: Vec<Name>| names.into_iter().map(|name| name.token.text).collect();
         AccessRule {
-            line,
             kind: name_of(&KINDS, self.kind),
             databases: texts(self.databases),
             users: texts(self.users),
@@ -290,12 +291,23 @@ impl Rule {
             Some(group) => (request.is_member_of)(group),
             None => Ok(name.text == "all" || name.text == request.user),
         };
-        Ok(any(&self.databases, is_database)? && any(&self.users, is_user)?)
+        Ok(any(&self.databases, request.database, is_database)? && any(&self.users, request.user, is_user)?)
     }
 }
 
-fn any(names: &[Token], matches: impl Fn(&Token) -> PgResult<bool>) -> PgResult<bool> {
-    names.iter().try_fold(false, |found, name| Ok(found || matches(name)?))
+fn read(text: &str, directory: &Path) -> impl Iterator<Item = (Place, Result<Rule, String>)> {
+    crate::includes::records(text, directory, fields::records).into_iter().map(move |(place, fields)| {
+        let directory = place.included.as_deref().and_then(Path::parent).unwrap_or(directory);
+        let rule = fields.and_then(|fields| Rule::parse(fields, directory));
+        (place, rule)
+    })
+}
+
+fn any(names: &[Name], asked: &str, matches: impl Fn(&Token) -> PgResult<bool>) -> PgResult<bool> {
+    names.iter().try_fold(false, |found, name| match &name.pattern {
+        Some(pattern) => Ok(found || pattern.is_match(asked)),
+        None => Ok(found || matches(&name.token)?),
+    })
 }
 
 fn next_word(fields: &mut impl Iterator<Item = Field>, what: &str) -> Result<String, String> {
@@ -381,12 +393,18 @@ mod tests {
                     hostssl all all ::1/128 scram-sha-256\n";
         let shown: Vec<String> = HbaRules::describe(text, Path::new("."))
             .into_iter()
-            .map(|line| match line {
+            .map(|(place, rule)| match rule {
                 Ok(rule) => format!(
                     "{} {} {:?} {:?} {:?} {:?} {}",
-                    rule.line, rule.kind, rule.databases, rule.users, rule.address, rule.netmask, rule.method
+                    place.line,
+                    rule.kind,
+                    rule.databases,
+                    rule.users,
+                    rule.address,
+                    rule.netmask,
+                    rule.method
                 ),
-                Err(unreadable) => format!("{} {}", unreadable.line, unreadable.error),
+                Err(error) => format!("{} {error}", place.line),
             })
             .collect();
         assert_eq!(

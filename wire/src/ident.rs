@@ -1,6 +1,11 @@
 //! `pg_ident.conf`: which names in certificates stand for which roles.
 
+use crate::hba::fields::{Field, Token};
+use redoubt_error::PgResult;
+use redoubt_session::Place;
+use redoubt_version::Behavior;
 use regex_automata::meta::Regex;
+use std::path::Path;
 
 /// The lines of a file.
 #[derive(Default)]
@@ -8,39 +13,60 @@ pub struct IdentMaps(Vec<Mapping>);
 
 struct Mapping {
     /// Map, outside name, role.
-    words: [String; 3],
+    words: [Token; 3],
     /// The outside name, if it begins with a slash.
     pattern: Option<Regex>,
+    /// The same for the role.
+    role_pattern: Option<Regex>,
+}
+
+/// The role that a client asks for.
+pub(crate) struct Claimed<'a> {
+    pub name: &'a str,
+    pub is_member_of: &'a dyn Fn(&str) -> PgResult<bool>,
 }
 
 impl IdentMaps {
-    /// Reads a file's text. Errors name the line.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let mappings =
-            lines(text).map(|(line, mapping)| mapping.map_err(|error| format!("line {line}: {error}")));
+    /// Reads a file's text, and the files that it names from `directory`. Errors name the line.
+    pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
+        let mappings = read(text, directory)
+            .map(|(place, mapping)| mapping.map_err(|error| format!("{place}: {error}")));
         mappings.collect::<Result<_, _>>().map(IdentMaps)
     }
 
     /// What each line says, for `pg_ident_file_mappings`.
-    pub fn describe(text: &str) -> Vec<(i32, Result<[String; 3], String>)> {
-        lines(text).map(|(line, mapping)| (line, mapping.map(|mapping| mapping.words))).collect()
+    pub fn describe(text: &str, directory: &Path) -> Vec<(Place, Result<[String; 3], String>)> {
+        read(text, directory)
+            .map(|(place, mapping)| (place, mapping.map(|mapping| mapping.words.map(|word| word.text))))
+            .collect()
     }
 
-    pub(crate) fn allows(&self, map: &str, name: &str, role: &str) -> bool {
-        self.0.iter().any(|mapping| mapping.words[0] == map && mapping.role_of(name).as_deref() == Some(role))
+    pub(crate) fn allows(&self, map: &str, name: &str, role: &Claimed<'_>) -> PgResult<bool> {
+        let mut mappings = self.0.iter().filter(|mapping| mapping.words[0].text == map);
+        mappings.try_fold(false, |found, mapping| Ok(found || mapping.allows(name, role)?))
     }
 }
 
 impl Mapping {
-    fn parse(words: Vec<String>) -> Result<Self, String> {
-        let words: [String; 3] = words.try_into().map_err(|_| "expected a map, a name and a role")?;
-        let compile =
-            |pattern| Regex::new(pattern).map_err(|_| format!("invalid regular expression \"{pattern}\""));
-        Ok(Mapping { pattern: words[1].strip_prefix('/').map(compile).transpose()?, words })
+    fn parse(words: Vec<Token>) -> Result<Self, String> {
+        let words: [Token; 3] = words.try_into().map_err(|_| "expected a map, a name and a role")?;
+        Ok(Mapping { pattern: words[1].pattern()?, role_pattern: words[2].pattern()?, words })
+    }
+
+    /// What the outside name puts in the place of `\1` is never a keyword, a group or a pattern.
+    fn allows(&self, name: &str, claimed: &Claimed<'_>) -> PgResult<bool> {
+        let Some(role) = self.role_of(name) else { return Ok(false) };
+        let has_sets = Behavior::AddedOptions.is_on();
+        match (&self.role_pattern, self.words[2].unquoted()) {
+            (Some(pattern), _) if has_sets => Ok(pattern.is_match(claimed.name)),
+            (_, Some("all")) if has_sets => Ok(true),
+            (_, Some(group)) if has_sets && group.starts_with('+') => (claimed.is_member_of)(&group[1..]),
+            _ => Ok(role == claimed.name),
+        }
     }
 
     fn role_of(&self, name: &str) -> Option<String> {
-        let [_, outside, role] = &self.words;
+        let [_, outside, role] = self.words.each_ref().map(|word| &word.text);
         let Some(pattern) = &self.pattern else { return (outside == name).then(|| role.clone()) };
         let found = pattern.captures_iter(name).next()?;
         Some(match role.split_once("\\1") {
@@ -50,21 +76,25 @@ impl Mapping {
     }
 }
 
-fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Mapping, String>)> {
-    let said = (1..).zip(text.lines().map(words)).filter(|(_, words)| !words.is_empty());
-    said.map(|(line, words)| (line, Mapping::parse(words)))
+fn read(text: &str, directory: &Path) -> impl Iterator<Item = (Place, Result<Mapping, String>)> {
+    let records = crate::includes::records(text, directory, |text| {
+        (1..).zip(text.lines().map(words)).filter(|(_, words)| !words.is_empty()).collect()
+    });
+    records
+        .into_iter()
+        .map(|(place, fields)| (place, fields.and_then(|fields| Mapping::parse(fields.concat()))))
 }
 
 /// Between double quotes, spaces and `#` are part of a word.
-fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+fn words(line: &str) -> Vec<Field> {
+    let (mut words, mut word, mut is_quoted) = (Vec::new(), Token::default(), false);
     for c in line.chars() {
         match c {
-            '"' => is_quoted = !is_quoted,
+            '"' => (is_quoted, word.is_quoted) = (!is_quoted, word.is_quoted || word.text.is_empty()),
             '#' if !is_quoted => break,
             ' ' | '\t' if !is_quoted => words.push(std::mem::take(&mut word)),
-            c => word.push(c),
+            c => word.text.push(c),
         }
     }
-    words.into_iter().chain([word]).filter(|word| !word.is_empty()).collect()
+    words.into_iter().chain([word]).filter(|word| !word.text.is_empty()).map(|word| vec![word]).collect()
 }

@@ -16,6 +16,7 @@ mod handover;
 mod hba;
 mod http;
 mod ident;
+mod includes;
 mod listener;
 mod proof;
 mod sasl;

@@ -3,6 +3,7 @@
 use crate::certificate::{Name, names, serial};
 use crate::door::Rules;
 use crate::hba::{CertificateRule, METHODS, Method, Origin, Request};
+use crate::ident::Claimed;
 use crate::tls::version_and_cipher;
 use crate::token;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -119,28 +120,30 @@ impl Rules {
         let encryption = if visitor.is_encrypted() { "SSL encryption" } else { "no encryption" };
         let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
         let is_member_of = &|role: &str| instance.is_member_of(user, role);
+        let claimed = &Claimed { name: user, is_member_of };
         match self.hba.demands(&Request { origin: visitor.origin, user, database, is_member_of })? {
             None => Err(invalid(format!("no pg_hba.conf entry for {whom}"))),
             Some((Method::Reject, _)) => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
             Some((Method::Token, _)) if !visitor.origin.is_private() => {
                 Err(invalid(format!("token authentication requires SSL for {whom}")))
             }
-            Some((Method::Peer, rule)) => self.check_peer(visitor, rule, user).map(|()| Method::Peer),
+            Some((Method::Peer, rule)) => self.check_peer(visitor, rule, claimed).map(|()| Method::Peer),
             Some((method, rule)) if rule.is_required => {
-                self.check_certificate(visitor, rule, user).map(|()| method)
+                self.check_certificate(visitor, rule, claimed).map(|()| method)
             }
             Some((method, _)) => Ok(method),
         }
     }
 
-    fn stands_for(&self, rule: &CertificateRule, name: &str, user: &str) -> bool {
-        rule.map.as_ref().map_or(name == user, |map| self.ident.allows(map, name, user))
+    fn stands_for(&self, rule: &CertificateRule, name: &str, claimed: &Claimed<'_>) -> PgResult<bool> {
+        rule.map.as_ref().map_or(Ok(name == claimed.name), |map| self.ident.allows(map, name, claimed))
     }
 
-    fn check_peer(&self, visitor: &Visitor, rule: &CertificateRule, user: &str) -> PgResult<()> {
+    fn check_peer(&self, visitor: &Visitor, rule: &CertificateRule, claimed: &Claimed<'_>) -> PgResult<()> {
+        let user = claimed.name;
         let name = visitor.peer_name();
         let name = name.as_deref();
-        if name.is_some_and(|name| self.stands_for(rule, name, user)) {
+        if name.map_or(Ok(false), |name| self.stands_for(rule, name, claimed))? {
             return Ok(());
         }
         tracing::warn!(
@@ -152,13 +155,19 @@ impl Rules {
         Err(invalid(format!("Peer authentication failed for user \"{user}\"")))
     }
 
-    fn check_certificate(&self, visitor: &Visitor, rule: &CertificateRule, user: &str) -> PgResult<()> {
+    fn check_certificate(
+        &self,
+        visitor: &Visitor,
+        rule: &CertificateRule,
+        claimed: &Claimed<'_>,
+    ) -> PgResult<()> {
+        let user = claimed.name;
         let subject = visitor
             .subject
             .as_ref()
             .ok_or_else(|| invalid("connection requires a valid client certificate".into()))?;
         let name = if rule.by_subject { Some(subject.with_commas()) } else { subject.common_name() };
-        if !rule.names_role || name.as_ref().is_some_and(|name| self.stands_for(rule, name, user)) {
+        if !rule.names_role || name.as_ref().map_or(Ok(false), |name| self.stands_for(rule, name, claimed))? {
             return Ok(());
         }
         tracing::warn!(user, name, map = rule.map, "the certificate's name does not stand for the role");

@@ -1,18 +1,35 @@
 //! What the files of the server's configuration say now: `pg_hba_file_rules` and `pg_file_settings`. Whoever runs the
 //! server knows how to read them.
 
-use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::functions::{SetFamily, all_rows, columns, declared_rows, record, row, session_sets};
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
+use std::fmt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// Where a line of `pg_hba.conf` or `pg_ident.conf` stands.
+#[derive(Clone, Debug)]
+pub struct Place {
+    /// Its file, unless that is the main one.
+    pub included: Option<PathBuf>,
+    /// From 1.
+    pub line: i32,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}", self.line)?;
+        self.included.iter().try_for_each(|path| write!(f, " of \"{}\"", path.display()))
+    }
+}
 
 /// One rule of `pg_hba.conf`.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRule {
-    /// Its line, from 1.
-    pub line: i32,
     /// `local`, `host` and so on.
     pub kind: &'static str,
     /// For which databases.
@@ -57,9 +74,9 @@ pub struct ConfigurationFiles {
     /// Settings in order, each with its file's path.
     pub settings: Vec<(String, Result<FileSetting, Unreadable>)>,
     /// Who may connect, in order.
-    pub rules: Vec<Result<AccessRule, Unreadable>>,
+    pub rules: Vec<(Place, Result<AccessRule, String>)>,
     /// `pg_ident.conf`: the line, then map, outside name and role.
-    pub mappings: Vec<(i32, Result<[String; 3], String>)>,
+    pub mappings: Vec<(Place, Result<[String; 3], String>)>,
 }
 
 pub(crate) const SETS: SetFamily = session_sets! {
@@ -80,55 +97,55 @@ fn optional(text: Option<&String>) -> Datum {
     text.map_or(Datum::Null, |text| Datum::text(text.as_str()))
 }
 
-fn rules(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
-        ("line_number", types::INT4),
-        ("type", types::TEXT),
-        ("database", types::TEXT_ARRAY),
-        ("user_name", types::TEXT_ARRAY),
-        ("address", types::TEXT),
-        ("netmask", types::TEXT),
-        ("auth_method", types::TEXT),
-        ("options", types::TEXT_ARRAY),
-        ("error", types::TEXT),
-    ]);
-    let fields = |rule: &Result<AccessRule, Unreadable>| match rule {
-        Ok(rule) => vec![
-            Datum::Int4(rule.line),
-            Datum::text(rule.kind),
-            texts(&rule.databases),
-            texts(&rule.users),
-            optional(rule.address.as_ref()),
-            optional(rule.netmask.as_ref()),
-            Datum::text(rule.method),
-            if rule.options.is_empty() { Datum::Null } else { texts(&rule.options) },
-            Datum::Null,
-        ],
-        Err(unreadable) => {
-            let mut fields = vec![Datum::Null; 9];
-            fields[0] = Datum::Int4(unreadable.line);
-            fields[8] = Datum::text(unreadable.error.as_str());
-            fields
-        }
-    };
-    let files = Session::of(env.tx).instance.configuration_files();
-    Ok(all_rows(files.rules.iter().map(|rule| row(&desc, fields(rule))).collect()))
+fn file_name(env: &Env<'_>, place: &Place, main: Parameter) -> Datum {
+    let settings = env.tx.settings.borrow();
+    let main = Path::new(settings.text(Parameter::DataDirectory)).join(settings.text(main));
+    Datum::text(place.included.as_ref().unwrap_or(&main).display().to_string())
 }
 
-fn mappings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
-        ("line_number", types::INT4),
-        ("map_name", types::TEXT),
-        ("sys_name", types::TEXT),
-        ("pg_username", types::TEXT),
-        ("error", types::TEXT),
-    ]);
+fn rules(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let mut number = 0;
+    let rows = Session::of(env.tx).instance.configuration_files().rules.into_iter().map(|(place, rule)| {
+        number += i32::from(rule.is_ok());
+        let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
+        record([
+            ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
+            ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
+            ("line_number", types::INT4, Datum::Int4(place.line)),
+            ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
+            ("database", types::TEXT_ARRAY, of(&|rule| texts(&rule.databases))),
+            ("user_name", types::TEXT_ARRAY, of(&|rule| texts(&rule.users))),
+            ("address", types::TEXT, of(&|rule| optional(rule.address.as_ref()))),
+            ("netmask", types::TEXT, of(&|rule| optional(rule.netmask.as_ref()))),
+            ("auth_method", types::TEXT, of(&|rule| Datum::text(rule.method))),
+            (
+                "options",
+                types::TEXT_ARRAY,
+                of(&|rule| if rule.options.is_empty() { Datum::Null } else { texts(&rule.options) }),
+            ),
+            ("error", types::TEXT, optional(rule.as_ref().err())),
+        ])
+    });
+    declared_rows(env, context, rows.collect())
+}
+
+fn mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let mut number = 0;
     let rows =
-        Session::of(env.tx).instance.configuration_files().mappings.into_iter().map(|(line, words)| {
+        Session::of(env.tx).instance.configuration_files().mappings.into_iter().map(|(place, words)| {
+            number += i32::from(words.is_ok());
             let word = |at: usize| optional(words.as_ref().ok().map(|words| &words[at]));
-            row(&desc, vec![Datum::Int4(line), word(0), word(1), word(2), optional(words.as_ref().err())])
+            record([
+                ("map_number", types::INT4, if words.is_ok() { Datum::Int4(number) } else { Datum::Null }),
+                ("file_name", types::TEXT, file_name(env, &place, Parameter::IdentFile)),
+                ("line_number", types::INT4, Datum::Int4(place.line)),
+                ("map_name", types::TEXT, word(0)),
+                ("sys_name", types::TEXT, word(1)),
+                ("pg_username", types::TEXT, word(2)),
+                ("error", types::TEXT, optional(words.as_ref().err())),
+            ])
         });
-    Ok(all_rows(rows.collect()))
+    declared_rows(env, context, rows.collect())
 }
 
 /// Of several settings of one parameter the last counts.

@@ -51,7 +51,7 @@ mod waiting;
 
 pub use archive::{ArchiverStatistics, Archiving};
 pub use commit::Hold;
-pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, Unreadable};
+pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, Place, Unreadable};
 pub use function_call::FunctionCall;
 pub use instance::{Durability, Instance};
 pub use lifeline::Lifeline;

@@ -96,7 +96,10 @@ impl SharedFile {
                 .text
                 .as_deref()
                 .is_some_and(|text| HbaRules::parse(text, &self.path.with_file_name("")).is_ok()),
-            IDENT_FILE => self.text.as_deref().is_none_or(|text| IdentMaps::parse(text).is_ok()),
+            IDENT_FILE => self
+                .text
+                .as_deref()
+                .is_none_or(|text| IdentMaps::parse(text, &self.path.with_file_name("")).is_ok()),
             _ => settings_load,
         }
     }

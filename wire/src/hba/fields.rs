@@ -1,22 +1,30 @@
 //! The lexical form of `pg_hba.conf`: continued lines, comments, quotes, lists and `@file`.
 
+use regex_automata::meta::Regex;
 use std::path::Path;
 
 /// Ends a file that includes itself.
-const MAX_INCLUDE_DEPTH: u32 = 10;
+pub(crate) const MAX_INCLUDE_DEPTH: u32 = 10;
 
 /// One name or keyword.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Token {
+pub(crate) struct Token {
     pub text: String,
     pub is_quoted: bool,
 }
 
 /// Tokens that commas join. Never empty.
-pub(super) type Field = Vec<Token>;
+pub(crate) type Field = Vec<Token>;
 
 impl Token {
-    pub(super) fn unquoted(&self) -> Option<&str> {
+    /// The regular expression behind a leading slash.
+    pub(crate) fn pattern(&self) -> Result<Option<Regex>, String> {
+        let compile =
+            |pattern| Regex::new(pattern).map_err(|_| format!("invalid regular expression \"{pattern}\""));
+        self.text.strip_prefix('/').map(compile).transpose()
+    }
+
+    pub(crate) fn unquoted(&self) -> Option<&str> {
         (!self.is_quoted).then_some(&self.text)
     }
 }

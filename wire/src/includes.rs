@@ -1,0 +1,73 @@
+//! `include`, `include_if_exists` and `include_dir` in `pg_hba.conf` and `pg_ident.conf`.
+
+use crate::hba::fields::{Field, MAX_INCLUDE_DEPTH};
+use redoubt_session::Place;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Splits a file's text into numbered records.
+type Lexer = fn(&str) -> Vec<(i32, Vec<Field>)>;
+type Records = Vec<(Place, Result<Vec<Field>, String>)>;
+
+/// The records of a file in `directory`, with those of included files in the place of the lines that name them.
+pub(crate) fn records(text: &str, directory: &Path, lexer: Lexer) -> Records {
+    let mut reader = Reader { lexer, open: Vec::new(), records: Vec::new() };
+    reader.read(text, directory);
+    reader.records
+}
+
+struct Reader {
+    lexer: Lexer,
+    /// The included files that are being read, the outermost first.
+    open: Vec<PathBuf>,
+    records: Records,
+}
+
+impl Reader {
+    fn read(&mut self, text: &str, directory: &Path) {
+        for (line, fields) in (self.lexer)(text) {
+            let place = Place { included: self.open.last().cloned(), line };
+            let words: Vec<&str> = fields.iter().flatten().map(|token| &*token.text).collect();
+            let included = match words[..] {
+                ["include_if_exists", name] if matches!(directory.join(name).try_exists(), Ok(false)) => {
+                    Ok(())
+                }
+                ["include" | "include_if_exists", name] => self.include(&directory.join(name)),
+                ["include_dir", name] => files_in(&directory.join(name))
+                    .map_err(|error| format!("could not open directory \"{name}\": {error}"))
+                    .and_then(|files| files.iter().try_for_each(|file| self.include(file))),
+                _ => {
+                    self.records.push((place, Ok(fields)));
+                    continue;
+                }
+            };
+            self.records.extend(included.err().map(|error| (place, Err(error))));
+        }
+    }
+
+    fn include(&mut self, path: &Path) -> Result<(), String> {
+        let failed = |reason: String| format!("could not open file \"{}\": {reason}", path.display());
+        if self.open.len() == MAX_INCLUDE_DEPTH as usize || self.open.iter().any(|open| open == path) {
+            return Err(failed("maximum nesting depth exceeded".into()));
+        }
+        let text = fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+        self.open.push(path.into());
+        self.read(&text, &path.with_file_name(""));
+        self.open.pop();
+        Ok(())
+    }
+}
+
+/// The files whose names end in `.conf` and do not begin with a dot, by name.
+fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        let (path, name) = (directory.join(&name), name.as_encoded_bytes());
+        if name.ends_with(b".conf") && !name.starts_with(b".") && !path.is_dir() {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
