@@ -90,6 +90,8 @@ mod replica_identity;
 mod reshape;
 pub(crate) mod rewrite;
 mod role;
+mod role_authority;
+mod role_grants;
 mod row_check;
 mod row_type;
 mod rule;

@@ -402,7 +402,11 @@ impl Session {
             return Ok(());
         }
         let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
-        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+        Err(redoubt_statement::privileges::refusal(
+            message,
+            "execute CHECKPOINT command",
+            "privileges of the \"pg_checkpoint\" role may execute this command",
+        ))
     }
 
     fn set(&self, set: &SetStatement) -> PgResult<()> {

@@ -11,6 +11,7 @@ use crate::transaction::Transaction;
 use redoubt_catalog::rows::PgAuthid;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -59,7 +60,11 @@ impl Transaction<'_> {
         if let Some(name) = name {
             self.ensure_transaction()?;
             let chosen = self.look_up(name)?;
-            if chosen.oid != self.facts.login_oid && !self.facts.login_superuser {
+            // PostgreSQL 15 asks what the login's role was when it connected.
+            let is_superuser = StatementScope::current(self)?.catalog().is_superuser(self.facts.login_oid)?;
+            if chosen.oid != self.facts.login_oid
+                && !Behavior::RevisedChecks.choose(is_superuser, self.facts.login_superuser)
+            {
                 return Err(PgError::new(
                     code::INSUFFICIENT_PRIVILEGE,
                     format!("permission denied to set session authorization \"{name}\""),

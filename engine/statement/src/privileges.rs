@@ -19,6 +19,7 @@ use redoubt_functions::Oid;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::node::{NodeKind, Permission, Plan};
+use redoubt_version::Behavior;
 
 /// Privileges that may also be held on columns.
 const ON_COLUMNS: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
@@ -395,7 +396,11 @@ impl StatementScope<'_> {
         let name = parameter.definition().name;
         let message =
             format!("must be superuser or have privileges of pg_read_all_settings to examine \"{name}\"");
-        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+        Err(refusal(
+            message,
+            &format!("examine \"{name}\""),
+            "privileges of the \"pg_read_all_settings\" role may examine this parameter",
+        ))
     }
 }
 
@@ -431,4 +436,16 @@ impl Transaction<'_> {
         let roles = scope.catalog().roles_of(self.facts.user_oid(), true)?;
         Ok(acl.privileges(|role| roles.contains(&role)).contains(privilege))
     }
+}
+
+/// A refusal in PostgreSQL 15's words, or in the later ones: what was denied, and who may do it.
+pub fn refusal(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
+    Behavior::RevisedMessages
+        .choose(denied_to(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
+}
+
+/// "permission denied to ...", because "Only roles with ...".
+pub fn denied_to(action: &str, who_may: &str) -> PgError {
+    PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {action}"))
+        .detail(format!("Only roles with {who_may}."))
 }

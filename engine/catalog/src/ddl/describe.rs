@@ -114,6 +114,7 @@ impl CatalogView<'_> {
                 let row: PgPolicy = self.one(index::POLICY_OID, oid)?;
                 format!("policy {} on {}", row.polname, self.describe_relation(row.polrelid, path)?)
             }
+            class::MEMBERSHIP => self.describe_membership(oid)?,
             class::DEFAULT_ACL => {
                 const DEFAULT_ACL_OID: Oid = 828;
                 let row: crate::rows::PgDefaultAcl = self.one(DEFAULT_ACL_OID, oid)?;

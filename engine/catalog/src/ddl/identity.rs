@@ -43,6 +43,7 @@ impl Identity {
             class::ATTRDEF => "default value",
             class::AMOP => "operator of access method",
             class::AMPROC => "function of access method",
+            class::MEMBERSHIP => "role membership",
             class::DEFAULT_ACL => "default acl",
             class::LARGE_OBJECT => "large object",
             class::USER_MAPPING => "user mapping",
@@ -85,6 +86,9 @@ impl CatalogView<'_> {
             class::LARGE_OBJECT => {
                 Identity::of(object.object.to_string(), vec![object.object.to_string()], Vec::new())
             }
+            class::MEMBERSHIP => {
+                Identity::of(self.describe_membership(object.object)?, Vec::new(), Vec::new())
+            }
             class::DEFAULT_ACL => self.identify_default_acl(&PgDefaultAcl::from_datums(&row)?)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
                 self.identify_pair(object, &row)?
@@ -109,6 +113,12 @@ impl CatalogView<'_> {
             )?,
         };
         Ok(format!("publication of {member} in publication {}", args[0]))
+    }
+
+    pub(super) fn describe_membership(&self, oid: Oid) -> PgResult<String> {
+        let row: crate::rows::PgAuthMembers = self.row_by_oid(oid)?;
+        let [member, role] = [row.member, row.roleid].map(|oid| self.known(class::ROLE, oid));
+        Ok(format!("membership of role {} in role {}", member?.names[0], role?.names[0]))
     }
 
     fn known(&self, class: Oid, oid: Oid) -> PgResult<Identity> {

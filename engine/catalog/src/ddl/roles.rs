@@ -5,9 +5,10 @@ use crate::index_oids as index;
 use crate::rows::{PgAuthMembers, PgAuthid, PgDbRoleSetting, PgShdepend, PgShseclabel};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// An option of a membership that PostgreSQL 16 added. `pg_auth_members` keeps the columns of 15, so the options lie in
+/// An option of a membership that PostgreSQL 16 added. A cluster of 15 has no columns for them, so they lie in
 /// `pg_shseclabel`, under the member's OID and the class of memberships.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipOption {
@@ -101,22 +102,9 @@ impl Ddl<'_> {
     /// # Errors
     /// `0LP01` when `role` is a member of `member`.
     pub fn grant_role(&self, role: Oid, member: Oid, grantor: Oid, admin_option: bool) -> PgResult<()> {
-        let name = |oid| -> PgResult<String> {
-            Ok(self.view().role_by_oid(oid)?.map_or_else(String::new, |row| row.rolname.to_string()))
-        };
-        if self.view().roles_of(role, false)?.contains(&member) {
-            return Err(PgError::new(
-                code::INVALID_GRANT_OPERATION,
-                format!("role \"{}\" is a member of role \"{}\"", name(role)?, name(member)?),
-            ));
-        }
-        let oid = if redoubt_version::Behavior::MembershipsByGrantor.is_on() {
-            self.store.allocate_oid()?
-        } else {
-            0
-        };
+        self.check_no_cycle(role, member)?;
         let row = PgAuthMembers {
-            oid,
+            oid: 0,
             roleid: role,
             member,
             grantor,
@@ -129,6 +117,59 @@ impl Ddl<'_> {
             Some((id, old)) => self.update(id, &old, &row),
             None => self.insert(&row).map(|_| ()),
         }
+    }
+
+    fn check_no_cycle(&self, role: Oid, member: Oid) -> PgResult<()> {
+        let name = |oid| -> PgResult<String> {
+            Ok(self.view().role_by_oid(oid)?.map_or_else(String::new, |row| row.rolname.to_string()))
+        };
+        if self.view().roles_of(role, false)?.contains(&member) {
+            return Err(PgError::new(
+                code::INVALID_GRANT_OPERATION,
+                format!("role \"{}\" is a member of role \"{}\"", name(role)?, name(member)?),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Changes one grantor's grant of a role, or makes it if it has no OID yet.
+    ///
+    /// # Errors
+    /// As for [`Ddl::grant_role`].
+    pub fn store_role_grant(&self, mut row: PgAuthMembers) -> PgResult<()> {
+        if row.oid != 0 {
+            return self.change(index::AUTH_MEMBERS_OID, row.oid, |old| *old = row);
+        }
+        self.check_no_cycle(row.roleid, row.member)?;
+        row.oid = self.allocate_oid()?;
+        self.insert(&row)?;
+        self.record_acl_roles(ObjectAddress::new(class::MEMBERSHIP, row.oid), 0, &[row.grantor])
+    }
+
+    /// Removes one grantor's grant of a role.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn remove_role_grant(&self, oid: Oid) -> PgResult<()> {
+        self.record_acl_roles(ObjectAddress::new(class::MEMBERSHIP, oid), 0, &[])?;
+        self.remove_all::<PgAuthMembers>(index::AUTH_MEMBERS_OID, &[Datum::Oid(oid)])
+    }
+
+    /// Ends the memberships in a role and those of it.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn end_memberships(&self, role: Oid) -> PgResult<()> {
+        for side in [index::AUTH_MEMBERS_ROLE, index::AUTH_MEMBERS_MEMBER] {
+            for (_, row) in self.find::<PgAuthMembers>(side, &[Datum::Oid(role)])? {
+                if Behavior::MembershipsByGrantor.is_on() {
+                    self.remove_role_grant(row.oid)?;
+                } else {
+                    self.revoke_role(row.roleid, row.member, false)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Ends a membership, or only its admin option. False when there was none.
@@ -190,11 +231,7 @@ impl Ddl<'_> {
             )
             .detail(details.join("\n")));
         }
-        for side in [index::AUTH_MEMBERS_ROLE, index::AUTH_MEMBERS_MEMBER] {
-            for (_, membership) in self.find::<PgAuthMembers>(side, &[Datum::Oid(oid)])? {
-                self.revoke_role(membership.roleid, membership.member, false)?;
-            }
-        }
+        self.end_memberships(oid)?;
         for (id, setting) in crate::store::scan_rows::<PgDbRoleSetting>(self.store)? {
             if setting.setrole == oid {
                 self.remove(id, &setting)?;

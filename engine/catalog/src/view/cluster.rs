@@ -8,6 +8,7 @@ use crate::rows::{PgAuthMembers, PgAuthid, PgDatabase, PgShseclabel, PgTablespac
 use crate::store::probe_one;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// `pg_authid.oid` of `pg_database_owner`, whose one member is the owner of the session's database.
@@ -102,15 +103,20 @@ impl CatalogView<'_> {
     /// The role and those that it reaches through memberships with this option.
     fn roles_through(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
-        let mut next = 0;
+        let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_on());
         let owner = self.database_by_oid(self.database())?.map_or(0, |row| row.datdba);
         while let Some(&member) = roles.get(next) {
             next += 1;
-            let by_default = option != Some(MembershipOption::Inherit)
+            let by_default = has_columns
+                || option != Some(MembershipOption::Inherit)
                 || self.role_by_oid(member)?.is_some_and(|row| row.rolinherit);
             for membership in self.memberships_of(member)?.iter() {
-                let named = option
-                    .map_or(Ok(None), |option| self.membership_option(membership.roleid, member, option))?;
+                let named = match option {
+                    None => None,
+                    Some(MembershipOption::Inherit) if has_columns => Some(membership.inherit_option),
+                    Some(MembershipOption::Set) if has_columns => Some(membership.set_option),
+                    Some(option) => self.membership_option(membership.roleid, member, option)?,
+                };
                 if named.unwrap_or(by_default) && !roles.contains(&membership.roleid) {
                     roles.push(membership.roleid);
                 }

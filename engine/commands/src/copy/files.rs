@@ -61,8 +61,13 @@ fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {
         if copy.is_from { ("pg_read_server_files", "from") } else { ("pg_write_server_files", "to") };
     let message =
         format!("must be superuser or have privileges of the {role} role to COPY {direction} a file");
-    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
-        .hint("Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone."))
+    let action = format!("COPY {direction} a file");
+    Err(redoubt_statement::privileges::refusal(
+        message,
+        &action,
+        &format!("privileges of the \"{role}\" role may {action}"),
+    )
+    .hint("Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone."))
 }
 
 fn refuse_directory(name: &str) -> PgResult<()> {

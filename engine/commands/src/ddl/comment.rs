@@ -16,6 +16,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Sets the comment on an object, or takes it away.
@@ -213,6 +214,20 @@ pub(super) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddres
         return Ok(());
     }
     match object.class {
+        class::ROLE if Behavior::MembershipsByGrantor.is_on() => {
+            let role = scope.tx.role_row(scope, object.object)?;
+            let needed = if role.rolsuper {
+                "SUPERUSER attribute".into()
+            } else if !may_create_roles(scope)? {
+                "CREATEROLE attribute".into()
+            } else if !scope.catalog().is_admin_of(scope.facts().user_oid(), role.oid)? {
+                format!("ADMIN option on role \"{}\"", role.rolname)
+            } else {
+                return Ok(());
+            };
+            Err(super::role::denied("permission denied".into())
+                .detail(format!("The current user must have the {needed}.")))
+        }
         class::ROLE if may_create_roles(scope)? => Ok(()),
         class::ROLE => {
             let message = "must have CREATEROLE privilege";

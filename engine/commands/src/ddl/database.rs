@@ -280,8 +280,5 @@ fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
 
 /// Only to a role that one is a member of can things be given.
 pub(crate) fn check_member_of(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
-    if scope.facts().superuser() || scope.catalog().may_set_role(scope.facts().user_oid(), role)? {
-        return Ok(());
-    }
-    Err(denied(format!("must be member of role \"{}\"", scope.tx.role_name(scope, role)?)))
+    super::move_object::check_may_become(scope, role)
 }

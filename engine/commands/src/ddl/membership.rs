@@ -1,15 +1,17 @@
 //! Who is a member of which role: GRANT and REVOKE of roles, ALTER GROUP.
 
 use super::role::{denied, may_create_roles, role_named, role_oid};
+use super::role_grants::{self, Terms};
 use redoubt_catalog::ddl::{Ddl, MembershipOption};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, GrantRole, RoleSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// `pg_authid.oid` of `pg_database_owner`, whose member is whoever owns the database.
-const DATABASE_OWNER: Oid = 6171;
+pub(super) const DATABASE_OWNER: Oid = 6171;
 
 /// GRANT and REVOKE of roles.
 pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
@@ -25,6 +27,19 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
     }
     for role in &grant.roles {
         let role = role_named(&scope, role.as_str())?;
+        if Behavior::MembershipsByGrantor.is_on() {
+            let terms = Terms {
+                grantor: grant.granted_by.as_ref().map(|_| grantor),
+                admin: grant.admin_option,
+                inherit: grant.inherit_option,
+                set: grant.set_option,
+            };
+            match grant.is_grant {
+                true => role_grants::grant(tx, role, &members, terms)?,
+                false => role_grants::revoke(tx, role, &members, terms, grant.behavior)?,
+            }
+            continue;
+        }
         for member in &members {
             let scope = StatementScope::current(tx)?;
             change_membership(&scope, grant, role, *member, grantor)?;
@@ -70,7 +85,15 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let group = role_oid(&scope, group)?;
-    if !may_create_roles(&scope)? {
+    if Behavior::MembershipsByGrantor.is_on() {
+        if !scope.catalog().is_admin_of(tx.facts.user_oid(), group)? {
+            let who_may = format!(
+                "the ADMIN option on role \"{}\" may add or drop members",
+                tx.role_name(&scope, group)?
+            );
+            return Err(redoubt_statement::privileges::denied_to("alter role", &who_may));
+        }
+    } else if !may_create_roles(&scope)? {
         return Err(denied("permission denied".into()));
     }
     for member in members {
@@ -78,6 +101,8 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
         let member = role_oid(&scope, member)?;
         if add {
             add_member(&scope, group, member, tx.facts.user_oid(), false)?;
+        } else if Behavior::MembershipsByGrantor.is_on() {
+            role_grants::revoke(tx, group, &[member], Terms::default(), DropBehavior::Restrict)?;
         } else {
             remove_member(&scope, group, member, false, DropBehavior::Restrict)?;
         }
@@ -94,6 +119,14 @@ pub(super) fn add_member(
     grantor: Oid,
     admin: bool,
 ) -> PgResult<()> {
+    if Behavior::MembershipsByGrantor.is_on() {
+        return role_grants::grant(
+            scope.tx,
+            role,
+            &[member],
+            Terms { admin: admin.then_some(true), ..Terms::default() },
+        );
+    }
     check_may_administer(scope, role)?;
     if grantor != scope.facts().user_oid() && !scope.facts().superuser() {
         return Err(denied("must be superuser to set grantor".into()));

@@ -13,6 +13,7 @@ use redoubt_sql::tree::{ObjectRef, ObjectType, RoleSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
 
 /// ALTER ... SET SCHEMA.
 pub fn set_schema(
@@ -168,7 +169,10 @@ pub(super) fn check_may_become(scope: &StatementScope<'_>, role: Oid) -> PgResul
         return Ok(());
     }
     let name = scope.tx.role_name(scope, role)?;
-    let message = format!("must be member of role \"{name}\"");
+    let message = format!(
+        "must be {} \"{name}\"",
+        Behavior::MembershipsByGrantor.choose("able to SET ROLE", "member of role")
+    );
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 

@@ -12,6 +12,7 @@ use redoubt_catalog::rows::{PgDefaultAcl, PgShdepend};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DropBehavior, RoleSpec};
+use redoubt_statement::privileges::refusal;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
@@ -31,7 +32,7 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
     let roles = roles_to_act_for(&scope, roles, "reassign")?;
     let new_owner = role_oid(&scope, new_role)?;
     if !scope.catalog().has_privileges_of(tx.facts.user_oid(), new_owner)? {
-        return Err(denied("reassign"));
+        return Err(denied("reassign", &tx.role_name(&scope, new_owner)?, "to"));
     }
     for role in roles {
         let owned = shared_dependents(&scope, role, OWNER)?;
@@ -77,7 +78,7 @@ fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) 
     for role in roles {
         let oid = role_oid(scope, role)?;
         if !scope.catalog().has_privileges_of(scope.facts().user_oid(), oid)? {
-            return Err(denied(verb));
+            return Err(denied(verb, &scope.tx.role_name(scope, oid)?, "owned by"));
         }
         let address = ObjectAddress::new(class::ROLE, oid);
         if address.is_pinned() {
@@ -164,6 +165,7 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
             let row = scope.catalog().type_by_oid(object.object)?;
             ddl.set_type_acl(object.object, row.and_then(|row| row.row.typacl.as_ref().and_then(without)))
         }
+        class::MEMBERSHIP => ddl.remove_role_grant(object.object),
         class::DEFAULT_ACL => {
             let (_, row) = ddl.find_oid::<PgDefaultAcl>(DEFAULT_ACL_OID, object.object)?;
             let left = without(&row.defaclacl).filter(|acl| !acl.0.is_empty());
@@ -177,6 +179,11 @@ fn object_of(row: &PgShdepend) -> ObjectAddress {
     ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid }
 }
 
-fn denied(verb: &str) -> PgError {
-    PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {verb} objects"))
+fn denied(verb: &str, role: &str, relation: &str) -> PgError {
+    let action = format!("{verb} objects");
+    refusal(
+        format!("permission denied to {action}"),
+        &action,
+        &format!("privileges of role \"{role}\" may {action} {relation} it"),
+    )
 }

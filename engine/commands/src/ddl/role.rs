@@ -1,12 +1,14 @@
 //! CREATE, ALTER and DROP ROLE (PostgreSQL's src/backend/commands/user.c).
 
 use super::membership::add_member;
+use super::{role_authority, role_grants};
 use crate::scram::stored_password;
 use redoubt_catalog::ddl::{Ddl, NewRole};
 use redoubt_catalog::rows::PgAuthid;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree::{RoleKind, RoleOption, RoleOptionKind as Kind, RoleSpec};
+use redoubt_statement::privileges::refusal;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -38,21 +40,11 @@ pub fn create_role(
     let mut new = NewRole::new(name);
     new.row.rolcanlogin = kind == RoleKind::User;
     apply_role_options(&scope, &mut new.row, options)?;
-    let row = &new.row;
-    let superuser_for = [
-        (row.rolsuper, "superusers"),
-        (row.rolreplication, "replication users"),
-        (row.rolbypassrls, "bypassrls users"),
-    ];
-    if let Some((_, what)) = superuser_for.iter().find(|(asked, _)| *asked)
-        && !tx.facts.superuser()
-    {
-        return Err(denied(format!("must be superuser to create {what}")));
-    }
-    if !may_create_roles(&scope)? {
-        return Err(denied("permission denied to create role".into()));
-    }
+    check_may_create(&scope, &new.row, options)?;
     let oid = Ddl::new(scope.store(), &scope.path).create_role(&new)?;
+    if Behavior::MembershipsByGrantor.is_on() && !tx.facts.superuser() {
+        role_grants::grant_to_creator(tx, oid)?;
+    }
     let grantor = tx.facts.user_oid();
     for option in options {
         let scope = StatementScope::current(tx)?;
@@ -88,8 +80,45 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
     }
     let oid = role_oid(&scope, role)?;
     let old = tx.role_row(&scope, oid)?;
+    check_may_alter(&scope, &old, options)?;
+    let mut new = (*old).clone();
+    apply_role_options(&scope, &mut new, options)?;
+    if oid == BOOTSTRAP_SUPERUSER && !new.rolsuper {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "permission denied: bootstrap user must be superuser",
+        ));
+    }
+    Ddl::new(scope.store(), &scope.path).change_role(oid, |row| *row = new)?;
+    tx.refresh_role()
+}
+
+fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
+    if Behavior::MembershipsByGrantor.is_on() {
+        return role_authority::check_may_create(scope, options);
+    }
+    let superuser_for = [
+        (row.rolsuper, "superusers"),
+        (row.rolreplication, "replication users"),
+        (row.rolbypassrls, "bypassrls users"),
+    ];
+    if let Some((_, what)) = superuser_for.iter().find(|(asked, _)| *asked)
+        && !scope.facts().superuser()
+    {
+        return Err(denied(format!("must be superuser to create {what}")));
+    }
+    if !may_create_roles(scope)? {
+        return Err(denied("permission denied to create role".into()));
+    }
+    Ok(())
+}
+
+fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
+    if Behavior::MembershipsByGrantor.is_on() {
+        return role_authority::check_may_alter(scope, old, options);
+    }
     let says = |test: fn(&Kind) -> bool| options.iter().any(|option| test(&option.kind));
-    let superuser = tx.facts.superuser();
+    let superuser = scope.facts().superuser();
     if (old.rolsuper || says(|kind| matches!(kind, Kind::Superuser(_)))) && !superuser {
         let message = "must be superuser to alter superuser roles or change superuser attribute";
         return Err(denied(message.into()));
@@ -101,21 +130,12 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
     if says(|kind| matches!(kind, Kind::BypassRls(_))) && !superuser {
         return Err(denied("must be superuser to change bypassrls attribute".into()));
     }
-    let own_password =
-        oid == tx.facts.user_oid() && options.iter().all(|option| matches!(option.kind, Kind::Password(_)));
-    if !may_create_roles(&scope)? && !own_password {
+    let own_password = old.oid == scope.facts().user_oid()
+        && options.iter().all(|option| matches!(option.kind, Kind::Password(_)));
+    if !may_create_roles(scope)? && !own_password {
         return Err(denied("permission denied".into()));
     }
-    let mut new = (*old).clone();
-    apply_role_options(&scope, &mut new, options)?;
-    if oid == BOOTSTRAP_SUPERUSER && !new.rolsuper {
-        return Err(PgError::new(
-            code::FEATURE_NOT_SUPPORTED,
-            "permission denied: bootstrap user must be superuser",
-        ));
-    }
-    Ddl::new(scope.store(), &scope.path).change_role(oid, |row| *row = new)?;
-    tx.refresh_role()
+    Ok(())
 }
 
 /// Sets what the options say in a role's row; memberships are the caller's.
@@ -201,8 +221,11 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     if !may_create_roles(&scope)? {
-        return Err(denied("permission denied to drop role".into()));
+        let who_may = "the CREATEROLE attribute and the ADMIN option on the target roles may drop roles";
+        return Err(refusal("permission denied to drop role", "drop role", who_may));
     }
+    // One role may have granted something to another, so all memberships end before any role goes.
+    let mut last = Vec::new();
     for role in roles {
         let RoleSpec::Name(name) = role else {
             return Err(PgError::new(
@@ -225,13 +248,22 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
         if row.oid == tx.facts.session_user_oid() || row.oid == tx.facts.login_oid {
             return Err(PgError::new(code::OBJECT_IN_USE, "session user cannot be dropped"));
         }
+        role_authority::check_may_manage(&scope, &row, "drop")?;
         if row.rolsuper && !tx.facts.superuser() {
             return Err(denied("must be superuser to drop superusers".into()));
         }
-        Ddl::new(scope.store(), &scope.path).drop_role(row.oid)?;
+        if !Behavior::MembershipsByGrantor.is_on() {
+            Ddl::new(scope.store(), &scope.path).drop_role(row.oid)?;
+        } else if !last.contains(&row.oid) {
+            role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
+            let scope = StatementScope::current(tx)?;
+            Ddl::new(scope.store(), &scope.path).end_memberships(row.oid)?;
+            last.push(row.oid);
+        }
         tx.txn().advance_command()?;
     }
-    Ok(())
+    let scope = StatementScope::current(tx)?;
+    last.into_iter().try_for_each(|role| Ddl::new(scope.store(), &scope.path).drop_role(role))
 }
 
 /// ALTER ROLE ... RENAME TO.
@@ -247,6 +279,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
     if name.starts_with("pg_") {
         return Err(reserved(name).detail("Role names starting with \"pg_\" are reserved."));
     }
+    role_authority::check_may_manage(scope, &row, "rename")?;
     if row.rolsuper && !scope.facts().superuser() {
         return Err(denied("must be superuser to rename superusers".into()));
     }

@@ -6,6 +6,7 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::privileges::refusal;
 use redoubt_txn::progress::Command;
 use redoubt_txn::{Extent, Interrupt, LockInfo, LockTag, PredicateLock};
 use redoubt_version::Behavior;
@@ -89,24 +90,23 @@ fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
 /// `42501` when it may not.
 pub(crate) fn check_may_signal(env: &Env<'_>, user: Oid, interrupt: Interrupt) -> PgResult<()> {
     const SIGNAL_BACKEND: Oid = 4200;
+    let (verb, done, object, objects) = match interrupt {
+        Interrupt::Cancel => ("cancel", "canceled", "query", "queries"),
+        _ => ("terminate", "terminated", "process", "processes"),
+    };
+    let action = format!("{verb} {object}");
     if env.catalog.is_superuser(user)? && !env.facts.superuser() {
-        let message = match interrupt {
-            Interrupt::Cancel => "must be a superuser to cancel superuser query",
-            _ => "must be a superuser to terminate superuser process",
-        };
-        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+        let who_may =
+            format!("the SUPERUSER attribute may {verb} {objects} of roles with the SUPERUSER attribute");
+        return Err(refusal(format!("must be a superuser to {verb} superuser {object}"), &action, &who_may));
     }
     let own = env.facts.user_oid();
     if !env.catalog.has_privileges_of(own, user)? && !env.catalog.has_privileges_of(own, SIGNAL_BACKEND)? {
-        let message = match interrupt {
-            Interrupt::Cancel => {
-                "must be a member of the role whose query is being canceled or member of pg_signal_backend"
-            }
-            _ => {
-                "must be a member of the role whose process is being terminated or member of pg_signal_backend"
-            }
-        };
-        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+        let (role, others) = (format!("the role whose {object} is being {done}"), "pg_signal_backend");
+        let who_may = format!(
+            "privileges of {role} or with privileges of the \"{others}\" role may {verb} this {object}"
+        );
+        return Err(refusal(format!("must be a member of {role} or member of {others}"), &action, &who_may));
     }
     Ok(())
 }
