@@ -13,6 +13,7 @@ mod replication;
 mod serializable;
 mod system_views;
 mod two_phase;
+mod versioned_configuration;
 
 use redoubt_conformance::raw_client::{Message, RawClient};
 use redoubt_conformance::{Server, scratch_dir, unused_port};

@@ -46,10 +46,12 @@ impl CatalogFacts<'_> {
     }
 
     fn stats_in(row: PgStatistic) -> Arc<ColumnStats> {
+        // A table's owner can import any numbers.
+        let within = |number: f32, least, most| if number.is_nan() { 0.0 } else { number.clamp(least, most) };
         let mut stats = ColumnStats {
-            null_fraction: f64::from(row.stanullfrac),
-            width: row.stawidth,
-            distinct: f64::from(row.stadistinct),
+            null_fraction: within(row.stanullfrac, 0.0, 1.0).into(),
+            width: row.stawidth.clamp(0, 1 << 20),
+            distinct: within(row.stadistinct, -1.0, f32::MAX).into(),
             ..ColumnStats::default()
         };
         let slots = [
@@ -60,7 +62,9 @@ impl CatalogFacts<'_> {
             (row.stakind5, row.stanumbers5, row.stavalues5),
         ];
         for (kind, numbers, values) in slots {
-            let numbers = numbers.unwrap_or_default();
+            let least = if kind == KIND_CORRELATION { -1.0 } else { 0.0 };
+            let numbers =
+                Vec::from_iter(numbers.into_iter().flatten().map(|number| within(number, least, 1.0)));
             let values = match values {
                 Datum::Array(array) => array.elems.clone(),
                 _ => Vec::new(),

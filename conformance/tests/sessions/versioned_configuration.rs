@@ -1,0 +1,83 @@
+//! Settings and authentication files in a cluster of PostgreSQL 18.
+
+use super::{ask, gist, start};
+use redoubt_conformance::Server;
+use redoubt_conformance::raw_client::{RawClient, startup};
+use std::fs;
+
+fn start_18(name: &str, settings: &[&str]) -> Server {
+    let settings = settings.iter().flat_map(|setting| ["-c", *setting]);
+    start(name, &settings.chain(["--postgres-version", "18"]).collect::<Vec<_>>())
+}
+
+/// A session, or the code of the refusal.
+fn log_in(server: &Server, user: &str) -> Result<RawClient, String> {
+    let mut client = RawClient::connect(server.port);
+    client.send_bytes(&startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));
+    loop {
+        match client.receive().expect("an answer") {
+            message if message.kind == b'E' => return Err(gist(&[message])),
+            message if message.kind == b'Z' => return Ok(client),
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn settings_of_both_versions_start_a_server() {
+    let settings = [
+        "old_snapshot_threshold=5",
+        "force_parallel_mode=on",
+        "log_connections=receipt",
+        "allow_alter_system=off",
+        "max_connections=20",
+        "reserved_connections=17",
+    ];
+    let server = start_18("settings-18", &settings);
+    let client = &mut RawClient::session(server.port);
+    assert_eq!(
+        ask(client, "SHOW debug_parallel_query; SHOW log_connections; SHOW old_snapshot_threshold"),
+        "on receipt 42704"
+    );
+    assert_eq!(ask(client, "ALTER SYSTEM RESET ALL"), "0A000");
+    assert!(client.query("SET search_path = elsewhere").iter().any(|message| message.kind == b'S'));
+    ask(client, "CREATE USER plain; CREATE USER preferred IN ROLE pg_use_reserved_connections");
+    assert_eq!(log_in(&server, "plain").err().as_deref(), Some("53300"));
+    assert!(log_in(&server, "preferred").is_ok());
+}
+
+#[test]
+fn authentication_files_have_includes_and_patterns() {
+    let server = start_18("includes-18", &[]);
+    let client = &mut RawClient::session(server.port);
+    fs::create_dir(server.dir.join("rules")).unwrap();
+    for (file, text) in [
+        ("pg_hba.conf", "include_if_exists nothing\ninclude_dir rules\nlocal all all peer map=staff"),
+        ("rules/0.bak", "host all all all trust"),
+        ("rules/1.conf", "include refused"),
+        ("rules/refused", "host all /_2$ all reject"),
+        ("rules/2.conf", "host /^post /^app_\\d$ all trust"),
+        ("pg_ident.conf", "include rules/maps"),
+        ("rules/maps", "staff /. +team\nstaff /. /_2$\nstaff /. \"all\""),
+    ] {
+        fs::write(server.dir.join(file), text).unwrap();
+    }
+    ask(
+        client,
+        "CREATE USER app_1; CREATE USER app_2; CREATE USER app_x; CREATE ROLE team ROLE app_x; SELECT pg_reload_conf()",
+    );
+    let users = ["app_1", "app_2", "app_x"];
+    assert_eq!(users.map(|user| log_in(&server, user).is_ok()), [true, false, false]);
+    let place =
+        format!("dbname=postgres host={} port={}", ask(client, "SHOW unix_socket_directories"), server.port);
+    let as_peer = |user| {
+        std::process::Command::new("psql").args(["-X", "-c", "", "-U", user, &place]).output().unwrap()
+    };
+    assert_eq!(users.map(|user| as_peer(user).status.success()), [false, true, true]);
+    assert_eq!(
+        ask(client, "SELECT split_part(file_name, '/', -1) FROM pg_hba_file_rules"),
+        "refused 2.conf pg_hba.conf"
+    );
+    fs::write(server.dir.join("rules/refused"), "include 1.conf").unwrap();
+    assert_eq!(ask(client, "SELECT count(error) FROM pg_hba_file_rules"), "1");
+}
