@@ -4,6 +4,7 @@
 use super::definition::{Definition, Kind, Unit};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::parse_bool;
+use redoubt_version::Behavior;
 
 /// A value in its checked form.
 #[derive(Clone, Debug, PartialEq)]
@@ -140,6 +141,7 @@ fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64
 
 fn out_of_range(definition: &Definition, unit: Unit, [value, min, max]: [String; 3]) -> PgError {
     let (name, unit) = (definition.name, unit_name(unit).map_or(String::new(), |name| format!(" {name}")));
+    let [min, max] = [min, max].map(|limit| limit + Behavior::RevisedMessages.choose(unit.as_str(), ""));
     let message =
         format!("{value}{unit} is outside the valid range for parameter \"{name}\" ({min} .. {max})");
     PgError::new(code::INVALID_PARAMETER_VALUE, message)

@@ -69,6 +69,8 @@ fn revised_in_18(parameter: Parameter) -> Definition {
         P::MaintenanceWorkMem => new.kind = Kind::Int(64, i32::MAX.into(), Unit::KB),
         P::SearchPath => new.flags = &[Flag::Explain, Flag::List, Flag::Report],
         P::Seed => new.flags = &[Flag::NoReset, Flag::NoResetAll, Flag::NoShowAll, Flag::NotInSample],
+        P::ServerVersion => new.default = "18.6 (Redoubt)",
+        P::ServerVersionNum => (new.kind, new.default) = (Kind::Int(180_006, 180_006, Unit::None), "180006"),
         P::SslEcdhCurve => (new.name, new.default) = ("ssl_groups", "X25519:prime256v1"),
         P::TransactionDeferrable | P::TransactionIsolation | P::TransactionReadOnly => {
             new.flags = &[Flag::NoReset, Flag::NoResetAll, Flag::NotInSample];
