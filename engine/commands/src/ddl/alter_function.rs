@@ -1,6 +1,5 @@
 //! ALTER FUNCTION, PROCEDURE and ROUTINE.
 
-use super::database::check_member_of;
 use super::find_object::find_object;
 use super::function_options::FunctionOptions;
 use super::function_parameters::type_names;
@@ -89,7 +88,7 @@ pub fn alter_function_owner(
     if row.proowner == owner {
         return Ok(());
     }
-    check_member_of(&scope, owner)?;
+    super::move_object::check_may_become(&scope, owner)?;
     check_owner_may_create(&scope, owner, row.pronamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_function(row.oid, |row| {

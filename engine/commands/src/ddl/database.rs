@@ -57,7 +57,7 @@ pub fn create_database(
         if !may_create_databases(&scope)? {
             return Err(denied("permission denied to create database".into()));
         }
-        check_member_of(&scope, owner)?;
+        super::move_object::check_may_become(&scope, owner)?;
         (owner, lock_template(tx, options.template.as_deref().unwrap_or("template1"))?)
     };
     if StatementScope::current(tx)?.catalog().database_by_name(name.as_str())?.is_some() {
@@ -258,7 +258,7 @@ pub fn alter_database_owner(tx: Transaction<'_>, name: &Ident, owner: &RoleSpec)
         return Ok(());
     }
     check_database_owner(&scope, &row)?;
-    check_member_of(&scope, owner)?;
+    super::move_object::check_may_become(&scope, owner)?;
     if !may_create_databases(&scope)? {
         return Err(denied("permission denied to change owner of database".into()));
     }
@@ -276,9 +276,4 @@ pub(crate) fn check_database_owner(scope: &StatementScope<'_>, row: &PgDatabase)
 fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
     Ok(row.is_some_and(|row| row.rolsuper || row.rolcreatedb))
-}
-
-/// Only to a role that one is a member of can things be given.
-pub(crate) fn check_member_of(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
-    super::move_object::check_may_become(scope, role)
 }

@@ -28,7 +28,7 @@ pub(super) struct Terms {
 impl Terms {
     /// Says whether anything changed.
     fn apply(self, row: &mut PgAuthMembers) -> bool {
-        let old = (row.admin_option, row.inherit_option, row.set_option);
+        let old = options_of(row);
         let new = (self.admin.unwrap_or(old.0), self.inherit.unwrap_or(old.1), self.set.unwrap_or(old.2));
         (row.admin_option, row.inherit_option, row.set_option) = new;
         new != old
@@ -88,7 +88,7 @@ pub(super) fn revoke(
     for old in &before {
         match after.iter().find(|new| new.oid == old.oid) {
             None => ddl.remove_role_grant(old.oid)?,
-            Some(new) if new != old => ddl.store_role_grant(new.clone())?,
+            Some(new) if options_of(new) != options_of(old) => ddl.store_role_grant(new.clone())?,
             Some(_) => {}
         }
     }
@@ -194,6 +194,10 @@ fn store(tx: Transaction<'_>, who @ [member, roleid, grantor]: [Oid; 3], terms: 
         tx.note(code::SUCCESSFUL_COMPLETION, grant_in_words(&scope, "already", who)?);
     }
     tx.txn().advance_command()
+}
+
+fn options_of(row: &PgAuthMembers) -> (bool, bool, bool) {
+    (row.admin_option, row.inherit_option, row.set_option)
 }
 
 fn has_admin(grants: &[PgAuthMembers], member: Oid) -> bool {

@@ -1,7 +1,6 @@
 //! CREATE TYPE, ALTER TYPE of enums, and what all types have in common: names, owners, schemas.
 
 use super::base_type::create_base_type;
-use super::database::check_member_of;
 use super::domain::rename_domain_constraint;
 use super::find_object::find_type_object;
 use super::owner::check_object_owner;
@@ -191,7 +190,7 @@ pub fn alter_type_owner(
     if found.row.typowner == owner {
         return Ok(());
     }
-    check_member_of(&scope, owner)?;
+    super::move_object::check_may_become(&scope, owner)?;
     check_owner_may_create(&scope, owner, found.row.typnamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     if Behavior::RevisedChecks.is_on()
