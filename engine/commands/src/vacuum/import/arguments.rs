@@ -124,7 +124,7 @@ impl<'a> Arguments<'a> {
             texts.elems.iter().map(value).collect::<PgResult<Vec<_>>>()
         };
         match read() {
-            Err(error) if error.code().as_str().starts_with("22") => Ok(self.skip(error)),
+            Err(error) if io::is_soft(&error) => Ok(self.skip(error)),
             values => Ok(Some(array_of(type_oid, values?))),
         }
     }
