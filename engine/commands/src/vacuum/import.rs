@@ -79,7 +79,15 @@ pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum
     let given = Arguments::from_pairs(env, context, OF_ATTRIBUTE, args)?;
     let relation = lock_named(env, &given)?;
     let scope = StatementScope::current(env.tx)?;
-    let (column, key) = find_column(&scope, &relation, &given, "modify")?;
+    let (mut column, key) = find_column(&scope, &relation, &given, "modify")?;
+    // Statistics are of an index's expression, whatever type the index stores.
+    if let Some(index) = scope.catalog().index_by_oid(relation.oid)?
+        && let Some(text) = &index.columns[column.attnum as usize - 1].expression
+    {
+        let table = scope.relation(index.table)?;
+        column.atttypid =
+            redoubt_statement::stored_text::read_expression(&scope, text, &table)?.ty().type_oid;
+    }
     let known = scope.catalog().probe::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?.pop();
     let mut row = known.map_or_else(|| empty_row(&key), |row| row.to_datums());
     for (field, name) in row[key.len()..].iter_mut().zip(["null_frac", "avg_width", "n_distinct"]) {

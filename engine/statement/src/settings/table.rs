@@ -501,7 +501,7 @@ parameters! {
     FileExtendMethod "file_extend_method" Kind::Enum(&["posix_fallocate", "write_zeros"]), "posix_fallocate", Sighup, [Inert AddedIn18], "Resource Usage / Disk", NO_WAL;
     GssAcceptDelegation "gss_accept_delegation" Kind::Bool, "off", Sighup, [Inert AddedIn18], "Connections and Authentication / Authentication", NO_FEATURE;
     HugePagesStatus "huge_pages_status" Kind::Enum(&["off", "on", "unknown"]), "off", Internal, [NotInSample Inert AddedIn18], "Preset Options", NO_SHARED_MEMORY;
-    IcuValidationLevel "icu_validation_level" Kind::Enum(&["disabled", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "warning", User, [Inert AddedIn18], "Client Connection Defaults / Locale and Formatting", NO_FEATURE;
+    IcuValidationLevel "icu_validation_level" Kind::Enum(&["disabled", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "warning", User, [AddedIn18], "Client Connection Defaults / Locale and Formatting", "Severity of the report about an unknown ICU locale.";
     IdleReplicationSlotTimeout "idle_replication_slot_timeout" Kind::Only(&Kind::Int(0, MAX_INT, Unit::S), &["0"]), "0", Sighup, [AddedIn18], "Replication / Sending Servers", "Idle time after which a replication slot is invalidated.";
     IoCombineLimit "io_combine_limit" Kind::Int(1, 128, Unit::Pages), "16", User, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
     IoMaxCombineLimit "io_max_combine_limit" Kind::Int(1, 128, Unit::Pages), "16", Postmaster, [Inert AddedIn18], "Resource Usage / I/O", NO_WAL;
