@@ -3,6 +3,7 @@
 
 mod ahead;
 mod binary;
+mod defaults;
 mod fields;
 mod file_fdw;
 mod files;
@@ -11,6 +12,7 @@ mod from;
 mod input;
 mod lines;
 mod options;
+mod skipping;
 mod to;
 
 pub use file_fdw::{read_foreign_table, validate_file_options};
@@ -27,6 +29,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param, Shown};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 use to::copy_to;
 
@@ -150,6 +153,12 @@ impl Target {
         let what = match self.relation.kind {
             'r' => return Ok(()),
             'v' => "view",
+            'm' if Behavior::RevisedChecks.is_on() && self.relation.class.relispopulated => return Ok(()),
+            'm' if Behavior::RevisedChecks.is_on() => {
+                let message = format!("cannot copy from unpopulated materialized view \"{name}\"");
+                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                    .hint("Use the REFRESH MATERIALIZED VIEW command."));
+            }
             'm' => "materialized view",
             'f' => "foreign table",
             'S' => return Err(wrong_kind(format!("cannot copy from sequence \"{name}\""))),

@@ -127,7 +127,7 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
 }
 
 /// A user's volatile function sees what its statement has done so far.
-fn may_read_changes(expr: &Expr) -> bool {
+pub fn may_read_changes(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, _| {
         visit::own_calls(node).any(|call| call.volatility == 'v' && call.proc_oid >= FIRST_NORMAL_OID)
     })

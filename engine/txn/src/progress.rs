@@ -58,6 +58,7 @@ impl Param {
     pub const COPY_BYTES_TOTAL: Param = Param(Command::Copy, 2);
     pub const COPY_TUPLES_PROCESSED: Param = Param(Command::Copy, 3);
     pub const COPY_TUPLES_EXCLUDED: Param = Param(Command::Copy, 4);
+    pub const COPY_TUPLES_SKIPPED: Param = Param(Command::Copy, 7);
     pub const COPY_COMMAND: Param = Param(Command::Copy, 5);
     pub const COPY_TYPE: Param = Param(Command::Copy, 6);
 }

@@ -11,10 +11,13 @@ use std::ops::Range;
 pub(super) struct Fields {
     fields: Vec<Field>,
     unescaped: String,
+    /// The option DEFAULT.
+    marker: Option<String>,
 }
 
 enum Field {
     Null,
+    Default,
     AsWritten(Range<usize>),
     Unescaped(Range<usize>),
 }
@@ -29,9 +32,23 @@ impl Fields {
     pub(super) fn get<'a>(&'a self, index: usize, line: &'a str) -> Option<&'a str> {
         match &self.fields[index] {
             Field::Null => None,
+            Field::Default => self.marker.as_deref(),
             Field::AsWritten(range) => Some(&line[range.clone()]),
             Field::Unescaped(range) => Some(&self.unescaped[range.clone()]),
         }
+    }
+
+    /// Whether one of them asks for its column's default.
+    pub(super) fn is_default(&self, index: usize) -> bool {
+        matches!(self.fields[index], Field::Default)
+    }
+
+    /// NULL and DEFAULT are recognised as they are written, before escapes mean anything.
+    fn special(&self, written: &[u8], null: &str) -> Option<Field> {
+        if written == null.as_bytes() {
+            return Some(Field::Null);
+        }
+        self.marker.as_ref().filter(|marker| marker.as_bytes() == written).map(|_| Field::Default)
     }
 
     fn clear(&mut self) {
@@ -42,6 +59,7 @@ impl Fields {
     /// Splits a line of either form.
     pub(super) fn split(&mut self, line: &str, options: &CopyOptions) -> PgResult<()> {
         let CopyOptions { delimiter, null, quote, escape, .. } = options;
+        self.marker.clone_from(&options.default);
         match options.format {
             CopyFormat::Csv => self.split_csv(line, *delimiter, null, *quote, *escape),
             _ => self.split_text(line, *delimiter, null),
@@ -72,9 +90,8 @@ impl Fields {
                 }
                 break;
             }
-            // NULL is recognised as it is written, before escapes mean anything.
-            let field = if &bytes[start..end] == null.as_bytes() {
-                Field::Null
+            let field = if let Some(special) = self.special(&bytes[start..end], null) {
+                special
             } else if escapes {
                 self.unescape(&line[start..end])?
             } else {
@@ -153,8 +170,8 @@ impl Fields {
                 }
                 found => {
                     at = found.map_or(bytes.len(), |found| start + found);
-                    let is_null = &line[start..at] == null;
-                    self.fields.push(if is_null { Field::Null } else { Field::AsWritten(start..at) });
+                    self.fields
+                        .push(self.special(&bytes[start..at], null).unwrap_or(Field::AsWritten(start..at)));
                 }
             }
             if at == bytes.len() {

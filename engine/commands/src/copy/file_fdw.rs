@@ -1,18 +1,20 @@
 //! `file_fdw`: foreign tables over files of the server, read as COPY FROM reads them.
 
+use super::defaults::Defaults;
 use super::from::{CopyRows, ReadColumn};
 use super::input::{Input, Source};
-use super::options::{CopyFormat, CopyOptions};
+use super::options::{CopyFormat, CopyOptions, needs_csv};
 use crate::options::{check_foreign_names, option_boolean};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::RowSource;
+use redoubt_exec::{ExecContext, RowSource};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DefElem, DefValue, Ident};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 const HANDLER: &str = "file_fdw:file_fdw_handler()";
 
@@ -20,6 +22,10 @@ const HANDLER: &str = "file_fdw:file_fdw_handler()";
 pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
     const PG_READ_SERVER_FILES: Oid = 4569;
     let known = match catalog {
+        class::FOREIGN_TABLE if Behavior::AddedOptions.is_on() => {
+            "filename, program, format, header, delimiter, quote, escape, null, default, encoding, on_error, \
+             log_verbosity, reject_limit"
+        }
         class::FOREIGN_TABLE => "filename, program, format, header, delimiter, quote, escape, null, encoding",
         class::ATTRIBUTE => "force_not_null, force_null",
         _ => "",
@@ -56,10 +62,7 @@ pub fn read_foreign_table(
     for (_, column) in columns_of(&table).filter(|_| options.format != CopyFormat::Csv) {
         if column.force_not_null || column.force_null {
             let what = if column.force_not_null { "force not null" } else { "force null" };
-            return Err(PgError::new(
-                code::FEATURE_NOT_SUPPORTED,
-                format!("COPY {what} available only in CSV mode"),
-            ));
+            return Err(needs_csv(what));
         }
     }
     let file =
@@ -70,13 +73,18 @@ pub fn read_foreign_table(
     }
     let (places, columns): (Vec<_>, _) = columns_of(&table).unzip();
     let env = scope.env();
+    let storage = scope.storage();
+    let context = ExecContext { env: &env, storage: &storage };
+    let defaults = options.default.as_ref().map(|_| Defaults::new(scope, &context, &table, &places));
     let mut rows = CopyRows::new(input, options, columns, table.name.clone(), &env);
+    rows.defaults = defaults.transpose()?;
     let (mut values, mut row) = (Vec::new(), vec![Datum::Null; table.desc.len()]);
     redoubt_buffer::blocking(|| {
         while rows.next_row(&mut values).map_err(|error| rows.explain(error))?.is_some() {
             places.iter().zip(values.drain(..)).for_each(|(at, value)| row[*at] = value);
             take(&row)?;
         }
+        rows.all_stored();
         Ok(())
     })
 }

@@ -56,6 +56,9 @@ impl Former {
         tuple: &mut Vec<u8>,
     ) -> Option<()> {
         fields.split(line, &self.options).ok().filter(|()| fields.len() == self.columns.len())?;
+        if self.options.default.is_some() && (0..fields.len()).any(|at| fields.is_default(at)) {
+            return None;
+        }
         begin_tuple(self.places.len(), tuple).ok()?;
         for place in &self.places {
             let field = place.map(|at| {

@@ -5,6 +5,7 @@
 
 use super::ahead::Ahead;
 use super::binary::BinaryRows;
+use super::defaults::Defaults;
 use super::fields::Fields;
 use super::former::Former;
 use super::input::{Input, Source};
@@ -23,7 +24,9 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::{Param, Progress};
+use redoubt_version::Behavior;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Longest part of the data that an error's context shows, in bytes.
@@ -86,14 +89,17 @@ pub(super) fn copy_from(
         input.convert_from(options.encoding.unwrap_or(tx.client_encoding()));
     }
     let env = scope.env();
+    let storage = scope.storage();
+    let context = ExecContext { env: &env, storage: &storage };
+    let defaults =
+        options.default.as_ref().map(|_| Defaults::new(&scope, &context, &target.relation, &target.columns));
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
+    rows.defaults = defaults.transpose()?;
     let feed = Feed::new(plan, target.columns.clone())?;
     if feed.takes_formed_rows() {
         rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
         rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
-    let storage = scope.storage();
-    let context = ExecContext { env: &env, storage: &storage };
     feed.run(&context, &mut rows).map_err(|error| rows.explain(error))
 }
 
@@ -181,9 +187,16 @@ fn check_condition(condition: &Expr, target: &Target) -> PgResult<()> {
         let Expr::Var(var) = node else { return true };
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
-        } else if var.attno > 0 {
-            let attribute = target.attribute(var.attno as usize - 1);
-            if attribute.generated != 0 {
+        } else {
+            let is_whole = var.attno == 0 && Behavior::VirtualColumns.is_on();
+            let mut read = target
+                .relation
+                .desc
+                .attrs
+                .iter()
+                .zip(1..)
+                .filter(|(_, attno)| is_whole || *attno == var.attno);
+            if let Some((attribute, _)) = read.find(|(attribute, _)| attribute.generated != 0) {
                 let message = "generated columns are not supported in COPY FROM WHERE conditions";
                 result = Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message)
                     .detail(format!("Column \"{}\" is a generated column.", attribute.name)));
@@ -270,6 +283,8 @@ pub(super) struct CopyRows<'a> {
     former: Option<Former>,
     workers: usize,
     ahead: Option<Ahead>,
+    pub defaults: Option<Defaults<'a>>,
+    progress: Option<&'a Progress>,
 }
 
 impl<'a> CopyRows<'a> {
@@ -280,6 +295,7 @@ impl<'a> CopyRows<'a> {
         table: Arc<str>,
         env: &'a dyn Env,
     ) -> CopyRows<'a> {
+        let progress = input.progress;
         let data = match options.format {
             CopyFormat::Binary => Data::Binary { rows: BinaryRows::new(input), bytes: Vec::new() },
             CopyFormat::Text | CopyFormat::Csv => {
@@ -297,16 +313,44 @@ impl<'a> CopyRows<'a> {
             former: None,
             workers: 0,
             ahead: None,
+            defaults: None,
+            progress,
         }
+    }
+
+    /// The number and the text of the current line.
+    fn current_line(&self) -> (u64, Cow<'_, str>) {
+        match (self.ahead.as_ref().and_then(Ahead::line), &self.data) {
+            (Some(line), _) => (line.number, line.text.into()),
+            (None, Data::Lines { lines, .. }) => (lines.number, String::from_utf8_lossy(lines.line())),
+            (None, Data::Binary { rows, .. }) => (rows.number, "".into()),
+        }
+    }
+
+    /// One of its fields as messages show it.
+    fn shown_field(&self, fields: &Fields, at: usize) -> String {
+        let line = self.current_line().1;
+        let value = value_of(fields, at, &line, &self.columns[at], &self.options);
+        value.map_or_else(|| "null input".into(), |value| format!("\"{}\"", shown(value)))
+    }
+
+    /// Passes over the current row if ON_ERROR says so and the error is a field's.
+    fn skip_row(&mut self, error: PgError) -> PgResult<()> {
+        let (&Concern::Column(at), Data::Lines { fields, .. }) = (&self.concern, &self.data) else {
+            return Err(error);
+        };
+        let (line, column) = (self.current_line().0, &self.columns[at].attribute.name);
+        let place = format!("line {line} for column \"{column}\": {}", self.shown_field(fields, at));
+        let Some(skipping) = self.options.on_error.as_mut().filter(|_| io::is_soft(&error)) else {
+            return Err(error);
+        };
+        self.progress.inspect(|progress| progress.add(Param::COPY_TUPLES_SKIPPED, 1));
+        skipping.skip(&self.table, &place, self.env)
     }
 
     /// Adds the CONTEXT line that says where in the data it happened.
     pub(super) fn explain(&self, error: PgError) -> PgError {
-        let (number, text) = match (self.ahead.as_ref().and_then(Ahead::line), &self.data) {
-            (Some(line), _) => (line.number, line.text.into()),
-            (None, Data::Lines { lines, .. }) => (lines.number, String::from_utf8_lossy(lines.line())),
-            (None, Data::Binary { rows, .. }) => (rows.number, "".into()),
-        };
+        let (number, text) = self.current_line();
         let table = &self.table;
         let line = |number: u64| format!("COPY {table}, line {number}");
         let column = |at: usize| format!("{}, column {}", line(number), self.columns[at].attribute.name);
@@ -319,17 +363,14 @@ impl<'a> CopyRows<'a> {
             }
             (Concern::Column(at), Data::Binary { .. }) => column(*at),
             (Concern::Column(at), Data::Lines { fields, .. }) => {
-                match value_of(fields, *at, &text, &self.columns[*at], &self.options) {
-                    Some(value) => format!("{}: \"{}\"", column(*at), shown(value)),
-                    None => format!("{}: null input", column(*at)),
-                }
+                format!("{}: {}", column(*at), self.shown_field(fields, *at))
             }
         };
         error.context(context)
     }
 
     fn read_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
-        let CopyRows { data, options, columns, env, concern, former, workers, ahead, .. } = self;
+        let CopyRows { data, options, columns, env, concern, former, workers, ahead, defaults, .. } = self;
         let (env, options, columns) = (*env, &*options, &*columns);
         match data {
             Data::Lines { lines, fields } => {
@@ -363,6 +404,11 @@ impl<'a> CopyRows<'a> {
                         *concern = Concern::CurrentLine;
                         let name = &column.attribute.name;
                         return Err(bad_format(&format!("missing data for column \"{name}\"")));
+                    }
+                    if let Some(defaults) = defaults.as_mut().filter(|_| fields.is_default(at)) {
+                        *concern = Concern::CurrentLine;
+                        params.push(defaults.value(at, &column.attribute.name)?);
+                        continue;
                     }
                     *concern = Concern::Column(at);
                     let attribute = &column.attribute;
@@ -419,7 +465,18 @@ impl RowSource for CopyRows<'_> {
         if !std::mem::replace(&mut self.started, true) {
             self.start()?;
         }
-        self.read_row(params)
+        loop {
+            match self.read_row(params) {
+                Err(error) => self.skip_row(error)?,
+                row => return row,
+            }
+            params.clear();
+            self.env.check_interrupts()?;
+        }
+    }
+
+    fn reads_earlier_rows(&self) -> bool {
+        self.defaults.as_ref().is_some_and(|defaults| defaults.reads_earlier_rows)
     }
 
     fn formed_row(&self) -> Option<&[u8]> {
@@ -431,6 +488,7 @@ impl RowSource for CopyRows<'_> {
     }
 
     fn all_stored(&mut self) {
+        self.options.on_error.iter().for_each(|skipping| skipping.report(self.env));
         self.concern = Concern::Nothing;
     }
 }

@@ -6,6 +6,7 @@
 use super::input::Input;
 use super::options::{CopyFormat, CopyOptions};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// How lines end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +138,7 @@ impl<'a> Lines<'a> {
                     Step::On(1)
                 }
                 b'\n' | b'\r' => self.special(at)?,
-                b'\\' if at == 0 => self.special(at)?,
+                b'\\' if at == 0 && !Behavior::RevisedInput.is_on() => self.special(at)?,
                 _ => Step::On(1),
             };
             match step {
@@ -194,8 +195,12 @@ impl<'a> Lines<'a> {
         if self.line_end == Some(LineEnd::Both) && behind == Some(b'\r') {
             behind = self.peek(at + 3)?;
         }
+        let is_strict = Behavior::RevisedInput.is_on();
         let fault = match (behind, self.line_end) {
             _ if wrong_style => "end-of-copy marker does not match previous newline style",
+            _ if is_strict && (at > 0 || !matches!(behind, Some(b'\n' | b'\r'))) => {
+                "end-of-copy marker is not alone on its line"
+            }
             (Some(b'\n'), None | Some(LineEnd::Newline | LineEnd::Both)) => return Ok(Step::Marker),
             (Some(b'\r'), None | Some(LineEnd::Return)) => return Ok(Step::Marker),
             (Some(b'\n' | b'\r'), _) => "end-of-copy marker does not match previous newline style",
@@ -274,6 +279,8 @@ mod tests {
             force_not_null: Columns::None,
             force_null: Columns::None,
             encoding: None,
+            default: None,
+            on_error: None,
         }
     }
 

@@ -1,8 +1,10 @@
 //! COPY's options: what may be said, and what may be said together.
 
+use super::skipping::{Skipping, Verbosity};
 use redoubt_error::{PgError, PgResult, SqlState, code};
-use redoubt_functions::Encoding;
+use redoubt_functions::{Encoding, PlainEnv, Settings, io, types};
 use redoubt_sql::tree::{DefElem, DefValue};
+use redoubt_version::Behavior;
 
 /// The form of the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,10 @@ pub(super) struct CopyOptions {
     pub force_null: Columns,
     /// That of text and CSV data; none for the client's.
     pub encoding: Option<Encoding>,
+    /// What stands for a column's default.
+    pub default: Option<String>,
+    /// ON_ERROR ignore.
+    pub on_error: Option<Skipping>,
 }
 
 /// What was said, before it is judged.
@@ -60,6 +66,10 @@ struct Said {
     force_not_null: Option<Columns>,
     force_null: Option<Columns>,
     encoding: Option<Encoding>,
+    default: Option<String>,
+    ignores_errors: Option<bool>,
+    reject_limit: Option<u64>,
+    verbosity: Option<Verbosity>,
 }
 
 impl CopyOptions {
@@ -83,6 +93,7 @@ impl CopyOptions {
 impl Said {
     fn take(&mut self, option: &DefElem, is_from: bool) -> PgResult<()> {
         let name = option.name.as_str();
+        let added = Behavior::AddedOptions.is_on();
         match name {
             "format" => {
                 let format = match text(option)?.as_str() {
@@ -111,9 +122,19 @@ impl Said {
             "quote" => set(&mut self.quote, option, text(option)?),
             "escape" => set(&mut self.escape, option, text(option)?),
             "force_quote" => set(&mut self.force_quote, option, columns(option, true)?),
-            "force_not_null" => set(&mut self.force_not_null, option, columns(option, false)?),
-            "force_null" => set(&mut self.force_null, option, columns(option, false)?),
+            "force_not_null" => set(&mut self.force_not_null, option, columns(option, added)?),
+            "force_null" => set(&mut self.force_null, option, columns(option, added)?),
             "encoding" => set(&mut self.encoding, option, encoding(option)?),
+            "default" if added => set(&mut self.default, option, text(option)?),
+            "on_error" if added && !is_from => {
+                let message = "COPY ON_ERROR cannot be used with COPY TO";
+                Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
+            }
+            "on_error" if added => {
+                set(&mut self.ignores_errors, option, choice(option, &[("stop", false), ("ignore", true)])?)
+            }
+            "reject_limit" if added => set(&mut self.reject_limit, option, reject_limit(option)?),
+            "log_verbosity" if added => set(&mut self.verbosity, option, choice(option, Verbosity::WORDS)?),
             other => {
                 let message = format!("option \"{other}\" not recognized");
                 Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)))
@@ -125,15 +146,17 @@ impl Said {
         let format = self.format.unwrap_or(CopyFormat::Text);
         let csv = format == CopyFormat::Csv;
         if format == CopyFormat::Binary {
-            for (said, name) in [(self.delimiter.is_some(), "DELIMITER"), (self.null.is_some(), "NULL")] {
-                if said {
+            for (said, name) in
+                [(&self.delimiter, "DELIMITER"), (&self.null, "NULL"), (&self.default, "DEFAULT")]
+            {
+                if said.is_some() {
                     let message = format!("cannot specify {name} in BINARY mode");
                     return Err(PgError::new(code::SYNTAX_ERROR, message));
                 }
             }
         }
-        let delimiter = self.delimiter.unwrap_or_else(|| if csv { "," } else { "\t" }.into());
-        let null = self.null.unwrap_or_else(|| if csv { "" } else { "\\N" }.into());
+        let delimiter = self.delimiter.clone().unwrap_or_else(|| if csv { "," } else { "\t" }.into());
+        let null = self.null.clone().unwrap_or_else(|| if csv { "" } else { "\\N" }.into());
         let quote = self.quote.clone().unwrap_or_else(|| "\"".into());
         let escape = self.escape.clone().unwrap_or_else(|| quote.clone());
         let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -155,7 +178,7 @@ impl Said {
             return refuse("cannot specify HEADER in BINARY mode");
         }
         if !csv && self.quote.is_some() {
-            return refuse("COPY quote available only in CSV mode");
+            return Err(needs_csv("quote"));
         }
         let &[quote] = quote.as_bytes() else {
             return refuse("COPY quote must be a single one-byte character");
@@ -164,30 +187,24 @@ impl Said {
             return invalid("COPY delimiter and quote must be different");
         }
         if !csv && self.escape.is_some() {
-            return refuse("COPY escape available only in CSV mode");
+            return Err(needs_csv("escape"));
         }
         let &[escape] = escape.as_bytes() else {
             return refuse("COPY escape must be a single one-byte character");
         };
-        let forced = [
-            (&self.force_quote, "force quote", "TO", !is_from),
-            (&self.force_not_null, "force not null", "FROM", is_from),
-            (&self.force_null, "force null", "FROM", is_from),
-        ];
-        for (said, name, direction, fits) in forced {
-            if said.is_some() && !csv {
-                return refuse(&format!("COPY {name} available only in CSV mode"));
-            }
-            if said.is_some() && !fits {
-                return refuse(&format!("COPY {name} only available using COPY {direction}"));
-            }
+        self.check_forced(csv, is_from)?;
+        let special = (delimiter, csv.then_some(quote));
+        check_marker(
+            &null,
+            "NULL",
+            special,
+            Behavior::RevisedMessages.choose(code::INVALID_PARAMETER_VALUE, code::FEATURE_NOT_SUPPORTED),
+        )?;
+        if self.freeze == Some(true) && !is_from && Behavior::RevisedChecks.is_on() {
+            return invalid("COPY FREEZE cannot be used with COPY TO");
         }
-        if null.as_bytes().contains(&delimiter) {
-            return refuse("COPY delimiter must not appear in the NULL specification");
-        }
-        if csv && null.as_bytes().contains(&quote) {
-            return refuse("CSV quote character must not appear in the NULL specification");
-        }
+        self.check_default(&null, special, is_from)?;
+        let on_error = self.on_error(format)?;
         Ok(CopyOptions {
             format,
             delimiter,
@@ -199,8 +216,120 @@ impl Said {
             force_not_null: self.force_not_null.unwrap_or(Columns::None),
             force_null: self.force_null.unwrap_or(Columns::None),
             encoding: self.encoding,
+            default: self.default,
+            on_error,
         })
     }
+
+    fn check_forced(&self, csv: bool, is_from: bool) -> PgResult<()> {
+        let forced = [
+            (&self.force_quote, "force quote", !is_from),
+            (&self.force_not_null, "force not null", is_from),
+            (&self.force_null, "force null", is_from),
+        ];
+        let Some((_, name, _)) = forced.iter().find(|(said, _, fits)| said.is_some() && !(csv && *fits))
+        else {
+            return Ok(());
+        };
+        let (this, other) = if is_from { ("FROM", "TO") } else { ("TO", "FROM") };
+        Err(if !csv {
+            needs_csv(name)
+        } else if Behavior::RevisedMessages.is_on() {
+            let code = if is_from { code::FEATURE_NOT_SUPPORTED } else { code::INVALID_PARAMETER_VALUE };
+            PgError::new(code, format!("COPY {} cannot be used with COPY {this}", keyword(name)))
+        } else {
+            PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("COPY {name} only available using COPY {other}"),
+            )
+        })
+    }
+
+    fn check_default(&self, null: &str, special: (u8, Option<u8>), is_from: bool) -> PgResult<()> {
+        let (code, message) = match &self.default {
+            None => return Ok(()),
+            Some(marker) if marker.contains(['\r', '\n']) => (
+                code::INVALID_PARAMETER_VALUE,
+                "COPY default representation cannot use newline or carriage return",
+            ),
+            Some(_) if !is_from => (code::FEATURE_NOT_SUPPORTED, "COPY DEFAULT cannot be used with COPY TO"),
+            Some(marker) if marker == null => (
+                code::FEATURE_NOT_SUPPORTED,
+                "NULL specification and DEFAULT specification cannot be the same",
+            ),
+            Some(marker) => return check_marker(marker, "DEFAULT", special, code::FEATURE_NOT_SUPPORTED),
+        };
+        Err(PgError::new(code, message))
+    }
+
+    fn on_error(&self, format: CopyFormat) -> PgResult<Option<Skipping>> {
+        match (self.ignores_errors, self.reject_limit) {
+            (Some(true), _) if format == CopyFormat::Binary => {
+                Err(PgError::new(code::SYNTAX_ERROR, "only ON_ERROR STOP is allowed in BINARY mode"))
+            }
+            (Some(true), limit) => {
+                Ok(Some(Skipping::new(limit, self.verbosity.unwrap_or(Verbosity::Default))))
+            }
+            (_, None) => Ok(None),
+            (_, Some(_)) => Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                "COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE",
+            )),
+        }
+    }
+}
+
+/// An option, named in words, was given for another format.
+pub(super) fn needs_csv(name: &str) -> PgError {
+    let message = match Behavior::RevisedMessages.is_on() {
+        true => format!("COPY {} requires CSV mode", keyword(name)),
+        false => format!("COPY {name} available only in CSV mode"),
+    };
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+}
+
+fn keyword(name: &str) -> String {
+    name.to_uppercase().replace(' ', "_")
+}
+
+/// What stands for NULL or DEFAULT has to be one unquoted field.
+fn check_marker(
+    marker: &str,
+    name: &str,
+    (delimiter, quote): (u8, Option<u8>),
+    code: SqlState,
+) -> PgResult<()> {
+    let what = if marker.as_bytes().contains(&delimiter) {
+        Behavior::RevisedMessages.choose("COPY delimiter character", "COPY delimiter")
+    } else if quote.is_some_and(|quote| marker.as_bytes().contains(&quote)) {
+        "CSV quote character"
+    } else {
+        return Ok(());
+    };
+    Err(PgError::new(code, format!("{what} must not appear in the {name} specification")))
+}
+
+fn choice<T: Copy>(option: &DefElem, words: &[(&str, T)]) -> PgResult<T> {
+    let given = text(option)?;
+    words.iter().find(|(word, _)| given.eq_ignore_ascii_case(word)).map(|(_, value)| *value).ok_or_else(
+        || {
+            let message = format!("COPY {} \"{given}\" not recognized", keyword(option.name.as_str()));
+            PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos))
+        },
+    )
+}
+
+fn reject_limit(option: &DefElem) -> PgResult<u64> {
+    let given =
+        option.string().ok_or_else(|| invalid_use(code::SYNTAX_ERROR, option, "requires a numeric value"))?;
+    let limit = io::input(types::INT8, -1, &given, &PlainEnv::new(Settings::default(), 0))?.as_int8()?;
+    if limit <= 0 {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("REJECT_LIMIT ({limit}) must be greater than zero"),
+        ));
+    }
+    Ok(limit as u64)
 }
 
 fn set<T>(place: &mut Option<T>, option: &DefElem, value: T) -> PgResult<()> {

@@ -3,6 +3,7 @@
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -132,7 +133,7 @@ impl Cursor<'_> {
                 "force_not_null"
             }
         };
-        if name == "force_quote" && self.eat_token(&Token::Mul) {
+        if (name == "force_quote" || Behavior::AddedOptions.is_on()) && self.eat_token(&Token::Mul) {
             return Ok(Self::option(name, Some(DefValue::Star), pos));
         }
         let columns = self.comma_list(Self::col_id)?;

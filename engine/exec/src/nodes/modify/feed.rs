@@ -33,6 +33,9 @@ const BATCH_BYTES: usize = 65_535;
 
 /// Where the rows come from.
 pub trait RowSource {
+    /// Whether making a row may read those that came before.
+    fn reads_earlier_rows(&self) -> bool;
+
     /// Puts the next row's parameters into `params`, which is empty, and answers with the number of
     /// its line; nothing at the end.
     ///
@@ -123,7 +126,11 @@ impl Feed {
             batch.push(&mut x, node, &mut target, line)?;
             ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
             // What a trigger or a default reads has to be there.
-            if batch.is_full() || node.reads_earlier_rows || x.has_before_row(node, TriggerEvent::Insert) {
+            if batch.is_full()
+                || node.reads_earlier_rows
+                || source.reads_earlier_rows()
+                || x.has_before_row(node, TriggerEvent::Insert)
+            {
                 batch.flush(&mut x, node, &mut target, source)?;
             }
         }

@@ -1,0 +1,52 @@
+//! The option DEFAULT: a marker in the data stands for its column's default.
+
+use super::lines::bad_format;
+use redoubt_analyze::analyze_column_default;
+use redoubt_analyze::query::Expr;
+use redoubt_catalog::Relation;
+use redoubt_error::PgResult;
+use redoubt_exec::{ExecContext, Relations, RowEvaluator};
+use redoubt_functions::{Datum, TupleDesc};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+
+/// The defaults of the columns that the data have.
+pub(super) struct Defaults<'a> {
+    context: &'a ExecContext<'a>,
+    columns: Vec<Option<RowEvaluator>>,
+    /// One of them may read the rows that came before.
+    pub reads_earlier_rows: bool,
+}
+
+impl<'a> Defaults<'a> {
+    /// `places` are the columns' positions in the table.
+    pub(super) fn new(
+        scope: &StatementScope<'_>,
+        context: &'a ExecContext<'a>,
+        table: &Relation,
+        places: &[usize],
+    ) -> PgResult<Self> {
+        let mut defaults = Defaults { context, columns: Vec::new(), reads_earlier_rows: false };
+        // A domain without a default gives a NULL for it to check.
+        let is_none = |expr: &Expr| matches!(expr, Expr::Relabel { arg, .. } if matches!(**arg, Expr::Const { value: Datum::Null, .. }));
+        for &at in places {
+            let expr = with_analysis(scope, |context| analyze_column_default(table, at as i16 + 1, context))?;
+            let expr = expr.filter(|expr| table.desc.attrs[at].has_default || !is_none(expr));
+            defaults.reads_earlier_rows |= expr.as_ref().is_some_and(redoubt_plan::may_read_changes);
+            defaults
+                .columns
+                .push(expr.map(|expr| scope.compile(&expr, &TupleDesc::new(Vec::new()))).transpose()?);
+        }
+        Ok(defaults)
+    }
+
+    /// Computes the default of the field at this place.
+    pub(super) fn value(&mut self, at: usize, column: &str) -> PgResult<Datum> {
+        let Some(evaluator) = &mut self.columns[at] else {
+            return Err(bad_format("unexpected default marker in COPY data")
+                .detail(format!("Column \"{column}\" has no default value.")));
+        };
+        evaluator.evaluate(self.context, &[])?;
+        Ok(evaluator.output(0).clone())
+    }
+}

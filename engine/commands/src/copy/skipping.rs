@@ -1,0 +1,59 @@
+//! ON_ERROR ignore: rows with a value that its column's type refuses are counted and left out.
+
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Env;
+
+const REASON: &str = "due to data type incompatibility";
+
+/// LOG_VERBOSITY.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verbosity {
+    Silent,
+    /// One notice with the number of rows.
+    Default,
+    /// One more for each row.
+    Verbose,
+}
+
+impl Verbosity {
+    pub(super) const WORDS: &[(&str, Verbosity)] =
+        &[("silent", Self::Silent), ("default", Self::Default), ("verbose", Self::Verbose)];
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Skipping {
+    /// REJECT_LIMIT.
+    limit: Option<u64>,
+    verbosity: Verbosity,
+    skipped: u64,
+}
+
+impl Skipping {
+    pub(super) fn new(limit: Option<u64>, verbosity: Verbosity) -> Skipping {
+        Skipping { limit, verbosity, skipped: 0 }
+    }
+
+    /// Counts a row. `place` names its line, column and value.
+    pub(super) fn skip(&mut self, table: &str, place: &str, env: &dyn Env) -> PgResult<()> {
+        self.skipped += 1;
+        if self.verbosity == Verbosity::Verbose {
+            env.notice(notice(format!("skipping row {REASON} at {place}")).context(format!("COPY {table}")));
+        }
+        let Some(limit) = self.limit.filter(|limit| self.skipped > *limit) else { return Ok(()) };
+        Err(PgError::new(
+            code::INVALID_TEXT_REPRESENTATION,
+            format!("skipped more than REJECT_LIMIT ({limit}) rows {REASON}"),
+        ))
+    }
+
+    pub(super) fn report(&self, env: &dyn Env) {
+        if self.skipped > 0 && self.verbosity != Verbosity::Silent {
+            let rows = if self.skipped == 1 { "row was" } else { "rows were" };
+            env.notice(notice(format!("{} {rows} skipped {REASON}", self.skipped)));
+        }
+    }
+}
+
+fn notice(message: String) -> PgError {
+    PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message)
+}
