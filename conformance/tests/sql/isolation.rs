@@ -108,7 +108,7 @@ fn outcome(lines: &[String]) -> String {
 }
 
 /// What a step comes to.
-enum Expect {
+pub(crate) enum Expect {
     /// It ends with this output.
     Ends(&'static str),
     /// It blocks.
@@ -119,7 +119,7 @@ use Expect::{Blocks, Ends};
 /// One step: session, statement, outcome, and which blocked session it lets go, with what output.
 type Step = (usize, &'static str, Expect, Option<(usize, &'static str)>);
 
-fn check(name: &str, server: &Server, setup: &str, steps: &[Step]) {
+pub(crate) fn check(name: &str, server: &Server, setup: &str, steps: &[Step]) {
     server.psql(setup);
     let count = steps.iter().map(|step| step.0).max().expect("there are steps") + 1;
     let mut sessions: Vec<Session> = (0..count).map(|_| Session::open(server)).collect();
