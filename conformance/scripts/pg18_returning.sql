@@ -1,7 +1,9 @@
 -- start: --postgres-version 18
--- OLD and NEW in RETURNING.
+-- OLD and NEW in RETURNING, and names that are out of reach.
 \pset format unaligned
 \pset null -
+SELECT FROM (SELECT 1 AS a) s, (SELECT a) u;
+SELECT FROM (SELECT 1 AS a) s, (SELECT s.a) u;
 \set VERBOSITY terse
 CREATE TABLE t (gone int, k int PRIMARY KEY, v text) PARTITION BY LIST (k);
 ALTER TABLE t DROP gone;

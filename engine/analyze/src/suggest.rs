@@ -4,6 +4,7 @@ use crate::analyzer::Analyzer;
 use crate::query::RteKind;
 use crate::scope::unreachable_hint;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Names further apart than this are never suggested.
@@ -26,8 +27,9 @@ impl Analyzer<'_> {
         };
         let error = PgError::new(code::UNDEFINED_COLUMN, message).at(Some(position));
         let mut fuzzy = Fuzzy { distance: MAX_DISTANCE + 1, first: None, second: None };
+        let mut exact = Vec::new();
         for up in 0..self.levels.len() {
-            for entry in &self.level_up(up).rtable {
+            for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
                 // What is under a view is nobody's business.
                 let is_hidden = matches!(entry.kind, RteKind::Relation { .. }) && !entry.in_from_clause;
                 if is_hidden || matches!(entry.kind, RteKind::Join | RteKind::Returned(_)) {
@@ -36,16 +38,15 @@ impl Analyzer<'_> {
                 let penalty = relation.map_or(0, |relation| levenshtein(relation, &entry.alias));
                 for column in &entry.column_names {
                     if &**column == name && penalty == 0 {
-                        let hint = format!(
-                            "There is a column named \"{name}\" in table \"{}\", but it cannot be referenced \
-                             from this part of the query.",
-                            entry.alias
-                        );
-                        return error.hint(hint);
+                        exact.push((up, rt));
+                        break;
                     }
                     fuzzy.consider(penalty, &entry.alias, column, name);
                 }
             }
+        }
+        if !exact.is_empty() {
+            return self.unreachable_column(error, name, relation.is_some(), &exact);
         }
         match (fuzzy.first, fuzzy.second) {
             (Some((table, column)), None) => {
@@ -57,6 +58,51 @@ impl Analyzer<'_> {
             )),
             (None, _) => error,
         }
+    }
+
+    /// Explains that these entries, by level and index, have the column but are out of reach.
+    fn unreachable_column(
+        &self,
+        error: PgError,
+        name: &str,
+        is_qualified: bool,
+        entries: &[(usize, usize)],
+    ) -> PgError {
+        const REASON: &str = "cannot be referenced from this part of the query.";
+        let (up, rt) = entries[0];
+        let level = self.level_up(up);
+        let text = format!(
+            "There is a column named \"{name}\" in table \"{}\", but it {REASON}",
+            level.rtable[rt].alias
+        );
+        if !Behavior::RevisedMessages.is_on() {
+            return error.hint(text);
+        }
+        if entries.len() > 1 {
+            let error = error
+                .detail(format!("There are columns named \"{name}\", but they are in tables that {REASON}"));
+            return if is_qualified { error } else { error.hint("Try using a table-qualified name.") };
+        }
+        let error = error.detail(text);
+        if self.needs_lateral(up, rt) {
+            error.hint("To reference that column, you must mark this subquery with LATERAL.")
+        } else if !is_qualified
+            && level.scope.items.iter().any(|item| item.rt == rt && item.rel_visible && !item.cols_visible)
+        {
+            error.hint("To reference that column, you must use a table-qualified name.")
+        } else {
+            error
+        }
+    }
+
+    fn needs_lateral(&self, up: usize, rt: usize) -> bool {
+        !self.level_up(0).scope.lateral_active
+            && self
+                .level_up(up)
+                .scope
+                .items
+                .iter()
+                .any(|item| item.rt == rt && item.lateral_only && item.lateral_ok)
     }
 
     /// No such table in FROM (`errorMissingRTE`).
@@ -81,7 +127,14 @@ impl Analyzer<'_> {
         {
             return Ok(error.hint(format!("Perhaps you meant to reference the table alias \"{alias}\".")));
         }
-        Ok(error.hint(unreachable_hint(&alias)))
+        let text = unreachable_hint(&alias);
+        Ok(match (Behavior::RevisedMessages.is_on(), self.needs_lateral(up, rt)) {
+            (false, _) => error.hint(text),
+            (true, false) => error.detail(text),
+            (true, true) => {
+                error.detail(text).hint("To reference that table, you must mark this subquery with LATERAL.")
+            }
+        })
     }
 
     /// A range-table entry that the name could have meant, visible or not.

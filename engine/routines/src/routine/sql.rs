@@ -357,7 +357,11 @@ pub(crate) fn check_result(
 
 /// The error of a body that ends in nothing that gives rows.
 pub(crate) fn no_rows(declared: &str) -> PgError {
-    mismatch(declared, "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.")
+    let detail = redoubt_version::Behavior::ExtendedMerge.choose(
+        "Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.",
+        "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.",
+    );
+    mismatch(declared, detail)
 }
 
 /// Runs the body. `each` takes the function's values, and says whether it wants more.
