@@ -141,7 +141,7 @@ pub fn analyze_partition_value(
 }
 
 /// What implicit casts were put around (`strip_implicit_coercions`).
-fn strip_casts(expr: Expr) -> Expr {
+pub(crate) fn strip_casts(expr: Expr) -> Expr {
     match expr {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
             strip_casts(*arg)

@@ -10,6 +10,7 @@ mod definition;
 mod expr;
 mod from;
 pub(crate) mod joins;
+mod json;
 mod names;
 mod parens;
 mod query;

@@ -88,6 +88,7 @@ impl Analyzer<'_> {
             ast::Expr::SubLink(link) => self.sublink(link),
             ast::Expr::Call(call) if crate::xml::form_of(call).is_some() => self.xml_form(call),
             ast::Expr::Call(call) => self.func_call(call),
+            ast::Expr::Json(json) => self.json_form(json),
             ast::Expr::Cast { arg, type_name, pos } => self.cast(arg, type_name, *pos),
             ast::Expr::Collate { arg, collation, pos } => self.collate(arg, collation, *pos),
             ast::Expr::Case(case) => self.case(case),

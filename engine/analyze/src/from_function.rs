@@ -28,6 +28,12 @@ impl Analyzer<'_> {
         {
             return self.xml_table(raw, call);
         }
+        if let [(ast::Expr::Json(json), _)] = &raw.calls[..]
+            && let ast::JsonForm::Query(query) = &json.form
+            && matches!(query.search.kind, ast::JsonSearchKind::Rows(_))
+        {
+            return self.json_table(raw, query);
+        }
         let calls = expand_unnest(&raw.calls);
         if calls.len() > 1 && !raw.columns.is_empty() {
             let (message, hint) = if raw.rows_from {

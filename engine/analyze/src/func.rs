@@ -483,7 +483,7 @@ impl Analyzer<'_> {
         })
     }
 
-    fn window_call(
+    pub(crate) fn window_call(
         &mut self,
         call: &ast::FuncCall,
         proc: &PgProc,

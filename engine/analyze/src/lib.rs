@@ -35,6 +35,7 @@ mod group;
 mod group_by;
 mod insert;
 mod join;
+mod json;
 mod locking;
 mod merge;
 mod oper;

@@ -276,6 +276,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
         }
         ast::Expr::Call(call) if crate::xml::form_of(call) == Some("xmlisdocument") => None,
         ast::Expr::Call(call) => Some((call.name.last().name.clone(), true)),
+        ast::Expr::Json(json) => json.name.as_ref().and_then(|name| strong(name.as_str())),
         ast::Expr::NullIf { .. } => strong("nullif"),
         ast::Expr::Cast { arg, type_name, .. } => match figure_name(arg, value) {
             Some((name, true)) => Some((name, true)),

@@ -24,9 +24,9 @@ pub(crate) fn form_of(call: &ast::FuncCall) -> Option<&str> {
 }
 
 impl Expr {
-    /// Whether it is the call that XMLTABLE makes.
-    pub fn is_xml_table(&self) -> bool {
-        matches!(self, Expr::Call(call) if call.proc_oid == 0 && &*call.name == "xmltable")
+    /// Whether it is the call that XMLTABLE or JSON_TABLE makes.
+    pub fn is_table_form(&self) -> bool {
+        matches!(self, Expr::Call(call) if call.is_form("xmltable") || call.is_form(redoubt_functions::sql_json::TABLE))
     }
 }
 
@@ -78,16 +78,29 @@ impl Analyzer<'_> {
             Ok(args)
         })?;
         let names = unique(names, |name| format!("column name \"{name}\" is not unique"))?;
+        let value = self.xml_call(call, args, RECORD)?;
+        self.add_table_form(raw, "xmltable", value, names, columns)
+    }
+
+    /// Puts XMLTABLE or JSON_TABLE into the range table.
+    pub(crate) fn add_table_form(
+        &mut self,
+        raw: &ast::TableFunction,
+        form: &str,
+        value: Expr,
+        names: Vec<Arc<str>>,
+        columns: Vec<ColumnType>,
+    ) -> PgResult<NsItem> {
         if let Some(given) =
             raw.alias.as_ref().map(|alias| alias.columns.len()).filter(|given| *given > names.len())
         {
             let message = format!(
-                "XMLTABLE function has {} columns available but {given} columns specified",
+                "{} function has {} columns available but {given} columns specified",
+                form.to_uppercase(),
                 names.len()
             );
             return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message));
         }
-        let value = self.xml_call(call, args, RECORD)?;
         let lateral = raw.lateral
             || contains(
                 &value,
@@ -95,7 +108,7 @@ impl Analyzer<'_> {
             );
         let functions = vec![RangeFunction { call: value, columns: columns.clone() }];
         let kind = RteKind::Function { functions, with_ordinality: false };
-        let mut item = self.add_entry(kind, &call.name.last().name, names, columns, raw.alias.as_ref())?;
+        let mut item = self.add_entry(kind, &Arc::from(form), names, columns, raw.alias.as_ref())?;
         item.row_type = RECORD;
         self.level().rtable[item.rt].lateral = lateral;
         Ok(item)

@@ -134,7 +134,7 @@ static TRANSITIONS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|
         crate::aggregate::numeric::TRANSITIONS,
         crate::aggregate::float::TRANSITIONS,
         crate::aggregate::collect::TRANSITIONS,
-        crate::json::build::TRANSITIONS,
+        crate::json::aggregates::TRANSITIONS,
         crate::range::ops::TRANSITIONS,
     ];
     families.into_iter().flatten().copied().collect()
@@ -147,7 +147,7 @@ static FINALS: LazyLock<FxHashMap<&'static str, FinalFn>> = LazyLock::new(|| {
         crate::aggregate::numeric::FINALS,
         crate::aggregate::float::FINALS,
         crate::aggregate::collect::FINALS,
-        crate::json::build::FINALS,
+        crate::json::aggregates::FINALS,
         crate::range::ops::FINALS,
     ];
     families.into_iter().flatten().copied().collect()

@@ -1,10 +1,12 @@
 //! `jsonpath` values: the tree of a path and its text form.
 
+mod convert;
 pub(crate) mod datetime;
 pub(crate) mod exec;
 pub(crate) mod functions;
 pub(crate) mod item;
 pub(crate) mod lex;
+mod mutability;
 pub(crate) mod parse;
 pub(crate) mod predicate;
 pub(crate) mod regex;
@@ -66,6 +68,8 @@ pub(crate) enum Step {
     /// `?(predicate)`
     Filter(Chain),
     Method(Method),
+    /// `.integer()`, `.decimal(precision, scale)`
+    Convert(convert::Conversion, Vec<Numeric>),
     /// `.datetime(template)`
     Datetime(Option<String>),
 }
@@ -103,7 +107,6 @@ pub(crate) enum Method {
     Size,
     Type,
     Floor,
-    Double,
     Ceiling,
     KeyValue,
 }
@@ -182,7 +185,6 @@ impl Method {
             Method::Size => "size",
             Method::Type => "type",
             Method::Floor => "floor",
-            Method::Double => "double",
             Method::Ceiling => "ceiling",
             Method::KeyValue => "keyvalue",
         }
@@ -199,6 +201,11 @@ fn priority(step: &Step) -> u8 {
 }
 
 impl JsonPath {
+    /// `$."key"`
+    pub fn of_member(key: &str) -> Self {
+        JsonPath { lax: true, expr: Chain(vec![Step::Root, Step::Key(key.into())]) }
+    }
+
     /// Reads the text form.
     ///
     /// # Errors
@@ -242,11 +249,7 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
             out.push(')');
         }
     };
-    let dot = |out: &mut String| {
-        if in_key {
-            out.push('.');
-        }
-    };
+    let dot = |out: &mut String| out.extend(in_key.then_some('.'));
     match step {
         Step::Null => out.push_str("null"),
         Step::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -309,7 +312,8 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
             write_chain(predicate, false, out);
             out.push(')');
         }
-        Step::Method(method) => out.push_str(&format!(".{}()", method.name())),
+        Step::Method(method) => write_call(method.name(), &[], out),
+        Step::Convert(method, modifiers) => write_call(method.name, modifiers, out),
         Step::Datetime(template) => {
             out.push_str(".datetime(");
             if let Some(template) = template {
@@ -318,6 +322,11 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
             out.push(')');
         }
     }
+}
+
+fn write_call(method: &str, modifiers: &[Numeric], out: &mut String) {
+    let modifiers: Vec<String> = modifiers.iter().map(Numeric::to_string).collect();
+    out.push_str(&format!(".{method}({})", modifiers.join(",")));
 }
 
 fn write_flags(flags: RegexFlags, out: &mut String) {

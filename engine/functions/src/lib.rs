@@ -52,6 +52,7 @@ mod registry;
 mod series;
 mod set_returning;
 mod snapshot_values;
+pub mod sql_json;
 mod system_types;
 pub mod text;
 pub mod text_search;

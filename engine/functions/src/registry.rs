@@ -51,6 +51,8 @@ static FAMILIES: &[Family] = &[
     crate::jsonb::ops::BUILTINS,
     crate::jsonb::set::BUILTINS,
     crate::jsonpath::functions::BUILTINS,
+    crate::sql_json::construct::BUILTINS,
+    crate::sql_json::query::BUILTINS,
     crate::text::like::BUILTINS,
     crate::network::macaddr::BUILTINS,
     crate::money::BUILTINS,

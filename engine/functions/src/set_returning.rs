@@ -22,6 +22,7 @@ static FAMILIES: &[Family] = &[
     crate::json::get::SET_RETURNING,
     crate::json::populate::SET_RETURNING,
     crate::jsonpath::functions::SET_RETURNING,
+    crate::sql_json::table::SET_RETURNING,
     crate::range::ops::SET_RETURNING,
     crate::regex::functions::SET_RETURNING,
     crate::series::SET_RETURNING,

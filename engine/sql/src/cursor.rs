@@ -342,7 +342,9 @@ impl<'t> Cursor<'t> {
         let pos = self.pos();
         let name = match self.peek() {
             Token::Word(Word { value, quote_style: Some(_), .. }) => value.as_str().into(),
-            Token::Word(Word { value, .. }) if keywords::is_bare_label(value) => value.as_str().into(),
+            Token::Word(Word { value, .. }) if keywords::is_bare_label(value) && !self.at_json_format() => {
+                value.as_str().into()
+            }
             _ => return None,
         };
         self.advance();

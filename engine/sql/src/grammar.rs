@@ -7,6 +7,7 @@ mod call;
 mod expr;
 mod from;
 mod insert;
+mod json;
 mod literal;
 mod merge;
 mod operator;

@@ -6,6 +6,7 @@
 
 pub mod catalog_object;
 pub mod expr;
+pub mod json;
 pub mod object;
 pub mod ordering;
 pub mod policy;
@@ -19,6 +20,7 @@ pub mod utility;
 
 pub use catalog_object::*;
 pub use expr::*;
+pub use json::*;
 pub use object::*;
 pub use ordering::*;
 pub use policy::*;

@@ -30,6 +30,7 @@ impl Printer<'_> {
             }
             CallForm::ImplicitCast => self.coercion(&call.args[0], call.ty, false, whole, show_implicit),
             CallForm::ExplicitCast => self.coercion(&call.args[0], call.ty, true, whole, show_implicit),
+            CallForm::SqlSyntax if self.json_form(call, whole, show_implicit)? => Ok(()),
             CallForm::SqlSyntax if self.special(call, whole)? => Ok(()),
             CallForm::SqlSyntax | CallForm::Function | CallForm::Named(_) => self.plain_call(call),
         }
@@ -122,7 +123,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn filter(&mut self, filter: Option<&Expr>) -> PgResult<()> {
+    pub(super) fn filter(&mut self, filter: Option<&Expr>) -> PgResult<()> {
         if let Some(filter) = filter {
             self.text(") FILTER (WHERE ");
             self.expr(filter, false)?;
@@ -130,7 +131,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn order_key(&mut self, key: &OrderKey) -> PgResult<()> {
+    pub(super) fn order_key(&mut self, key: &OrderKey) -> PgResult<()> {
         self.sort_value(&key.expr)?;
         self.sort_direction(key.expr.ty().type_oid, key.sort_operator, key.nulls_first)
     }
@@ -184,6 +185,11 @@ impl Printer<'_> {
         } else {
             self.arguments(&func.args, proc.provariadic)?;
         }
+        self.filter_and_over(func)
+    }
+
+    /// What follows the arguments of a window function.
+    pub(super) fn filter_and_over(&mut self, func: &WindowFunc) -> PgResult<()> {
         self.filter(func.filter.as_ref())?;
         self.text(") OVER ");
         // A plan's expressions are printed without their query; PostgreSQL shows the same then.

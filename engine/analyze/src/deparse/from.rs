@@ -244,10 +244,14 @@ impl Printer<'_> {
         name: &str,
     ) -> PgResult<()> {
         if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions
-            && table.is_xml_table()
+            && table.is_table_form()
         {
             self.expr(table, true)?;
-            let own = super::xml::column_names(call)?;
+            let own = if call.is_form("xmltable") {
+                super::xml::column_names(call)?
+            } else {
+                super::json::column_names(call)?
+            };
             if *name != *call.name || own != entry.column_names {
                 self.text(" ");
                 self.ident(name);

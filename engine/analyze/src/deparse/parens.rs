@@ -76,6 +76,7 @@ impl Printer<'_> {
             | Expr::Case { .. } => true,
             Expr::Call(call) => match call.form {
                 CallForm::Operator { .. } => operator_is_simple(expr, parent),
+                _ if call.is_form(redoubt_functions::sql_json::PREDICATE) => test_is_simple(parent),
                 _ => true,
             },
             Expr::FieldSelect { .. } => parent_kind(parent) != Parent::Field,

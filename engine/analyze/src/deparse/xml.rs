@@ -154,11 +154,11 @@ fn columns(call: &Call) -> &[[Expr; TABLE_COLUMN_ARGS]] {
     call.args[3 + names(&call.args[2]).len()..].as_chunks().0
 }
 
-fn datum(constant: &Expr) -> &Datum {
+pub(super) fn datum(constant: &Expr) -> &Datum {
     if let Expr::Const { value, .. } = constant { value } else { &Datum::Null }
 }
 
-fn is_set(flag: &Expr) -> Option<bool> {
+pub(super) fn is_set(flag: &Expr) -> Option<bool> {
     if let Datum::Bool(value) = datum(flag) { Some(*value) } else { None }
 }
 

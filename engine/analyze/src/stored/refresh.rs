@@ -52,8 +52,9 @@ impl Node for Expr {
 
 impl Analyzer<'_> {
     fn refresh_call(&mut self, call: &mut Call) -> PgResult<()> {
-        // The XML forms are no functions of the catalog.
+        // The XML and JSON forms are no functions of the catalog.
         if call.proc_oid == 0 {
+            call.function = crate::json::folded_function(&call.name);
             return Ok(());
         }
         let proc = self.proc_must(call.proc_oid)?;

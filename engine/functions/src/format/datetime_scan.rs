@@ -14,7 +14,7 @@ use crate::timezone::Zone;
 use crate::{CallContext, datetime::date, datetime::timestamp};
 use redoubt_version::Behavior;
 use std::sync::Arc;
-pub(crate) use typed::parse_datetime;
+pub(crate) use typed::{has_zone, parse_datetime};
 
 use civil::{set_clock, set_day_of_year, set_year};
 use redoubt_error::{PgError, PgResult, code};

@@ -1,25 +1,22 @@
-//! JSON out of SQL values: `to_json`, `json_build_object`, `row_to_json`, the aggregates, and the
-//! same for `jsonb`.
+//! JSON out of SQL values: `to_json`, `json_build_object`, `row_to_json`, and the same for `jsonb`.
 
-use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 use crate::args::{arg, builtins};
 use crate::datetime::format::{self as format, Style};
 use crate::json::parse::is_number;
 use crate::json::text::write_string;
-use crate::limits::{claim_string, push_text};
 use crate::text::quote::spread;
 use crate::{
     ArrayValue, CallContext, DateFormat, DateOrder, Datum, Env, Jsonb, Oid, RecordValue, TupleDesc,
-    datetime::date, datetime::timestamp, io, memory, types,
+    datetime::date, datetime::timestamp, io, types,
 };
 use redoubt_error::{PgError, PgResult, code};
 
-fn invalid(message: impl Into<String>) -> PgError {
+pub(super) fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
 /// How a value of a type becomes JSON.
-enum Category {
+pub(super) enum Category {
     Bool,
     Number,
     DateTime,
@@ -33,7 +30,7 @@ enum Category {
 }
 
 /// The category of a type and, for a domain, the type below it.
-fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oid)> {
+pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oid)> {
     let mut oid = type_oid;
     let category = loop {
         break match oid {
@@ -119,7 +116,13 @@ fn columns(record: &RecordValue, env: &dyn Env) -> PgResult<TupleDesc> {
 }
 
 /// Appends JSON text. `lines` asks for a line break between the outermost parts.
-fn write_json(value: &Datum, type_oid: Oid, env: &dyn Env, lines: bool, out: &mut String) -> PgResult<()> {
+pub(super) fn write_json(
+    value: &Datum,
+    type_oid: Oid,
+    env: &dyn Env,
+    lines: bool,
+    out: &mut String,
+) -> PgResult<()> {
     if value.is_null() {
         out.push_str("null");
         return Ok(());
@@ -203,7 +206,7 @@ fn write_key(value: &Datum, type_oid: Oid, env: &dyn Env, out: &mut String) -> P
     Ok(())
 }
 
-fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
+pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
     let (category, base) = categorise(type_oid, env)?;
     match category {
         Category::Bool => Ok(value.as_bool()?.to_string()),
@@ -217,7 +220,7 @@ fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
 }
 
 /// The `jsonb` form of a value.
-fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
+pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
     if value.is_null() {
         return Ok(Jsonb::Null);
     }
@@ -284,11 +287,11 @@ fn json(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
     Ok(Datum::text(out))
 }
 
-fn undetermined() -> PgError {
+pub(super) fn undetermined() -> PgError {
     invalid("could not determine input data type")
 }
 
-fn to_json(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub(crate) fn to_json(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     json(ctx, args, false)
 }
 
@@ -296,7 +299,7 @@ fn to_json_lines(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     json(ctx, args, arg(args, 1)?)
 }
 
-fn to_jsonb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Jsonb> {
+pub(super) fn to_jsonb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Jsonb> {
     let type_oid = ctx.arg_type(0).map_err(|_| undetermined())?;
     make_jsonb(arg(args, 0)?, type_oid, ctx.env)
 }
@@ -313,17 +316,32 @@ fn even(values: &[(Datum, Oid)], function: &str) -> PgResult<()> {
     Err(invalid("argument list must have even number of elements").hint(hint))
 }
 
+/// The error for a NULL as the key of a member, counted from 0.
+pub(crate) fn null_key(member: usize, is_jsonb: bool) -> PgError {
+    let number = member * 2 + 1;
+    if is_jsonb {
+        invalid(format!("argument {number}: key must not be null"))
+    } else if redoubt_version::Behavior::RevisedMessages.is_on() {
+        PgError::new(code::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")
+    } else {
+        invalid(format!("argument {number} cannot be null")).hint("Object keys should be text.")
+    }
+}
+
 fn build_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
     even(&values, "json_build_object")?;
+    object_of(ctx, &values)
+}
+
+pub(crate) fn object_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut out = String::from("{");
     for (at, pair) in values.chunks_exact(2).enumerate() {
         if at > 0 {
             out.push_str(", ");
         }
         if pair[0].0.is_null() {
-            let message = format!("argument {} cannot be null", at * 2 + 1);
-            return Err(invalid(message).hint("Object keys should be text."));
+            return Err(null_key(at, false));
         }
         write_key(&pair[0].0, pair[0].1, ctx.env, &mut out)?;
         out.push_str(" : ");
@@ -335,6 +353,10 @@ fn build_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 fn build_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
+    array_of(ctx, &values)
+}
+
+pub(crate) fn array_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut out = String::from("[");
     for (at, (value, type_oid)) in values.iter().enumerate() {
         if at > 0 {
@@ -350,10 +372,14 @@ fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> 
     crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
     let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
     even(&values, "jsonb_build_object")?;
+    jsonb_object_of(ctx, &values)
+}
+
+pub(crate) fn jsonb_object_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut members = Vec::with_capacity(values.len() / 2);
     for (at, pair) in values.chunks_exact(2).enumerate() {
         if pair[0].0.is_null() {
-            return Err(invalid(format!("argument {}: key must not be null", at * 2 + 1)));
+            return Err(null_key(at, true));
         }
         let key = key_text(&pair[0].0, pair[0].1, ctx.env)?;
         members.push((key.into(), make_jsonb(&pair[1].0, pair[1].1, ctx.env)?));
@@ -364,6 +390,10 @@ fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> 
 fn build_jsonb_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
     let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
+    jsonb_array_of(ctx, &values)
+}
+
+pub(crate) fn jsonb_array_of(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let items = values.iter().map(|(value, type_oid)| make_jsonb(value, *type_oid, ctx.env));
     Jsonb::array(items.collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
@@ -459,124 +489,6 @@ fn jsonb_object(array: &ArrayValue) -> PgResult<Jsonb> {
 fn jsonb_object_two(keys: &ArrayValue, values: &ArrayValue) -> PgResult<Jsonb> {
     object_jsonb(zipped(keys, values)?)
 }
-
-/// What the `json` aggregates have written so far.
-#[derive(Clone)]
-struct Written(String);
-
-/// The elements of `jsonb_agg`.
-#[derive(Clone)]
-struct Items(Vec<Jsonb>);
-
-/// The members of `jsonb_object_agg`.
-#[derive(Clone)]
-struct Members(Vec<(Box<str>, Jsonb)>);
-
-macro_rules! internal_states {
-    ($($state:ty: $unit:ty),*) => {$(
-        impl InternalState for $state {
-            fn copy(&self) -> Box<dyn InternalState> {
-                Box::new(self.clone())
-            }
-
-            // What is behind the parts would have to be added up.
-            fn grown_bytes(&self) -> usize {
-                self.0.capacity() * size_of::<$unit>()
-            }
-        }
-    )*};
-}
-internal_states!(Written: u8, Items: Jsonb, Members: (Box<str>, Jsonb));
-
-fn json_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let type_oid = ctx.arg_type(0).map_err(|_| undetermined())?;
-    let value = arg::<&Datum>(args, 0)?;
-    let mut item = String::new();
-    write_json(value, type_oid, ctx.env, false, &mut item)?;
-    let is_structured = matches!(categorise(type_oid, ctx.env)?.0, Category::Array | Category::Composite);
-    let written = state.get_or_make(|_| Ok(Written("[".to_owned())))?;
-    if written.0.len() > 1 {
-        written.0.push_str(", ");
-        if !value.is_null() && is_structured {
-            written.0.push_str("\n ");
-        }
-    }
-    push_text(&mut written.0, &item)
-}
-
-fn json_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    closed(state, "]")
-}
-
-fn closed(state: &AggState, end: &str) -> PgResult<Datum> {
-    let Some(Written(text)) = state.get() else { return Ok(Datum::Null) };
-    claim_string(text.len()).map(|()| Datum::text([text, end].concat()))
-}
-
-fn json_object_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
-    if key.is_null() {
-        return Err(invalid("field name must not be null"));
-    }
-    let mut member = String::new();
-    write_key(key, ctx.arg_type(0)?, ctx.env, &mut member)?;
-    member.push_str(" : ");
-    write_json(value, ctx.arg_type(1)?, ctx.env, false, &mut member)?;
-    let written = state.get_or_make(|_| Ok(Written("{ ".to_owned())))?;
-    if written.0.len() > 2 {
-        written.0.push_str(", ");
-    }
-    push_text(&mut written.0, &member)
-}
-
-fn json_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    closed(state, " }")
-}
-
-fn jsonb_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let item = to_jsonb(ctx, args)?;
-    memory::keep(item.memory_bytes())?;
-    state.get_or_make(|_| Ok(Items(Vec::new())))?.0.push(item);
-    Ok(())
-}
-
-fn jsonb_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(items) = state.get::<Items>() else { return Ok(Datum::Null) };
-    memory::claim(items.0.iter().map(Jsonb::memory_bytes).sum())?;
-    Jsonb::array(items.0.clone()).map(Jsonb::into_datum)
-}
-
-fn jsonb_object_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
-    if key.is_null() {
-        return Err(invalid("field name must not be null"));
-    }
-    let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
-    let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
-    memory::keep(key.len() + value.memory_bytes())?;
-    state.get_or_make(|_| Ok(Members(Vec::new())))?.0.push((key.into(), value));
-    Ok(())
-}
-
-fn jsonb_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(members) = state.get::<Members>() else { return Ok(Datum::Null) };
-    memory::claim(members.0.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum())?;
-    Jsonb::object(members.0.clone()).map(Jsonb::into_datum)
-}
-
-pub(crate) static TRANSITIONS: Transitions = &[
-    ("json_agg_transfn", json_agg),
-    ("json_object_agg_transfn", json_object_agg),
-    ("jsonb_agg_transfn", jsonb_agg),
-    ("jsonb_object_agg_transfn", jsonb_object_agg),
-];
-
-pub(crate) static FINALS: Finals = &[
-    ("json_agg_finalfn", json_agg_final),
-    ("json_object_agg_finalfn", json_object_agg_final),
-    ("jsonb_agg_finalfn", jsonb_agg_final),
-    ("jsonb_object_agg_finalfn", jsonb_object_agg_final),
-];
 
 builtins! {
     "to_json" = to_json;

@@ -165,16 +165,17 @@ fn json_typeof(text: &str) -> PgResult<&'static str> {
     })
 }
 
-fn json_strip_nulls(text: &str) -> PgResult<String> {
-    fn write(node: &Node, text: &str, out: &mut String) {
+fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    fn write(node: &Node, text: &str, in_arrays: bool, out: &mut String) {
         match &node.kind {
             NodeKind::Array(items) => {
                 out.push('[');
-                for (at, item) in items.iter().enumerate() {
+                let kept = items.iter().filter(|item| !(in_arrays && matches!(item.kind, NodeKind::Null)));
+                for (at, item) in kept.enumerate() {
                     if at > 0 {
                         out.push(',');
                     }
-                    write(item, text, out);
+                    write(item, text, in_arrays, out);
                 }
                 out.push(']');
             }
@@ -187,7 +188,7 @@ fn json_strip_nulls(text: &str) -> PgResult<String> {
                     }
                     crate::json::text::write_string(key, out);
                     out.push(':');
-                    write(value, text, out);
+                    write(value, text, in_arrays, out);
                 }
                 out.push('}');
             }
@@ -195,9 +196,9 @@ fn json_strip_nulls(text: &str) -> PgResult<String> {
             _ => out.push_str(node.slice(text)),
         }
     }
-    let mut out = String::new();
-    write(&decoded(text)?, text, &mut out);
-    Ok(out)
+    let (text, mut out) = (args[0].as_str()?, String::new());
+    write(&decoded(text)?, text, matches!(args, [_, Datum::Bool(true)]), &mut out);
+    Ok(Datum::text(out))
 }
 
 /// A row of `json_each` and its kin.
@@ -325,7 +326,7 @@ builtins! {
     "jsonb_array_length" = jsonb_array_length: 1;
     "json_typeof" = json_typeof: 1;
     "jsonb_typeof" = Jsonb::type_name: 1;
-    "json_strip_nulls" = json_strip_nulls: 1;
+    "json_strip_nulls" = json_strip_nulls;
 }
 
 pub(crate) static SET_RETURNING: Family = &[

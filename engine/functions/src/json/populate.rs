@@ -133,7 +133,24 @@ fn field(source: Option<Source<'_>>, column: Column<'_>, former: &Datum, env: &d
         };
         return record(source, column.type_oid, &desc, former, env);
     }
-    let element = Column { type_oid: info.elem, ..column };
+    array(source, Column { type_oid: info.elem, ..column }, env)
+}
+
+/// A whole document as a value of a type that is no domain. Unlike in a field, a string keeps its quotes.
+pub(crate) fn converted(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
+    match env.type_info(type_oid)? {
+        _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
+        Some(info) if info.typtype == 'c' => {
+            record(Source::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
+        }
+        Some(info) if info.is_array() && info.category == 'A' => {
+            array(Source::Jsonb(value), Column { type_oid: info.elem, typmod, name: None }, env)
+        }
+        _ => io::input(type_oid, typmod, &value.to_text(), env),
+    }
+}
+
+fn array(source: Source<'_>, element: Column<'_>, env: &dyn Env) -> PgResult<Datum> {
     let mut array = ArrayMaker { element, env, dims: Vec::new(), counts: Vec::new(), elems: Vec::new() };
     array.level(source, 1)?;
     array.finish()
@@ -393,6 +410,10 @@ fn to_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Row
 pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
     ("json_populate_record", |ctx, args| populate_record(ctx, args, "json_populate_record")),
     ("jsonb_populate_record", |ctx, args| populate_record(ctx, args, "jsonb_populate_record")),
+    ("jsonb_populate_record_valid", |ctx, args| match populate_record(ctx, args, "jsonb_populate_record") {
+        Err(error) if !io::is_soft(&error) || error.code() == code::DATATYPE_MISMATCH => Err(error),
+        outcome => Ok(Datum::Bool(outcome.is_ok())),
+    }),
     ("json_to_record", |ctx, args| to_record(ctx, args, "json_to_record")),
     ("jsonb_to_record", |ctx, args| to_record(ctx, args, "jsonb_to_record")),
 ];

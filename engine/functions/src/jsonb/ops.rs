@@ -116,14 +116,24 @@ fn pretty(value: &Jsonb) -> String {
     out
 }
 
-fn strip_nulls(value: &Jsonb) -> Jsonb {
+fn strip_nulls(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(without_nulls(arg(args, 0)?, matches!(args, [_, Datum::Bool(true)])).into_datum())
+}
+
+fn without_nulls(value: &Jsonb, in_arrays: bool) -> Jsonb {
     match value {
-        Jsonb::Array(items) => Jsonb::Array(items.iter().map(strip_nulls).collect()),
+        Jsonb::Array(items) => Jsonb::Array(
+            items
+                .iter()
+                .filter(|item| !(in_arrays && **item == Jsonb::Null))
+                .map(|item| without_nulls(item, in_arrays))
+                .collect(),
+        ),
         Jsonb::Object(members) => Jsonb::Object(
             members
                 .iter()
                 .filter(|(_, value)| *value != Jsonb::Null)
-                .map(|(key, value)| (key.clone(), strip_nulls(value)))
+                .map(|(key, value)| (key.clone(), without_nulls(value, in_arrays)))
                 .collect(),
         ),
         scalar => scalar.clone(),
@@ -143,27 +153,34 @@ fn cannot_cast(value: &Jsonb, target: &str) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, format!("cannot cast jsonb {kind} to type {target}"))
 }
 
-fn to_bool(value: &Jsonb) -> PgResult<bool> {
+/// Whether a cast makes SQL's NULL of it.
+fn casts_to_null(value: &Jsonb) -> bool {
+    matches!(value, Jsonb::Null) && redoubt_version::Behavior::RevisedInput.is_on()
+}
+
+fn to_bool(value: &Jsonb) -> PgResult<Option<bool>> {
     match value {
-        Jsonb::Bool(value) => Ok(*value),
+        Jsonb::Bool(value) => Ok(Some(*value)),
+        other if casts_to_null(other) => Ok(None),
         other => Err(cannot_cast(other, "boolean")),
     }
 }
 
-fn number<'a>(value: &'a Jsonb, target: &str) -> PgResult<&'a Numeric> {
+fn number(value: &Jsonb, target: &str) -> PgResult<Option<Numeric>> {
     match value {
-        Jsonb::Number(value) => Ok(value),
+        Jsonb::Number(value) => Ok(Some(value.clone())),
+        other if casts_to_null(other) => Ok(None),
         other => Err(cannot_cast(other, target)),
     }
 }
 
-fn to_numeric(value: &Jsonb) -> PgResult<Numeric> {
-    number(value, "numeric").cloned()
+fn to_numeric(value: &Jsonb) -> PgResult<Option<Numeric>> {
+    number(value, "numeric")
 }
 
 /// Converts the number as a cast from `numeric` does.
 fn through(cast: &str, target: &str, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let number = number(FromDatum::from_datum(arg(args, 0)?)?, target)?.clone();
+    let Some(number) = number(FromDatum::from_datum(arg(args, 0)?)?, target)? else { return Ok(Datum::Null) };
     let cast = crate::builtin(cast).ok_or_else(|| PgError::internal("a cast of numeric is missing"))?;
     cast(ctx, &[Datum::numeric(number)])
 }
@@ -205,7 +222,7 @@ builtins! {
     "jsonb_exists_all" = exists_all: 2;
     "jsonb_concat" = concat: 2;
     "jsonb_pretty" = pretty: 1;
-    "jsonb_strip_nulls" = strip_nulls: 1;
+    "jsonb_strip_nulls" = strip_nulls;
     "jsonb_bool" = to_bool: 1;
     "jsonb_numeric" = to_numeric: 1;
     "jsonb_int2" = to_int2;

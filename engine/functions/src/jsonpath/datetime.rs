@@ -2,7 +2,9 @@
 
 use crate::datetime::format::{self as format, Style};
 use crate::format::datetime_scan::parse_datetime;
-use crate::{CallContext, DateFormat, DateOrder, Datum, datetime::date, datetime::timestamp};
+use crate::{
+    CallContext, DateFormat, DateOrder, Datum, Env, Oid, datetime::date, datetime::timestamp, types,
+};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
@@ -20,9 +22,15 @@ const TIMES: &[&str] = &[
 /// A date or time that was read.
 #[derive(Clone, Debug)]
 pub(crate) struct DateTime {
-    value: Datum,
+    pub(super) value: Datum,
     /// The zone that it was said in, which it is shown in.
-    east_s: i32,
+    pub(super) east_s: i32,
+}
+
+/// The error of the functions that must not look at the session's time zone.
+pub(super) fn needs_zone(from: &str, to: &str) -> PgError {
+    let message = format!("cannot convert value from {from} to {to} without time zone usage");
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use *_tz() function for time zone support.")
 }
 
 impl DateTime {
@@ -44,6 +52,31 @@ impl DateTime {
             PgError::new(code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
                 .hint("Use a datetime template argument to specify the input data format.")
         })
+    }
+
+    /// An SQL value, if it is a date or time.
+    pub(crate) fn of(value: &Datum) -> Option<DateTime> {
+        let east_s = match value {
+            Datum::TimeTz(time) => -time.zone_s,
+            Datum::Date(_) | Datum::Time(_) | Datum::Timestamp(_) | Datum::TimestampTz(_) => 0,
+            _ => return None,
+        };
+        Some(DateTime { value: value.clone(), east_s })
+    }
+
+    pub(super) fn type_oid(&self) -> Oid {
+        match self.value {
+            Datum::Date(_) => types::DATE,
+            Datum::Time(_) => types::TIME,
+            Datum::TimeTz(_) => types::TIMETZ,
+            Datum::Timestamp(_) => types::TIMESTAMP,
+            _ => types::TIMESTAMPTZ,
+        }
+    }
+
+    /// As its SQL type prints it.
+    pub(crate) fn output(&self, env: &dyn Env) -> PgResult<String> {
+        crate::io::output_string(&self.value, self.type_oid(), env)
     }
 
     /// What `.type()` calls it.
@@ -68,7 +101,12 @@ impl DateTime {
                 out[from + blank] = b'T';
             }
         };
+        let infinity = |is_early| Ok(if is_early { "-infinity" } else { "infinity" }.to_owned());
         match &self.value {
+            Datum::Date(days) if date::is_infinite(*days) => return infinity(*days < 0),
+            Datum::Timestamp(value) | Datum::TimestampTz(value) if timestamp::is_infinite(*value) => {
+                return infinity(*value < 0);
+            }
             Datum::Date(days) => format::date(&date::to_civil(*days), style, &mut out),
             Datum::Timestamp(value) => dated(*value, &mut out),
             Datum::TimestampTz(value) => dated(value + i64::from(self.east_s) * 1_000_000, &mut out),
@@ -117,9 +155,7 @@ impl DateTime {
         if let Some((from, to)) = zoned
             && !use_zone
         {
-            let message = format!("cannot convert value from {from} to {to} without time zone usage");
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
-                .hint("Use *_tz() function for time zone support."));
+            return Err(needs_zone(from, to));
         }
         let call = |name: &str, args: &[Datum]| -> PgResult<Datum> {
             let function = crate::builtin(name).ok_or_else(|| PgError::internal("a function is missing"))?;

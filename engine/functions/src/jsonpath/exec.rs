@@ -27,7 +27,25 @@ impl From<PgError> for Fault {
     }
 }
 
-fn fault<T>(code: SqlState, message: impl Into<String>) -> Outcome<T> {
+impl Fault {
+    /// For an error of converting a value.
+    pub(crate) fn of_input(error: PgError) -> Self {
+        if crate::io::is_soft(&error) { Fault::Suppressible(error) } else { Fault::Hard(error) }
+    }
+}
+
+/// What `$name` means.
+#[derive(Clone, Copy)]
+pub(crate) enum Variables<'a> {
+    /// Null, whatever the name.
+    None,
+    /// A member of this.
+    Object(&'a Jsonb),
+    /// One of a PASSING clause.
+    Passed(&'a [(&'a str, Item<'a>)]),
+}
+
+pub(super) fn fault<T>(code: SqlState, message: impl Into<String>) -> Outcome<T> {
     Err(Fault::Suppressible(PgError::new(code, message)))
 }
 
@@ -37,7 +55,7 @@ pub(crate) type Found<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
 /// One evaluation.
 pub(crate) struct Evaluation<'a, 'c> {
     pub(crate) ctx: &'c CallContext<'c>,
-    vars: Option<&'a Jsonb>,
+    vars: Variables<'a>,
     pub(crate) lax: bool,
     /// Dates and times with and without a zone may be compared.
     pub(crate) use_zone: bool,
@@ -63,11 +81,11 @@ pub(crate) fn evaluate<'a, 'c>(
     ctx: &'c CallContext<'c>,
     path: &JsonPath,
     value: &'a Jsonb,
-    vars: Option<&'a Jsonb>,
+    vars: Variables<'a>,
     use_zone: bool,
     found: Found<'_, 'a>,
 ) -> Outcome<bool> {
-    if vars.is_some_and(|vars| !matches!(vars, Jsonb::Object(_))) {
+    if matches!(vars, Variables::Object(vars) if !matches!(vars, Jsonb::Object(_))) {
         let error = PgError::new(code::INVALID_PARAMETER_VALUE, "\"vars\" argument is not an object");
         let detail = "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.";
         return Err(Fault::Hard(error.detail(detail)));
@@ -82,7 +100,11 @@ pub(crate) fn evaluate<'a, 'c>(
         current: root.clone(),
         root: root.clone(),
         array_len: None,
-        next_object_id: if vars.is_some() { 2 } else { 1 },
+        next_object_id: match vars {
+            Variables::None => 1,
+            Variables::Object(_) => 2,
+            Variables::Passed(all) => 1 + all.len() as i64,
+        },
         depth: 0,
     };
     if !path.lax && found.is_none() {
@@ -142,9 +164,8 @@ impl<'a> Evaluation<'a, '_> {
                 | Step::AnyKey
                 | Step::Filter(_)
                 | Step::Datetime(_)
-                | Step::Method(
-                    Method::Abs | Method::Floor | Method::Ceiling | Method::Double | Method::KeyValue
-                )
+                | Step::Convert(..)
+                | Step::Method(Method::Abs | Method::Floor | Method::Ceiling | Method::KeyValue)
         );
         if unwrap && unwraps && item.is_array() {
             return self.elements(steps, item, found, false);
@@ -235,6 +256,7 @@ impl<'a> Evaluation<'a, '_> {
                 if truth? == Some(true) { self.next(steps, item.clone(), found) } else { Ok(false) }
             }
             Step::Method(method) => self.method(*method, steps, item, found),
+            Step::Convert(method, args) => self.next(steps, self.convert(*method, args, item)?, found),
             Step::Datetime(template) => {
                 let Jsonb::String(text) = item.value() else {
                     return fault(
@@ -261,8 +283,14 @@ impl<'a> Evaluation<'a, '_> {
     }
 
     fn variable(&self, name: &str) -> Outcome<Item<'a>> {
-        let Some(vars) = self.vars else { return Ok(Item::made(Jsonb::Null)) };
-        Item::root(vars, 1).member(name).ok_or_else(|| {
+        let found = match self.vars {
+            Variables::None => Some(Item::made(Jsonb::Null)),
+            Variables::Object(vars) => Item::root(vars, 1).member(name),
+            Variables::Passed(all) => {
+                all.iter().find(|(known, _)| *known == name).map(|(_, item)| item.clone())
+            }
+        };
+        found.ok_or_else(|| {
             let message = format!("could not find jsonpath variable \"{name}\"");
             Fault::Hard(PgError::new(code::UNDEFINED_OBJECT, message))
         })
@@ -459,7 +487,6 @@ impl<'a> Evaluation<'a, '_> {
                     );
                 }
             },
-            Method::Double => self.double(item.value())?,
             Method::KeyValue => return self.key_values(steps, item, found),
             Method::Abs | Method::Floor | Method::Ceiling => {
                 let Jsonb::Number(number) = item.value() else {
@@ -473,48 +500,10 @@ impl<'a> Evaluation<'a, '_> {
                     Method::Floor => "numeric_floor",
                     _ => "numeric_ceil",
                 };
-                Jsonb::Number(self.call(function, Datum::numeric(number.clone()))?)
+                Jsonb::Number(self.call(function, &[Datum::numeric(number.clone())])?.as_numeric()?.clone())
             }
         };
         self.next(steps, Item::made(made), found)
-    }
-
-    /// Calls a built-in function that makes a `numeric`.
-    fn call(&self, function: &str, arg: Datum) -> Outcome<Numeric> {
-        let function = crate::builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?;
-        Ok(function(self.ctx, &[arg])?.as_numeric()?.clone())
-    }
-
-    fn double(&self, value: &Jsonb) -> Outcome<Jsonb> {
-        let (text, what) = match value {
-            Jsonb::Number(number) => (number.to_string(), "numeric"),
-            Jsonb::String(text) => (text.to_string(), "string"),
-            _ => {
-                return fault(
-                    code::NON_NUMERIC_SQL_JSON_ITEM,
-                    "jsonpath item method .double() can only be applied to a string or numeric value",
-                );
-            }
-        };
-        let parsed = crate::io::input(crate::types::FLOAT8, -1, &text, self.ctx.env);
-        let number = parsed.and_then(|datum| datum.as_float8()).ok().filter(|number| number.is_finite());
-        match (number, value) {
-            (Some(_), Jsonb::Number(number)) => Ok(Jsonb::Number(number.clone())),
-            (Some(number), _) => Ok(Jsonb::Number(self.call("float8_numeric", Datum::Float8(number))?)),
-            (None, Jsonb::Number(_)) => fault(
-                code::NON_NUMERIC_SQL_JSON_ITEM,
-                format!(
-                    "{what} argument of jsonpath item method .double() is out of range for type double precision"
-                ),
-            ),
-            (None, _) => fault(
-                code::NON_NUMERIC_SQL_JSON_ITEM,
-                format!(
-                    "{what} argument of jsonpath item method .double() is not a valid representation of a \
-                     double precision number"
-                ),
-            ),
-        }
     }
 
     fn key_values(&mut self, steps: &[Step], item: &Item<'a>, mut found: Found<'_, 'a>) -> Outcome<bool> {

@@ -2,7 +2,7 @@
 
 use crate::args::{arg, builtins};
 use crate::jsonpath::JsonPath;
-use crate::jsonpath::exec::{Fault, evaluate};
+use crate::jsonpath::exec::{Fault, Variables, evaluate};
 use crate::jsonpath::item::Item;
 use crate::set_returning::{Family, Rows};
 use crate::{CallContext, Datum, Jsonb};
@@ -12,7 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 struct Call<'a> {
     value: &'a Jsonb,
     path: &'a JsonPath,
-    vars: Option<&'a Jsonb>,
+    vars: Variables<'a>,
     silent: bool,
     /// It is one of the functions whose names end in `_tz`.
     use_zone: bool,
@@ -20,7 +20,11 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn of(args: &'a [Datum], use_zone: bool) -> PgResult<Self> {
-        let (vars, silent) = if args.len() > 2 { (Some(arg(args, 2)?), arg(args, 3)?) } else { (None, true) };
+        let (vars, silent) = if args.len() > 2 {
+            (Variables::Object(arg(args, 2)?), arg(args, 3)?)
+        } else {
+            (Variables::None, true)
+        };
         Ok(Call { value: arg(args, 0)?, path: arg(args, 1)?, vars, silent, use_zone })
     }
 

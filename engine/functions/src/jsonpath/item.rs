@@ -91,7 +91,13 @@ impl<'a> Item<'a> {
 
     /// The parts of a container: elements, or the values of members.
     pub(crate) fn parts(&self) -> Vec<Item<'a>> {
-        (0..part_count(&self.value)).filter_map(|at| self.part(at)).collect()
+        let mut end = values_start(&self.value, self.offset);
+        let placed = |at| {
+            let part = self.placed_part(at, || aligned(end))?;
+            end = end_of(&part.value, end);
+            Some(part)
+        };
+        (0..part_count(&self.value)).filter_map(placed).collect()
     }
 
     pub(crate) fn element(&self, at: usize) -> Option<Item<'a>> {
@@ -105,12 +111,16 @@ impl<'a> Item<'a> {
     }
 
     fn part(&self, at: usize) -> Option<Item<'a>> {
+        self.placed_part(at, || offset_of(&self.value, self.offset, at))
+    }
+
+    fn placed_part(&self, at: usize, offset: impl FnOnce() -> usize) -> Option<Item<'a>> {
         let value = match &self.value {
             Cow::Borrowed(value) => Cow::Borrowed(part_of(value, at)?),
             Cow::Owned(value) => Cow::Owned(part_of(value, at)?.clone()),
         };
         // Only containers ever show where they are.
-        let offset = if value.is_scalar() { 0 } else { offset_of(&self.value, self.offset, at) };
+        let offset = if value.is_scalar() { 0 } else { offset() };
         Some(Item { value, base: self.base, offset, datetime: None })
     }
 }

@@ -1,6 +1,7 @@
 //! Tokens of the `jsonpath` language (PostgreSQL's `jsonpath_scan.l`).
 
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 
 /// One token.
 #[derive(Clone, Debug, PartialEq)]
@@ -126,9 +127,38 @@ impl<'a> Lexer<'a> {
         }
     }
 
+    /// The length of a run of digits, which may have single underscores between them.
+    fn digits(&self, from: usize, radix: u32) -> usize {
+        let is_digit = |at| self.byte(at).is_some_and(|byte| char::from(byte).is_digit(radix));
+        let separates = |at| at > from && self.byte(at) == Some(b'_') && is_digit(at + 1);
+        (from..).take_while(|at| is_digit(*at) || separates(*at) && Behavior::ExtendedNumbers.is_on()).count()
+    }
+
+    /// A word that is a hexadecimal, octal or binary integer.
+    fn prefixed_integer(&mut self) -> Option<Lexeme> {
+        let radix = match (self.byte(self.at)?, self.byte(self.at + 1)?.to_ascii_lowercase()) {
+            (b'0', b'x') => 16,
+            (b'0', b'o') => 8,
+            (b'0', b'b') => 2,
+            _ => return None,
+        };
+        let len = 2 + self.digits(self.at + 2, radix);
+        if len == 2 || len < self.run(self.at, is_other) {
+            return None;
+        }
+        let shown = self.text[self.at..self.at + len].to_owned();
+        self.at += len;
+        Some(Lexeme { token: Token::Integer(shown.clone()), shown })
+    }
+
     /// A number, unless a longer word starts here.
     fn number(&mut self) -> PgResult<Option<Lexeme>> {
-        let digits = |from: usize| self.run(from.min(self.text.len()), |byte| byte.is_ascii_digit());
+        if Behavior::ExtendedNumbers.is_on()
+            && let Some(lexeme) = self.prefixed_integer()
+        {
+            return Ok(Some(lexeme));
+        }
+        let digits = |from: usize| self.digits(from, 10);
         let start = self.at;
         let mut end = start;
         match self.byte(start) {
@@ -191,7 +221,13 @@ impl<'a> Lexer<'a> {
         self.at = from;
         loop {
             match self.byte(self.at) {
-                None => return Err(error_at("unexpected end of quoted string", "")),
+                None => {
+                    return Err(error_at(
+                        Behavior::RevisedMessages
+                            .choose("unterminated quoted string", "unexpected end of quoted string"),
+                        "",
+                    ));
+                }
                 Some(b'"') => {
                     self.at += 1;
                     return Ok(value);
@@ -222,7 +258,13 @@ impl<'a> Lexer<'a> {
                     .count();
                 let end = start + 2 + digits;
                 if digits < 2 {
-                    return Err(error_at("invalid hex character sequence", &self.text[start..end]));
+                    return Err(error_at(
+                        Behavior::RevisedMessages.choose(
+                            "invalid hexadecimal character sequence",
+                            "invalid hex character sequence",
+                        ),
+                        &self.text[start..end],
+                    ));
                 }
                 let code = u32::from_str_radix(&self.text[start + 2..end], 16).unwrap_or(0);
                 self.at = end;
@@ -254,7 +296,11 @@ impl<'a> Lexer<'a> {
             let end = first + count;
             let complete = if braced { count > 0 && self.byte(end) == Some(b'}') } else { count == 4 };
             if !complete {
-                return Err(error_at("invalid unicode sequence", &self.text[start..end]));
+                return Err(error_at(
+                    Behavior::RevisedMessages
+                        .choose("invalid Unicode escape sequence", "invalid unicode sequence"),
+                    &self.text[start..end],
+                ));
             }
             codes.push(u32::from_str_radix(&self.text[first..end], 16).unwrap_or(0));
             self.at = end + usize::from(braced);

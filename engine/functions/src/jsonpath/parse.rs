@@ -2,6 +2,7 @@
 
 use crate::io::invalid_syntax;
 use crate::json::parse::too_deep;
+use crate::jsonpath::convert::Conversion;
 use crate::jsonpath::lex::{Lexeme, Lexer, Token, error_at, invalid};
 use crate::jsonpath::{Binary, Chain, JsonPath, Method, RegexFlags, Step, Unary};
 use redoubt_error::{PgError, PgResult, code};
@@ -67,7 +68,7 @@ struct Parser<'a> {
 }
 
 /// Words with a meaning; `true` for those that count in lower case only.
-const KEYWORDS: [(&str, bool); 22] = [
+const KEYWORDS: [(&str, bool); 21] = [
     ("is", false),
     ("to", false),
     ("abs", false),
@@ -81,7 +82,6 @@ const KEYWORDS: [(&str, bool); 22] = [
     ("with", false),
     ("false", true),
     ("floor", false),
-    ("double", false),
     ("exists", false),
     ("starts", false),
     ("strict", false),
@@ -391,16 +391,18 @@ impl Parser<'_> {
             Token::Word(name) | Token::String(name) => name.clone(),
             _ => return Err(self.unexpected()),
         };
-        self.advance()?;
+        let is_word = matches!(self.advance()?, Token::Word(_));
         if !self.is_symbol("(") {
             return Ok(Step::Key(name));
+        }
+        if is_word && let Some(method) = Conversion::named(&name) {
+            return self.conversion(method);
         }
         let method = match keyword {
             Some("abs") => Method::Abs,
             Some("size") => Method::Size,
             Some("type") => Method::Type,
             Some("floor") => Method::Floor,
-            Some("double") => Method::Double,
             Some("ceiling") => Method::Ceiling,
             Some("keyvalue") => Method::KeyValue,
             Some("datetime") => {
@@ -415,6 +417,28 @@ impl Parser<'_> {
         self.advance()?;
         self.expect_symbol(")")?;
         Ok(Step::Method(method))
+    }
+
+    fn conversion(&mut self, method: Conversion) -> PgResult<Step> {
+        self.expect_symbol("(")?;
+        let (is_decimal, mut modifiers) = (method.modifiers == 2, Vec::new());
+        let mut has_more = method.modifiers > 0 && !self.is_symbol(")");
+        while has_more {
+            let is_negative = is_decimal && !self.take_symbol("+")? && self.take_symbol("-")?;
+            let Token::Integer(digits) = &self.next.token else { return Err(self.unexpected()) };
+            let number = crate::numeric::io::parse(digits)?;
+            modifiers.push(if is_negative { number.negated() } else { number });
+            self.advance()?;
+            has_more = is_decimal && self.take_symbol(",")?;
+        }
+        self.expect_symbol(")")?;
+        if modifiers.len() > method.modifiers {
+            return Err(invalid(
+                code::SYNTAX_ERROR,
+                ".decimal() can only have an optional precision[,scale].",
+            ));
+        }
+        Ok(Step::Convert(method, modifiers))
     }
 
     fn subscripts(&mut self) -> PgResult<Step> {
@@ -460,7 +484,8 @@ impl Parser<'_> {
 
     fn level(&mut self) -> PgResult<u32> {
         let level = match &self.next.token {
-            Token::Integer(digits) => digits
+            Token::Integer(digits) => crate::numeric::io::parse(digits)?
+                .to_string()
                 .parse::<i32>()
                 .map_err(|_| crate::integer::value_out_of_range(digits, "integer"))?
                 .unsigned_abs(),

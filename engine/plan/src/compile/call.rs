@@ -5,7 +5,7 @@ use crate::program::{ArrayOp, CallSite, Comparison, FastOp, SiteId, Step};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, ScalarFn, types};
+use redoubt_functions::{Datum, Oid, ScalarFn, sql_json, types};
 use std::sync::Arc;
 
 impl Compiler<'_, '_> {
@@ -33,9 +33,34 @@ impl Compiler<'_, '_> {
         let Some(function) = self.implementation(call)? else {
             return self.unary(target, |_| Step::Unsupported(unsupported(call)));
         };
-        let (args, count) = self.args(&call.args)?;
+        let (args, count) =
+            if call.is_form(sql_json::QUERY) { self.json_query_args(call)? } else { self.args(&call.args)? };
         let (site, strict) = (self.site(call), call.strict);
         self.unary(target, |out| Step::Call { function, args, count, strict, out, site })
+    }
+
+    /// A DEFAULT that is no constant is computed only after a first search has shown that it is needed.
+    fn json_query_args(&mut self, call: &Call) -> PgResult<(Slot, u16)> {
+        if sql_json::DEFAULT_ARGS.iter().all(|at| matches!(call.args[*at], Expr::Const { .. })) {
+            return self.args(&call.args);
+        }
+        let (args, count) = (self.builder.new_slots(call.args.len()), call.args.len() as u16);
+        for (at, arg) in call.args.iter().enumerate() {
+            match sql_json::DEFAULT_ARGS.contains(&at) {
+                true => self.value_into(&Expr::Const { value: Datum::Null, ty: arg.ty() }, args.plus(at))?,
+                false => self.arg(arg, args.plus(at))?,
+            }
+        }
+        let (function, site): (ScalarFn, _) = (sql_json::fallback_needed, self.site(call));
+        let is_empty =
+            self.unary(None, |out| Step::Call { function, args, count, strict: false, out, site })?;
+        let has_failed = self.unary(None, |out| Step::Not { arg: is_empty, out })?;
+        for (at, condition) in sql_json::DEFAULT_ARGS.into_iter().zip([is_empty, has_failed]) {
+            let skip = self.emit_jump(Step::JumpUnless { condition, to: 0 });
+            self.value_into(&call.args[at], args.plus(at))?;
+            self.land(&[skip]);
+        }
+        Ok((args, count))
     }
 
     /// The function behind a call: the analyzer's, or one that only upper layers know.

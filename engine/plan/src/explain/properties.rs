@@ -233,7 +233,7 @@ impl<'a> Explainer<'a> {
             }
             NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.range)?,
             NodeKind::SubqueryScan { range, .. } => self.scan_title("Subquery Scan", *range)?,
-            NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_xml_table() => {
+            NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_table_form() => {
                 self.scan_title("Table Function Scan", scan.range)?
             }
             NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.range)?,

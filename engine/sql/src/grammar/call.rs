@@ -15,6 +15,12 @@ impl Cursor<'_> {
             return self.typed_by(call);
         }
         self.within_group(&mut call)?;
+        self.filter_and_over(&mut call)?;
+        call.pos = pos;
+        Ok(Expr::Call(Box::new(call)))
+    }
+
+    pub(super) fn filter_and_over(&mut self, call: &mut FuncCall) -> PgResult<()> {
         if self.eat("filter") {
             self.expect_lparen()?;
             self.expect("where")?;
@@ -24,8 +30,7 @@ impl Cursor<'_> {
         if self.at("over") {
             call.over = Some(self.over()?);
         }
-        call.pos = pos;
-        Ok(Expr::Call(Box::new(call)))
+        Ok(())
     }
 
     /// A function's possibly qualified name (func_name).

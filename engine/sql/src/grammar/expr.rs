@@ -197,6 +197,9 @@ impl Cursor<'_> {
             Some("nfc" | "nfd" | "nfkc" | "nfkd" | "normalized") => {
                 return self.is_normalized(*arg, negated, pos);
             }
+            Some("json") if redoubt_version::Behavior::SqlJson.is_on() => {
+                return Ok((self.json_predicate(*arg, negated)?, false));
+            }
             Some("document") => {
                 let test = super::special::system_call("xmlisdocument", vec![*arg], pos);
                 if negated { Expr::Not { arg: test.into(), pos } } else { test }

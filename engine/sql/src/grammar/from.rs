@@ -101,8 +101,10 @@ impl Cursor<'_> {
         if self.at_seq(&["rows", "from"]) && *self.peek_nth(2) == Token::LParen {
             return self.rows_from(lateral, pos);
         }
-        if self.at("xmltable") && *self.peek_nth(1) == Token::LParen {
-            let (calls, alias) = (vec![(self.nested(Self::xml_table)?, Vec::new())], self.optional_alias()?);
+        let is_json = self.at("json_table") && redoubt_version::Behavior::SqlJson.is_on();
+        if (is_json || self.at("xmltable")) && *self.peek_nth(1) == Token::LParen {
+            let form = if is_json { Self::json_table } else { Self::xml_table };
+            let (calls, alias) = (vec![(self.nested(form)?, Vec::new())], self.optional_alias()?);
             let table = TableFunction {
                 lateral,
                 calls,
@@ -199,7 +201,7 @@ impl Cursor<'_> {
 
     /// `[AS] name [(columns)]`.
     fn optional_alias(&mut self) -> PgResult<Option<Alias>> {
-        if !self.eat("as") && !self.at_col_id() {
+        if self.at_json_format() || !self.eat("as") && !self.at_col_id() {
             return Ok(None);
         }
         let name = self.col_id()?;

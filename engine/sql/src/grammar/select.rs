@@ -516,7 +516,7 @@ fn syntax_error(message: &str, pos: usize) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message).at(Some(pos))
 }
 
-fn bare_query(body: QueryBody, pos: usize) -> Query {
+pub(super) fn bare_query(body: QueryBody, pos: usize) -> Query {
     Query { with: None, body, order_by: Vec::new(), limit: Limit::default(), locking: Vec::new(), pos }
 }
 

@@ -86,7 +86,7 @@ impl Cursor<'_> {
             "xmlpi" => Self::xml_instruction,
             "xmlroot" => Self::xml_root,
             "xmlserialize" => Self::xml_serialize,
-            _ => return Ok(None),
+            _ => return self.json_form(),
         };
         self.advance();
         self.expect_lparen()?;

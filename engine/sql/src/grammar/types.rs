@@ -228,9 +228,11 @@ impl Cursor<'_> {
             Some(precision) => vec![int_literal(precision, precision_pos)],
             None => Vec::new(),
         };
-        // WITH counts only before TIME; WITHOUT cannot mean anything else here.
+        // WITH counts only before TIME; so does WITHOUT, where a wrapper may follow.
         let with_zone = self.at_seq(&["with", "time"]);
-        if with_zone || self.at("without") {
+        if with_zone
+            || self.at("without") && (self.at_nth(1, "time") || !redoubt_version::Behavior::SqlJson.is_on())
+        {
             self.advance();
             self.expect_seq(&["time", "zone"])?;
         }

@@ -154,6 +154,8 @@ pub enum Expr {
     },
     SubLink(Box<SubLink>),
     Call(Box<FuncCall>),
+    /// A form of SQL/JSON.
+    Json(Box<super::JsonExpr>),
     /// CAST(x AS t), `x::t`, `t 'literal'`.
     Cast {
         arg: Box<Expr>,
@@ -545,6 +547,7 @@ impl Expr {
             },
             Expr::Cast { arg, type_name, pos } => arg.location().min(type_name.pos).min(*pos),
             Expr::Case(c) => c.pos,
+            Expr::Json(json) => json.pos,
             Expr::Indirection { arg, .. } => arg.location(),
         }
     }

@@ -84,7 +84,7 @@ impl Limit {
 }
 
 /// SELECT proper.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Select {
     pub distinct: Option<Distinct>,
     pub targets: Vec<Target>,

@@ -201,6 +201,7 @@ pub fn expr(e: &Expr) -> String {
         Expr::SqlValue { function, precision, .. } => {
             format!("{function:?}{}", precision.map_or(String::new(), |p| format!("({p})")))
         }
+        Expr::Json(json) => format!("{:?}", json.form),
         Expr::Grouping { args, .. } => format!("grouping({})", list(args, expr)),
         Expr::Default { .. } => "default".into(),
         Expr::Stored(stored) => stored.text.to_string(),

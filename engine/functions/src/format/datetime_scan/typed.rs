@@ -85,6 +85,11 @@ pub(crate) fn parse_datetime(text: &str, picture: &str) -> PgResult<(Datum, i32)
     }
 }
 
+/// Whether a picture reads a time zone.
+pub(crate) fn has_zone(picture: &str) -> bool {
+    Parts::of(&cached_datetime_pieces(picture)).zone
+}
+
 /// Outside of quotes the standard has few characters that separate fields.
 fn check_separators(picture: &str) -> PgResult<()> {
     for piece in cached_datetime_pieces(&without_quoted(picture)).iter() {

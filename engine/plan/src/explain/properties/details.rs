@@ -124,7 +124,7 @@ impl Explainer<'_> {
             return Ok(None);
         }
         let name =
-            if scan.functions[0].expr.is_xml_table() { "Table Function Call" } else { "Function Call" };
+            if scan.functions[0].expr.is_table_form() { "Table Function Call" } else { "Function Call" };
         let calls = scan.functions.iter().map(|function| self.printer().expr(&function.expr, Prefix::Always));
         Ok(Some((name, Property::Text(calls.collect::<PgResult<Vec<_>>>()?.join(", ")))))
     }

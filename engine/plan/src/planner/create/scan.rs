@@ -308,7 +308,8 @@ impl Builder<'_> {
             call.args.iter().enumerate().map(|(index, arg)| (arg, args.plus(index))).collect();
         let program = self.compile_all_into(pairs)?;
         let proc = self.ctx.catalog.proc(call.proc_oid)?;
-        let function = proc.as_ref().map(|proc| proc.symbol()).or(expr.is_xml_table().then_some(&*call.name));
+        let function =
+            proc.as_ref().map(|proc| proc.symbol()).or(expr.is_table_form().then_some(&*call.name));
         let function = function.and_then(|symbol| self.ctx.catalog.set_function(symbol));
         let site = self.site(CallSite {
             arg_types: call.arg_types.clone().into(),

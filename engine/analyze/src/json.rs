@@ -1,0 +1,320 @@
+//! The constructors and predicates of SQL/JSON, as calls of the functions in [`redoubt_functions::sql_json`].
+
+mod query;
+
+use crate::analyzer::Analyzer;
+use crate::coerce::{Coercion, constant};
+use crate::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr};
+use redoubt_catalog::ddl::PG_CATALOG;
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::types::{self, BOOL, BYTEA, JSON, JSONB, TEXT, UNKNOWN};
+use redoubt_functions::{Datum, Oid, ScalarFn, sql_json};
+use redoubt_sql::tree::{self as ast, JsonForm};
+
+impl Call {
+    /// Whether it calls the function of this name that no catalog has.
+    pub fn is_form(&self, name: &str) -> bool {
+        self.proc_oid == 0 && &*self.name == name
+    }
+}
+
+/// The planner folds calls that have their function at hand. A constant document is read only once that way.
+pub(crate) fn folded_function(name: &str) -> Option<ScalarFn> {
+    redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT)
+}
+
+/// Where a value stands, which decides what it is converted to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// In an object or array: JSON text only with FORMAT JSON.
+    Member,
+    /// The argument of JSON_SERIALIZE.
+    Serialized,
+    /// It must have a cast to this type.
+    Document(Oid),
+    /// In PASSING.
+    Variable,
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn json_form(&mut self, raw: &ast::JsonExpr) -> PgResult<Expr> {
+        let (pos, json) = (raw.pos, self.plain_type(JSON)?);
+        match &raw.form {
+            JsonForm::Constructor(constructor) => self.json_constructor(constructor, pos),
+            JsonForm::Query(query) => self.json_query(query),
+            JsonForm::ArrayOfQuery(link) => match self.sublink(link)? {
+                Expr::SubLink(link) if link.query.rtable[0].column_names.len() != 1 => {
+                    refuse(code::SYNTAX_ERROR, "subquery must return only one column", pos)
+                }
+                link => Ok(link),
+            },
+            JsonForm::Parse(value, false) => {
+                let value = self.json_value(value, Role::Document(JSON))?;
+                call(sql_json::PARSE, vec![value, flag(false)], json, true, pos)
+            }
+            JsonForm::Parse(value, true) => match self.json_text(&value.expr, value.format)? {
+                text if text.ty().type_oid == TEXT => {
+                    call(sql_json::PARSE, vec![text, flag(true)], json, true, pos)
+                }
+                _ => refuse(
+                    code::DATATYPE_MISMATCH,
+                    "cannot use non-string types with WITH UNIQUE KEYS clause",
+                    pos,
+                ),
+            },
+            JsonForm::Scalar(value) => {
+                let args = vec![self.json_operand(value)?];
+                let is_immutable = self.have_immutable_json(&args)?;
+                call(sql_json::SCALAR, args, json, is_immutable, pos)
+            }
+            JsonForm::Serialize(value, returning) => {
+                let value = self.json_value(value, Role::Serialized)?;
+                let ty = self.json_returning(returning.as_deref(), TEXT)?;
+                if ty.type_oid != BYTEA && !self.is_string_type(ty.type_oid)? {
+                    let name = self.type_name(ty.type_oid)?;
+                    let message = format!("cannot use type {name} in RETURNING clause of JSON_SERIALIZE()");
+                    return Err(PgError::new(code::DATATYPE_MISMATCH, message)
+                        .hint("Try returning a string type or bytea."));
+                }
+                self.json_result(call(sql_json::SERIALIZE, vec![value], json, true, pos)?, ty, pos)
+            }
+            JsonForm::Predicate(value, kind, unique) => {
+                let value = self.json_text(value, None)?;
+                if !matches!(value.ty().type_oid, TEXT | JSON | JSONB) {
+                    let message = format!(
+                        "cannot use type {} in IS JSON predicate",
+                        self.type_name(value.ty().type_oid)?
+                    );
+                    return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+                }
+                call(sql_json::PREDICATE, vec![value, word(kind), flag(*unique)], BOOL_TYPE, true, pos)
+            }
+        }
+    }
+
+    fn json_constructor(&mut self, raw: &ast::JsonConstructor, pos: usize) -> PgResult<Expr> {
+        let mut args = Vec::new();
+        for (key, value) in &raw.members {
+            match key {
+                Some(key @ ast::Expr::Literal { .. }) => args.push(self.expr(key, self.place())?),
+                Some(key) => args.push(self.json_operand(key)?),
+                None => {}
+            }
+            args.push(self.json_value(value, Role::Member)?);
+        }
+        let has_jsonb = args.iter().any(|arg| arg.ty().type_oid == JSONB);
+        let ty = self.json_returning(raw.returning.as_ref(), if has_jsonb { JSONB } else { JSON })?;
+        let is_jsonb =
+            ty.type_oid == JSONB && raw.returning.as_ref().is_none_or(|returning| returning.format.is_none());
+        let built = self.plain_type(if is_jsonb { JSONB } else { JSON })?;
+        let is_immutable = self.have_immutable_json(&args)?;
+        let value = match &raw.aggregate {
+            None if raw.is_object => {
+                let args = [flag(raw.absent), flag(raw.unique)].into_iter().chain(args).collect();
+                call(sql_json::OBJECT, args, built, is_immutable, pos)?
+            }
+            None => call(
+                sql_json::ARRAY,
+                [flag(raw.absent)].into_iter().chain(args).collect(),
+                built,
+                is_immutable,
+                pos,
+            )?,
+            Some(clauses) => {
+                let parts = [
+                    ("json", true),
+                    ("b", is_jsonb),
+                    ("_object", raw.is_object),
+                    ("_agg", true),
+                    ("_unique", raw.unique),
+                    ("_strict", raw.absent),
+                ];
+                let name: String =
+                    parts.iter().filter(|(_, applies)| *applies).map(|(part, _)| *part).collect();
+                let procs = self.catalog.procs_by_name(&name)?;
+                let proc =
+                    procs.iter().filter(|proc| proc.pronamespace == PG_CATALOG).min_by_key(|proc| proc.oid);
+                let proc = proc.ok_or_else(|| PgError::internal(format!("aggregate {name} is missing")))?;
+                let arg_types = args.iter().map(|arg| arg.ty().type_oid).collect();
+                match clauses.over {
+                    Some(_) => self.window_call(clauses, proc, args, arg_types, built, 0)?,
+                    None => self.aggregate_call(clauses, proc, args, built, 0)?,
+                }
+            }
+        };
+        self.json_result(value, ty, pos)
+    }
+
+    fn have_immutable_json(&self, values: &[Expr]) -> PgResult<bool> {
+        for value in values {
+            let info = self.type_info(self.catalog.base_type(value.ty().type_oid, -1)?.0)?;
+            if self.proc_must(info.output)?.provolatile != 'i' {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// What a constructor has built, as the type of its RETURNING clause.
+    fn json_result(&mut self, value: Expr, ty: ColumnType, pos: usize) -> PgResult<Expr> {
+        let (from, to) = (value.ty().type_oid, if ty.type_oid == BYTEA { JSON } else { ty.type_oid });
+        match self.coerce_to_target(value, to, ty.typmod, Coercion::Assignment, false, None)? {
+            Some(value) => call(sql_json::RETURNING, vec![value], ty, true, pos),
+            None => Err(self.no_json_cast(from, to)?),
+        }
+    }
+
+    fn no_json_cast(&self, from: Oid, to: Oid) -> PgResult<PgError> {
+        let message = format!("cannot cast type {} to {}", self.type_name(from)?, self.type_name(to)?);
+        Ok(PgError::new(code::CANNOT_COERCE, message))
+    }
+
+    fn json_returning(&mut self, raw: Option<&ast::JsonReturning>, default: Oid) -> PgResult<ColumnType> {
+        let Some(raw) = raw else { return self.plain_type(default) };
+        let unsupported = |message: &str| PgError::new(code::FEATURE_NOT_SUPPORTED, message);
+        if raw.type_name.setof {
+            return Err(unsupported("returning SETOF types is not supported in SQL/JSON functions"));
+        }
+        let (oid, typmod) = self.resolve_type_name(&raw.type_name)?;
+        if self.type_info(oid)?.typtype == 'p' {
+            return Err(unsupported("returning pseudo-types is not supported in SQL/JSON functions"));
+        }
+        match raw.format.and_then(|format| Some((format.encoding?, Some(format.pos)))) {
+            Some((_, pos)) if oid != BYTEA => {
+                Err(unsupported("cannot set JSON encoding for non-bytea output types").at(pos))
+            }
+            None | Some(("UTF8", _)) => Ok(ColumnType { typmod, ..self.plain_type(oid)? }),
+            Some((_, pos)) => Err(unsupported("unsupported JSON encoding")
+                .hint("Only UTF8 JSON encoding is supported.")
+                .at(pos)),
+        }
+    }
+
+    fn is_string_type(&self, oid: Oid) -> PgResult<bool> {
+        Ok(self.type_info(oid)?.category == 'S')
+    }
+
+    fn json_operand(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
+        let value = self.expr(raw, self.place())?;
+        self.resolve_unknown(value, Some(raw.location()))
+    }
+
+    fn json_value(&mut self, raw: &ast::JsonValue, role: Role) -> PgResult<Expr> {
+        let (value, pos) = (self.json_operand(&raw.expr)?, raw.expr.location());
+        let (from, format_pos) = (value.ty().type_oid, raw.format.map_or(pos, |format| format.pos));
+        if raw.format.is_some_and(|format| format.encoding.is_some()) && from != BYTEA {
+            return refuse(
+                code::DATATYPE_MISMATCH,
+                "JSON ENCODING clause is only allowed for bytea input type",
+                format_pos,
+            );
+        }
+        let is_string = self.is_string_type(from)?;
+        let target = match (role, raw.format) {
+            (Role::Document(target), _) => target,
+            _ if matches!(from, JSON | JSONB) => from,
+            (Role::Member, None) => from,
+            (Role::Variable, None) if is_string || is_path_scalar(from) => from,
+            (Role::Variable, _) => JSONB,
+            _ if is_string || from == BYTEA => JSON,
+            (_, format) => {
+                let how = if format.is_some() { "explicit" } else { "implicit" };
+                let message = format!("cannot use non-string types with {how} FORMAT JSON clause");
+                return refuse(code::DATATYPE_MISMATCH, message, format_pos);
+            }
+        };
+        let is_encoded = from == BYTEA && (raw.format.is_some() || target == JSON);
+        let value = match self.can_coerce_types(&[from], &[target], Coercion::Explicit)? {
+            _ if from == target => return Ok(value),
+            // The function reads text itself: a cast would not be folded.
+            _ if is_encoded || from == TEXT => value,
+            true => self.coerce(value, target, -1, Coercion::Explicit, false, Some(pos))?,
+            false if role == Role::Variable => value,
+            false => return Err(self.no_json_cast(from, target)?.at(Some(pos))),
+        };
+        self.json_formatted(value, raw.format, target, pos)
+    }
+
+    /// Strings and `bytea` as `text`; anything else as it is.
+    fn json_text(&mut self, raw: &ast::Expr, format: Option<ast::JsonFormat>) -> PgResult<Expr> {
+        let (value, pos) = (self.expr(raw, self.place())?, raw.location());
+        match (value.ty().type_oid, format) {
+            (BYTEA, _) => self.json_formatted(value, format, TEXT, pos),
+            (_, Some(ast::JsonFormat { encoding: Some(_), pos })) => refuse(
+                code::FEATURE_NOT_SUPPORTED,
+                "cannot use JSON FORMAT ENCODING clause for non-bytea input types",
+                pos,
+            ),
+            (from, _) if from == UNKNOWN || self.is_string_type(from)? => {
+                match self.coerce_to_target(value, TEXT, -1, Coercion::Implicit, false, None)? {
+                    Some(text) => Ok(text),
+                    None => Err(self.no_json_cast(from, TEXT)?.at(Some(pos))),
+                }
+            }
+            _ => Ok(value),
+        }
+    }
+
+    fn json_formatted(
+        &self,
+        value: Expr,
+        format: Option<ast::JsonFormat>,
+        target: Oid,
+        pos: usize,
+    ) -> PgResult<Expr> {
+        let clause = match format.map(|format| format.encoding) {
+            None => "",
+            Some(None) => " FORMAT JSON",
+            Some(Some("UTF8")) => " FORMAT JSON ENCODING UTF8",
+            Some(Some(other)) => {
+                return Err(PgError::new(
+                    code::INVALID_PARAMETER_VALUE,
+                    format!("invalid source encoding name \"{other}\""),
+                ));
+            }
+        };
+        let is_immutable = [TEXT, target].contains(&value.ty().type_oid);
+        call(sql_json::FORMAT, vec![value, word(clause)], self.plain_type(target)?, is_immutable, pos)
+    }
+}
+
+/// The types other than strings that `jsonpath` has items of.
+fn is_path_scalar(oid: Oid) -> bool {
+    use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIME, TIMESTAMP, TIMESTAMPTZ, TIMETZ};
+    [BOOL, INT2, INT4, INT8, FLOAT4, FLOAT8, NUMERIC, DATE, TIME, TIMETZ, TIMESTAMP, TIMESTAMPTZ]
+        .contains(&oid)
+}
+
+fn call(name: &str, args: Vec<Expr>, ty: ColumnType, is_immutable: bool, pos: usize) -> PgResult<Expr> {
+    // Programs count arguments in 16 bits.
+    if u16::try_from(args.len()).is_err() {
+        return refuse(code::TOO_MANY_ARGUMENTS, "too many arguments of an SQL/JSON function", pos);
+    }
+    Ok(Expr::Call(Box::new(Call {
+        proc_oid: 0,
+        function: folded_function(name),
+        name: name.into(),
+        strict: !matches!(name, sql_json::OBJECT | sql_json::ARRAY | sql_json::QUERY | sql_json::TABLE),
+        volatility: if is_immutable { 'i' } else { 's' },
+        returns_set: name == sql_json::TABLE,
+        variadic: false,
+        arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),
+        args,
+        ty,
+        input_collation: 0,
+        form: CallForm::SqlSyntax,
+        position: Some(pos),
+    })))
+}
+
+fn flag(value: bool) -> Expr {
+    constant(Datum::Bool(value), BOOL)
+}
+
+fn word(text: &str) -> Expr {
+    constant(Datum::text(text), TEXT)
+}
+
+fn refuse<T>(code: SqlState, message: impl Into<String>, pos: usize) -> PgResult<T> {
+    Err(PgError::new(code, message).at(Some(pos)))
+}

@@ -1,0 +1,319 @@
+//! JSON_EXISTS, JSON_QUERY, JSON_VALUE and JSON_TABLE.
+
+use super::{Role, call, flag, refuse, word};
+use crate::analyzer::{Analyzer, Place};
+use crate::coerce::{Coercion, constant};
+use crate::group::contains;
+use crate::query::{ColumnType, Expr};
+use crate::scope::NsItem;
+use crate::visit;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::sql_json::{self, Arguments, Clause, kind};
+use redoubt_functions::types::{BOOL, BYTEA, INT4, JSON, JSONB, JSONPATH, RECORD, TEXT};
+use redoubt_functions::{Datum, JsonPath};
+use redoubt_sql::tree::{self as ast, JsonSearchKind};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+const MAX_COLUMNS: usize = 1664;
+
+/// A JSON_TABLE under analysis.
+#[derive(Default)]
+struct Table {
+    clauses: Vec<Clause<Expr>>,
+    names: Vec<Arc<str>>,
+    columns: Vec<ColumnType>,
+    /// The names of all columns and paths.
+    taken: HashSet<Arc<str>>,
+    unnamed_paths: usize,
+}
+
+impl Table {
+    fn take_names(&mut self, raw: &ast::JsonSearch) -> PgResult<()> {
+        if let Some(name) = raw.name.as_ref().filter(|name| !self.taken.insert(name.name.clone())) {
+            let message = format!("duplicate JSON_TABLE column or path name: {}", name.name);
+            return refuse(code::DUPLICATE_ALIAS, message, name.pos);
+        }
+        let JsonSearchKind::Rows(columns) = &raw.kind else { return Ok(()) };
+        columns.iter().try_for_each(|column| self.take_names(column))
+    }
+
+    fn new_path_name(&mut self) -> String {
+        loop {
+            let name = format!("json_table_path_{}", self.unnamed_paths);
+            self.unnamed_paths += 1;
+            if !self.taken.contains(name.as_str()) {
+                return name;
+            }
+        }
+    }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn json_query(&mut self, raw: &ast::JsonQuery) -> PgResult<Expr> {
+        let document = self.json_value(&raw.document, Role::Document(JSONB))?;
+        let clause = self.json_clause(&raw.search, 0)?;
+        let ty = clause.typed.ty();
+        self.json_search_call(sql_json::QUERY, raw, document, vec![clause], ty)
+    }
+
+    pub(crate) fn json_table(&mut self, item: &ast::TableFunction, raw: &ast::JsonQuery) -> PgResult<NsItem> {
+        let mut table = Table::default();
+        table.take_names(&raw.search)?;
+        let value = self.at_lateral(true, Place::FromFunction, |a| {
+            let document = a.json_value(&raw.document, Role::Document(JSONB))?;
+            a.json_rows(&raw.search, 0, &mut table)?;
+            let (clauses, ty) = (std::mem::take(&mut table.clauses), a.plain_type(RECORD)?);
+            a.json_search_call(sql_json::TABLE, raw, document, clauses, ty)
+        })?;
+        if table.names.len() > MAX_COLUMNS {
+            let message = format!("functions in FROM can return at most {MAX_COLUMNS} columns");
+            return refuse(code::TOO_MANY_COLUMNS, message, raw.search.pos);
+        }
+        self.add_table_form(item, sql_json::TABLE, value, table.names, table.columns)
+    }
+
+    fn json_search_call(
+        &mut self,
+        name: &str,
+        raw: &ast::JsonQuery,
+        document: Expr,
+        clauses: Vec<Clause<Expr>>,
+        ty: ColumnType,
+    ) -> PgResult<Expr> {
+        let (mut passing, mut variables) = (Vec::new(), Vec::new());
+        for (value, name) in &raw.passing {
+            let value = self.json_value(value, Role::Variable)?;
+            variables.push((name.as_str(), value.ty().type_oid));
+            passing.push([word(name.as_str()), value]);
+        }
+        let is_immutable = clauses.iter().all(|clause| match &clause.path {
+            Expr::Const { value: Datum::JsonPath(path), .. } => path.is_immutable(&variables),
+            path => matches!(path, Expr::Const { .. }),
+        });
+        let count = constant(Datum::Int4(clauses.len() as i32), INT4);
+        call(
+            name,
+            Arguments { document, clauses, passing }.into_list(count),
+            ty,
+            is_immutable,
+            raw.search.pos,
+        )
+    }
+
+    /// A path's own columns come before those of its nested paths, wherever they are written.
+    fn json_rows(&mut self, raw: &ast::JsonSearch, depth: i32, table: &mut Table) -> PgResult<()> {
+        let JsonSearchKind::Rows(columns) = &raw.kind else { return Ok(()) };
+        let mut clause = self.json_clause(raw, depth)?;
+        if raw.name.is_none() {
+            clause.name = word(&table.new_path_name());
+        }
+        table.clauses.push(clause);
+        if let Some(second) =
+            columns.iter().filter(|column| matches!(column.kind, JsonSearchKind::Ordinality)).nth(1)
+        {
+            return refuse(code::SYNTAX_ERROR, "only one FOR ORDINALITY column is allowed", second.pos);
+        }
+        for column in columns.iter().filter(|column| !matches!(column.kind, JsonSearchKind::Rows(_))) {
+            let clause = self.json_clause(column, depth + 1)?;
+            // A DEFAULT is computed once for each document.
+            let is_volatile = |default| {
+                visit::any(default, &mut |node, _| visit::own_calls(node).any(|call| call.volatility == 'v'))
+            };
+            if is_volatile(&clause.on_empty[1]) || is_volatile(&clause.on_error[1]) {
+                return Err(PgError::unsupported("a volatile DEFAULT in JSON_TABLE").at(Some(column.pos)));
+            }
+            table.names.extend(column.name.iter().map(|name| name.name.clone()));
+            table.columns.push(clause.typed.ty());
+            table.clauses.push(clause);
+        }
+        columns.iter().try_for_each(|nested| self.json_rows(nested, depth + 1, table))
+    }
+
+    fn json_clause(&mut self, raw: &ast::JsonSearch, depth: i32) -> PgResult<Clause<Expr>> {
+        let (mut kind, default_type, default) = match raw.kind {
+            JsonSearchKind::Exists => (kind::EXISTS, BOOL, "FALSE"),
+            JsonSearchKind::Query => (kind::QUERY, JSONB, "NULL"),
+            JsonSearchKind::Value => (kind::VALUE, TEXT, "NULL"),
+            JsonSearchKind::Ordinality => (kind::ORDINALITY, INT4, "NULL"),
+            JsonSearchKind::Rows(_) => (kind::ROWS, JSONB, "EMPTY ARRAY"),
+        };
+        let ty = self.json_returning(raw.returning.as_ref(), default_type)?;
+        let base = self.type_info(self.catalog.base_type(ty.type_oid, -1)?.0)?;
+        let is_json = matches!(base.oid, JSON | JSONB);
+        if kind == kind::VALUE
+            && raw.name.is_some()
+            && (is_json || base.typtype == 'c' || base.category == 'A')
+        {
+            kind = kind::QUERY;
+        }
+        match raw.returning.as_ref().and_then(|returning| returning.format) {
+            Some(format) if kind != kind::QUERY => {
+                return refuse(
+                    code::SYNTAX_ERROR,
+                    format!("cannot specify FORMAT JSON in RETURNING clause of {kind}()"),
+                    format.pos,
+                );
+            }
+            Some(format) if !matches!(ty.type_oid, JSON | JSONB | BYTEA) && base.category != 'S' => {
+                return refuse(
+                    code::FEATURE_NOT_SUPPORTED,
+                    "cannot use JSON format with non-string output types",
+                    format.pos,
+                );
+            }
+            _ if raw.omits_quotes && raw.wrapper.is_some() => {
+                return refuse(
+                    code::SYNTAX_ERROR,
+                    "SQL/JSON QUOTES behavior must not be specified when WITH WRAPPER is used",
+                    raw.pos,
+                );
+            }
+            _ => {}
+        }
+        for (event, behavior) in [("ON EMPTY", &raw.on_empty), ("ON ERROR", &raw.on_error)] {
+            behavior
+                .iter()
+                .try_for_each(|behavior| check_behavior(behavior, event, kind, raw.name.as_ref()))?;
+        }
+        Ok(Clause {
+            kind: word(kind),
+            name: constant(raw.name.as_ref().map_or(Datum::Null, |name| Datum::text(name.as_str())), TEXT),
+            depth: constant(Datum::Int4(depth), INT4),
+            path: self.json_path(raw)?,
+            typed: Expr::Const { value: Datum::Null, ty },
+            typmod: constant(Datum::Int4(ty.typmod), INT4),
+            wrapper: constant(raw.wrapper.map_or(Datum::Null, Datum::Bool), BOOL),
+            omits_quotes: flag(raw.omits_quotes || kind == kind::VALUE),
+            on_empty: self.json_behavior(raw.on_empty.as_ref(), default, ty)?,
+            on_error: self.json_behavior(raw.on_error.as_ref(), default, ty)?,
+        })
+    }
+
+    fn json_path(&mut self, raw: &ast::JsonSearch) -> PgResult<Expr> {
+        let Some(path) = &raw.path else {
+            let path = JsonPath::of_member(raw.name.as_ref().map_or("", ast::Ident::as_str));
+            return Ok(constant(Datum::JsonPath(path.into()), JSONPATH));
+        };
+        let (value, pos) = (self.expr(path, self.place())?, path.location());
+        let from = value.ty().type_oid;
+        match self.coerce_to_target(value, JSONPATH, -1, Coercion::Explicit, false, Some(pos))? {
+            Some(path) => Ok(path),
+            None => {
+                let message = format!(
+                    "JSON path expression must be of type jsonpath, not of type {}",
+                    self.type_name(from)?
+                );
+                refuse(code::DATATYPE_MISMATCH, message, pos)
+            }
+        }
+    }
+
+    fn json_behavior(
+        &mut self,
+        raw: Option<&ast::JsonBehavior>,
+        assumed: &str,
+        ty: ColumnType,
+    ) -> PgResult<[Expr; 2]> {
+        let default = match raw.and_then(|raw| raw.default.as_ref()) {
+            Some(default) => self.json_default(default, ty)?,
+            None => constant(Datum::Null, BOOL),
+        };
+        Ok([word(raw.map_or(assumed, |raw| raw.words)), default])
+    }
+
+    /// A `jsonb` is converted, and a domain's constraints are checked, only when the value is needed.
+    fn json_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
+        let (value, pos) = (self.expr(raw, self.place())?, raw.location());
+        if let Some(flaw) = flaw_of_default(&value) {
+            return refuse(code::DATATYPE_MISMATCH, flaw, pos);
+        }
+        let from = value.ty();
+        if ty.collation != 0 && ![0, ty.collation].contains(&from.collation) {
+            let (own, wanted) = (self.collation_name(from.collation)?, self.collation_name(ty.collation)?);
+            let error = PgError::new(
+                code::COLLATION_MISMATCH,
+                "collation of DEFAULT expression conflicts with RETURNING clause",
+            );
+            return Err(error.detail(format!("\"{own}\" versus \"{wanted}\"")).at(Some(pos)));
+        }
+        if from.type_oid == JSONB || matches!(value, Expr::Const { value: Datum::Null, .. }) {
+            return Ok(value);
+        }
+        // An explicit cast would cut off what does not fit.
+        let has_length = matches!(self.type_info(ty.type_oid)?.category, 'S' | 'V');
+        let context = if has_length { Coercion::Assignment } else { Coercion::Explicit };
+        match self.coerce_to_target(value, ty.type_oid, ty.typmod, context, true, Some(pos))? {
+            Some(Expr::Relabel { arg, .. })
+                if arg.ty().type_oid != JSONB
+                    && arg.ty().type_oid != ty.type_oid
+                    && self.catalog.base_type(ty.type_oid, -1)?.0 == arg.ty().type_oid =>
+            {
+                Ok(*arg)
+            }
+            Some(value) => Ok(value),
+            None => {
+                let (from, to) = (self.type_name(from.type_oid)?, self.type_name(ty.type_oid)?);
+                let error = PgError::new(
+                    code::CANNOT_COERCE,
+                    format!("cannot cast behavior expression of type {from} to {to}"),
+                );
+                Err(error
+                    .hint(format!("You will need to explicitly cast the expression to type {to}."))
+                    .at(Some(pos)))
+            }
+        }
+    }
+}
+
+fn flaw_of_default(value: &Expr) -> Option<&'static str> {
+    let mut top = value;
+    while let Expr::Relabel { arg, .. }
+    | Expr::CoerceViaIo { arg, .. }
+    | Expr::ArrayCoerce { arg, .. }
+    | Expr::Collate { arg, .. } = top
+    {
+        top = arg;
+    }
+    if !matches!(top, Expr::Const { .. } | Expr::Call(_)) {
+        Some("can only specify a constant, non-aggregate function, or operator expression for DEFAULT")
+    } else if contains(value, &|node, depth| matches!(node, Expr::Var(var) if var.levels_up == depth)) {
+        Some("DEFAULT expression must not contain column references")
+    } else if contains(value, &|node, depth| {
+        depth == 0 && matches!(node, Expr::Call(call) if call.returns_set)
+    }) {
+        Some("DEFAULT expression must not return a set")
+    } else {
+        None
+    }
+}
+
+fn check_behavior(
+    raw: &ast::JsonBehavior,
+    event: &str,
+    kind: &str,
+    column: Option<&ast::Ident>,
+) -> PgResult<()> {
+    let (allowed, last, columns): (&[&str], _, _) = match kind {
+        kind::EXISTS => (&["ERROR", "TRUE", "FALSE"], "UNKNOWN", "EXISTS"),
+        kind::QUERY => (&["ERROR", "NULL", "EMPTY ARRAY", "EMPTY OBJECT"], "DEFAULT", "formatted"),
+        kind::VALUE => (&["ERROR", "NULL"], "DEFAULT", "scalar"),
+        _ => (&["ERROR"], "EMPTY ARRAY", ""),
+    };
+    if raw.words == last || allowed.contains(&raw.words) {
+        return Ok(());
+    }
+    let last = last.replace("DEFAULT", "DEFAULT expression");
+    let only = format!("Only {}, or {last} is allowed in {event} for", allowed.join(", "));
+    let (place, detail) = match column {
+        _ if kind == kind::ROWS => (
+            String::new(),
+            "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.".into(),
+        ),
+        Some(name) => (format!(" for column \"{}\"", name.name), format!("{only} {columns} columns.")),
+        None => (String::new(), format!("{only} {kind}().")),
+    };
+    Err(PgError::new(code::SYNTAX_ERROR, format!("invalid {event} behavior{place}"))
+        .detail(detail)
+        .at(Some(raw.pos)))
+}

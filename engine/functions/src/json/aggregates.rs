@@ -1,0 +1,191 @@
+//! `json_agg`, `json_object_agg`, and the same for `jsonb`. The strict ones leave NULL values out.
+
+use super::build::{
+    Category, categorise, invalid, key_text, make_jsonb, null_key, to_jsonb, undetermined, write_json,
+};
+use super::text::write_string;
+use crate::aggregate::{AggState, Finals, InternalState, Transitions};
+use crate::args::arg;
+use crate::limits::{claim_string, push_text};
+use crate::{CallContext, Datum, Jsonb, memory};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
+use std::collections::HashSet;
+
+/// The keys of an object WITH UNIQUE KEYS, those of members that were left out included.
+#[derive(Clone, Default)]
+pub(crate) struct SeenKeys(HashSet<Box<str>>);
+
+impl SeenKeys {
+    pub(crate) fn add(&mut self, key: &str, is_named_in_error: bool) -> PgResult<()> {
+        if self.0.insert(key.into()) { Ok(()) } else { Err(duplicate_key(is_named_in_error.then_some(key))) }
+    }
+}
+
+pub(crate) fn duplicate_key(key: Option<&str>) -> PgError {
+    let mut message = "duplicate JSON object key value".to_owned();
+    if let Some(key) = key {
+        message.push_str(": ");
+        write_string(key, &mut message);
+    }
+    PgError::new(code::DUPLICATE_JSON_OBJECT_KEY_VALUE, message)
+}
+
+/// What the `json` aggregates have written so far.
+#[derive(Clone)]
+struct Written(String, SeenKeys);
+
+/// The elements of `jsonb_agg`.
+#[derive(Clone)]
+struct Items(Vec<Jsonb>);
+
+/// The members of `jsonb_object_agg`.
+#[derive(Clone)]
+struct Members(Vec<(Box<str>, Jsonb)>, SeenKeys);
+
+macro_rules! internal_states {
+    ($($state:ty: $unit:ty),*) => {$(
+        impl InternalState for $state {
+            fn copy(&self) -> Box<dyn InternalState> {
+                Box::new(self.clone())
+            }
+
+            // What is behind the parts would have to be added up.
+            fn grown_bytes(&self) -> usize {
+                self.0.capacity() * size_of::<$unit>()
+            }
+        }
+    )*};
+}
+internal_states!(Written: u8, Items: Jsonb, Members: (Box<str>, Jsonb));
+
+fn json_agg<const STRICT: bool>(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let type_oid = ctx.arg_type(0).map_err(|_| undetermined())?;
+    let value = arg::<&Datum>(args, 0)?;
+    let mut item = String::new();
+    write_json(value, type_oid, ctx.env, false, &mut item)?;
+    let is_structured = matches!(categorise(type_oid, ctx.env)?.0, Category::Array | Category::Composite);
+    let written = state.get_or_make(|_| Ok(Written("[".to_owned(), SeenKeys::default())))?;
+    if STRICT && value.is_null() {
+        return Ok(());
+    }
+    if written.0.len() > 1 {
+        written.0.push_str(", ");
+        if !value.is_null() && is_structured {
+            written.0.push_str("\n ");
+        }
+    }
+    push_text(&mut written.0, &item)
+}
+
+fn json_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+    closed(state, "]")
+}
+
+fn closed(state: &AggState, end: &str) -> PgResult<Datum> {
+    let Some(Written(text, _)) = state.get() else { return Ok(Datum::Null) };
+    claim_string(text.len()).map(|()| Datum::text([text, end].concat()))
+}
+
+fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
+    ctx: &CallContext<'_>,
+    state: &mut AggState,
+    args: &[Datum],
+) -> PgResult<()> {
+    let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
+    if key.is_null() {
+        return Err(
+            Behavior::RevisedMessages.choose(null_key(0, false), invalid("field name must not be null"))
+        );
+    }
+    let (key, mut member) = (key_text(key, ctx.arg_type(0)?, ctx.env)?, String::new());
+    write_string(&key, &mut member);
+    member.push_str(" : ");
+    write_json(value, ctx.arg_type(1)?, ctx.env, false, &mut member)?;
+    let written = state.get_or_make(|_| Ok(Written("{ ".to_owned(), SeenKeys::default())))?;
+    if UNIQUE {
+        memory::keep(key.len())?;
+        written.1.add(&key, true)?;
+    }
+    if STRICT && value.is_null() {
+        return Ok(());
+    }
+    if written.0.len() > 2 {
+        written.0.push_str(", ");
+    }
+    push_text(&mut written.0, &member)
+}
+
+fn json_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+    closed(state, " }")
+}
+
+fn jsonb_agg<const STRICT: bool>(
+    ctx: &CallContext<'_>,
+    state: &mut AggState,
+    args: &[Datum],
+) -> PgResult<()> {
+    let item = to_jsonb(ctx, args)?;
+    memory::keep(item.memory_bytes())?;
+    let items = state.get_or_make(|_| Ok(Items(Vec::new())))?;
+    if !(STRICT && args[0].is_null()) {
+        items.0.push(item);
+    }
+    Ok(())
+}
+
+fn jsonb_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+    let Some(items) = state.get::<Items>() else { return Ok(Datum::Null) };
+    memory::claim(items.0.iter().map(Jsonb::memory_bytes).sum())?;
+    Jsonb::array(items.0.clone()).map(Jsonb::into_datum)
+}
+
+fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
+    ctx: &CallContext<'_>,
+    state: &mut AggState,
+    args: &[Datum],
+) -> PgResult<()> {
+    let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
+    if key.is_null() {
+        return Err(invalid("field name must not be null"));
+    }
+    let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
+    let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
+    memory::keep(key.len() + value.memory_bytes())?;
+    let members = state.get_or_make(|_| Ok(Members(Vec::new(), SeenKeys::default())))?;
+    if UNIQUE {
+        members.1.add(&key, false)?;
+    }
+    if !(STRICT && args[1].is_null()) {
+        members.0.push((key.into(), value));
+    }
+    Ok(())
+}
+
+fn jsonb_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+    let Some(members) = state.get::<Members>() else { return Ok(Datum::Null) };
+    memory::claim(members.0.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum())?;
+    Jsonb::object(members.0.clone()).map(Jsonb::into_datum)
+}
+
+pub(crate) static TRANSITIONS: Transitions = &[
+    ("json_agg_transfn", json_agg::<false>),
+    ("json_agg_strict_transfn", json_agg::<true>),
+    ("json_object_agg_transfn", json_object_agg::<false, false>),
+    ("json_object_agg_strict_transfn", json_object_agg::<false, true>),
+    ("json_object_agg_unique_transfn", json_object_agg::<true, false>),
+    ("json_object_agg_unique_strict_transfn", json_object_agg::<true, true>),
+    ("jsonb_agg_transfn", jsonb_agg::<false>),
+    ("jsonb_agg_strict_transfn", jsonb_agg::<true>),
+    ("jsonb_object_agg_transfn", jsonb_object_agg::<false, false>),
+    ("jsonb_object_agg_strict_transfn", jsonb_object_agg::<false, true>),
+    ("jsonb_object_agg_unique_transfn", jsonb_object_agg::<true, false>),
+    ("jsonb_object_agg_unique_strict_transfn", jsonb_object_agg::<true, true>),
+];
+
+pub(crate) static FINALS: Finals = &[
+    ("json_agg_finalfn", json_agg_final),
+    ("json_object_agg_finalfn", json_object_agg_final),
+    ("jsonb_agg_finalfn", jsonb_agg_final),
+    ("jsonb_object_agg_finalfn", jsonb_object_agg_final),
+];

@@ -1,0 +1,181 @@
+//! The item methods that convert to another type: `.integer()`, `.string()`, `.timestamp_tz()` and their kin.
+
+use super::datetime::{DateTime, needs_zone};
+use super::exec::{Evaluation, Fault, Outcome, fault};
+use super::item::Item;
+use crate::numeric::Numeric;
+use crate::{ArrayValue, Datum, Jsonb, Oid, io, types};
+use redoubt_error::{PgError, PgResult, SqlState, code};
+
+const NOT_NUMERIC: SqlState = code::NON_NUMERIC_SQL_JSON_ITEM;
+const NOT_DATETIME: SqlState = code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
+
+/// One such method.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Conversion {
+    pub(crate) name: &'static str,
+    target: Oid,
+    /// The target as errors and the names of cast functions spell it.
+    type_name: &'static str,
+    /// How many modifiers it takes at most.
+    pub(crate) modifiers: usize,
+}
+
+const METHODS: [(&str, Oid, &str, usize); 12] = [
+    ("bigint", types::INT8, "bigint", 0),
+    ("boolean", types::BOOL, "boolean", 0),
+    ("date", types::DATE, "date", 0),
+    ("decimal", types::NUMERIC, "numeric", 2),
+    ("double", types::FLOAT8, "double precision", 0),
+    ("integer", types::INT4, "integer", 0),
+    ("number", types::NUMERIC, "numeric", 0),
+    ("string", types::TEXT, "text", 0),
+    ("time", types::TIME, "time", 1),
+    ("time_tz", types::TIMETZ, "timetz", 1),
+    ("timestamp", types::TIMESTAMP, "timestamp", 1),
+    ("timestamp_tz", types::TIMESTAMPTZ, "timestamptz", 1),
+];
+
+impl Conversion {
+    pub(crate) fn named(word: &str) -> Option<Self> {
+        let (name, target, type_name, modifiers) =
+            METHODS.into_iter().find(|method| word.eq_ignore_ascii_case(method.0))?;
+        let exists = target == types::FLOAT8 || redoubt_version::Behavior::SqlJson.is_on();
+        exists.then_some(Conversion { name, target, type_name, modifiers })
+    }
+
+    pub(crate) fn is_datetime(self) -> bool {
+        matches!(
+            self.target,
+            types::DATE | types::TIME | types::TIMETZ | types::TIMESTAMP | types::TIMESTAMPTZ
+        )
+    }
+
+    fn only_for<T>(self, code: SqlState, what: &str) -> Outcome<T> {
+        fault(code, format!("jsonpath item method .{}() can only be applied to a {what}", self.name))
+    }
+
+    fn invalid<T>(self, value: &Jsonb, is_infinite: bool) -> Outcome<T> {
+        let (method, type_name) = (format!("jsonpath item method .{}()", self.name), self.type_name);
+        let text = value.as_text().unwrap_or_default();
+        let message = match (redoubt_version::Behavior::RevisedMessages.is_on(), value) {
+            (true, _) if is_infinite => format!("NaN or Infinity is not allowed for {method}"),
+            (true, _) => format!("argument \"{text}\" of {method} is invalid for type {type_name}"),
+            (_, Jsonb::Number(_)) => {
+                format!("numeric argument of {method} is out of range for type {type_name}")
+            }
+            _ => format!("string argument of {method} is not a valid representation of a {type_name} number"),
+        };
+        fault(NOT_NUMERIC, message)
+    }
+}
+
+impl<'a> Evaluation<'a, '_> {
+    pub(super) fn convert(
+        &self,
+        method: Conversion,
+        modifiers: &[Numeric],
+        item: &Item<'a>,
+    ) -> Outcome<Item<'a>> {
+        let is_plain = item.datetime().is_none();
+        let made = match (method.target, item.value()) {
+            (_, Jsonb::String(text)) if method.is_datetime() && is_plain => {
+                return Ok(Item::of_datetime(self.datetime(method, modifiers, text)?)?);
+            }
+            _ if method.is_datetime() => return method.only_for(NOT_DATETIME, "string"),
+            (types::TEXT, value) => match value.as_text().filter(|_| value.is_scalar()) {
+                Some(text) => Jsonb::string(text)?,
+                None => return method.only_for(NOT_NUMERIC, "boolean, string, numeric, or datetime value"),
+            },
+            (types::BOOL, value @ Jsonb::Bool(_)) => value.clone(),
+            (_, value @ (Jsonb::Number(_) | Jsonb::String(_))) if is_plain => {
+                self.scalar(method, modifiers, value)?
+            }
+            (types::BOOL, _) => return method.only_for(NOT_NUMERIC, "boolean, string, or numeric value"),
+            _ => return method.only_for(NOT_NUMERIC, "string or numeric value"),
+        };
+        Ok(Item::made(made))
+    }
+
+    /// Calls a built-in function.
+    pub(super) fn call(&self, function: &str, args: &[Datum]) -> PgResult<Datum> {
+        crate::builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(self.ctx, args)
+    }
+
+    fn scalar(&self, method: Conversion, modifiers: &[Numeric], value: &Jsonb) -> Outcome<Jsonb> {
+        let text = value.as_text().unwrap_or_default();
+        let read = |type_oid, typmod| io::input(type_oid, typmod, &text, self.ctx.env);
+        let converted = match (method.target, value) {
+            (types::INT4, Jsonb::Number(number)) => {
+                self.call("numeric_int4", &[Datum::numeric(number.clone())])
+            }
+            (types::INT8, Jsonb::Number(number)) => {
+                self.call("numeric_int8", &[Datum::numeric(number.clone())])
+            }
+            (types::BOOL, Jsonb::Number(_)) => {
+                read(types::INT4, -1).map(|read| Datum::Bool(!matches!(read, Datum::Int4(0))))
+            }
+            (types::BOOL, _) if text.trim() != text => return method.invalid(value, false),
+            (target, _) => read(target, self.typmod(method, modifiers)?),
+        };
+        let number = match converted {
+            Err(_) => return method.invalid(value, false),
+            Ok(Datum::Bool(truth)) => return Ok(Jsonb::Bool(truth)),
+            Ok(Datum::Int4(number)) => Numeric::from(i64::from(number)),
+            Ok(Datum::Int8(number)) => Numeric::from(number),
+            Ok(Datum::Float8(_)) if matches!(value, Jsonb::Number(_)) => return Ok(value.clone()),
+            Ok(float @ Datum::Float8(_)) => self.call("float8_numeric", &[float])?.as_numeric()?.clone(),
+            Ok(number) => number.as_numeric()?.clone(),
+        };
+        if number.is_finite() { Ok(Jsonb::Number(number)) } else { method.invalid(value, true) }
+    }
+
+    fn typmod(&self, method: Conversion, modifiers: &[Numeric]) -> Outcome<i32> {
+        if modifiers.is_empty() {
+            return Ok(-1);
+        }
+        let (code, first) =
+            if method.is_datetime() { (NOT_DATETIME, "time precision") } else { (NOT_NUMERIC, "precision") };
+        let mut texts = Vec::new();
+        for (text, what) in modifiers.iter().map(Numeric::to_string).zip([first, "scale"]) {
+            if text.parse::<i32>().is_err() {
+                let name = method.name;
+                return fault(
+                    code,
+                    format!("{what} of jsonpath item method .{name}() is out of range for type integer"),
+                );
+            }
+            texts.push(Datum::text(text));
+        }
+        let texts = Datum::Array(ArrayValue::from_elems(types::CSTRING, texts).into());
+        let typmod =
+            self.call(&format!("{}typmodin", method.type_name), &[texts]).map_err(Fault::Suppressible)?;
+        Ok(typmod.as_int4()?)
+    }
+
+    fn datetime(&self, method: Conversion, modifiers: &[Numeric], text: &str) -> Outcome<DateTime> {
+        let unrecognized =
+            || fault(NOT_DATETIME, format!("{} format is not recognized: \"{text}\"", method.name));
+        let Ok(mut read) = DateTime::read(text, None) else { return unrecognized() };
+        let from = METHODS.iter().find(|other| other.1 == read.type_oid()).map_or("", |other| other.2);
+        let to = method.type_name;
+        if from != to {
+            let Some(cast) = crate::builtin(&format!("{from}_{to}")) else { return unrecognized() };
+            if from.ends_with("tz") != to.ends_with("tz") && !self.use_zone {
+                return Err(needs_zone(from, to).into());
+            }
+            read.value = cast(self.ctx, std::slice::from_ref(&read.value))?;
+            read.east_s = match &read.value {
+                Datum::TimeTz(time) => -time.zone_s,
+                Datum::TimestampTz(moment) => {
+                    -crate::datetime::timestamp::to_local(*moment, &self.ctx.env.settings().timezone).1
+                }
+                _ => 0,
+            };
+        }
+        if let typmod @ 0.. = self.typmod(method, modifiers)? {
+            read.value = self.call(&format!("{to}_scale"), &[read.value, Datum::Int4(typmod)])?;
+        }
+        Ok(read)
+    }
+}

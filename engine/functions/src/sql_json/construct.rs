@@ -1,0 +1,113 @@
+//! The constructors of SQL/JSON, and IS JSON.
+
+use crate::args::{IntoDatum, arg};
+use crate::io::binary::client_text;
+use crate::json::aggregates::{SeenKeys, duplicate_key};
+use crate::json::build::{
+    array_of, jsonb_array_of, jsonb_object_of, key_text, make_jsonb, null_key, object_of, to_json,
+};
+use crate::json::parse::{Escapes, Node, NodeKind, parse};
+use crate::{CallContext, Datum, Jsonb, Oid, ScalarFn, io, types};
+use redoubt_error::PgResult;
+use std::collections::HashSet;
+
+pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
+    (super::FORMAT, format),
+    (super::RETURNING, returning),
+    (super::OBJECT, object),
+    (super::ARRAY, array),
+    (super::PARSE, checked),
+    (super::SCALAR, to_json),
+    (super::SERIALIZE, |ctx, args| {
+        io::output_string(arg(args, 0)?, ctx.arg_type(0)?, ctx.env).map(Datum::text)
+    }),
+    (super::PREDICATE, predicate),
+];
+
+fn format(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    match ctx.arg_type(0)? {
+        same if same == ctx.result_type => Ok(args[0].clone()),
+        types::TEXT => io::input(ctx.result_type, -1, arg(args, 0)?, ctx.env),
+        types::BYTEA if ctx.result_type != types::JSONB || !arg::<&str>(args, 1)?.is_empty() => {
+            io::input(ctx.result_type, -1, client_text(arg(args, 0)?)?, ctx.env)
+        }
+        other => make_jsonb(&args[0], other, ctx.env).map(Jsonb::into_datum),
+    }
+}
+
+fn returning(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    match ctx.result_type {
+        types::BYTEA => arg::<&str>(args, 0)?.as_bytes().to_vec().into_datum(),
+        _ => Ok(args[0].clone()),
+    }
+}
+
+fn typed(ctx: &CallContext<'_>, args: &[Datum], from: usize) -> Vec<(Datum, Oid)> {
+    args.iter().cloned().zip(ctx.arg_types.iter().copied()).skip(from).collect()
+}
+
+fn object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (absent, unique): (bool, bool) = (arg(args, 0)?, arg(args, 1)?);
+    let is_jsonb = ctx.result_type == types::JSONB;
+    let (mut seen, mut kept) = (SeenKeys::default(), Vec::new());
+    for (at, pair) in typed(ctx, args, 2).chunks_exact(2).enumerate() {
+        let ((key, key_type), is_left_out) = (&pair[0], absent && pair[1].0.is_null());
+        if key.is_null() && (is_jsonb || unique || !is_left_out) {
+            return Err(null_key(at, is_jsonb));
+        }
+        if unique {
+            seen.add(&key_text(key, *key_type, ctx.env)?, !is_jsonb)?;
+        }
+        if !is_left_out {
+            kept.extend_from_slice(pair);
+        }
+    }
+    if is_jsonb { jsonb_object_of(ctx, &kept) } else { object_of(ctx, &kept) }
+}
+
+fn array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let mut values = typed(ctx, args, 1);
+    if arg(args, 0)? {
+        values.retain(|(value, _)| !value.is_null());
+    }
+    if ctx.result_type == types::JSONB { jsonb_array_of(ctx, &values) } else { array_of(ctx, &values) }
+}
+
+/// Without WITH UNIQUE KEYS the argument is a `json` already.
+fn checked(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    if arg(args, 1)? && !has_unique_keys(&parse(arg(args, 0)?, Escapes::Decode)?) {
+        return Err(duplicate_key(None));
+    }
+    Ok(args[0].clone())
+}
+
+fn predicate(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (wanted, unique): (&str, bool) = (arg(args, 1)?, arg(args, 2)?);
+    let found = if ctx.arg_type(0)? == types::JSONB {
+        let value: &Jsonb = arg(args, 0)?;
+        if value.is_scalar() { "scalar" } else { value.type_name() }
+    } else {
+        match parse(arg(args, 0)?, if unique { Escapes::Decode } else { Escapes::Keep }) {
+            Err(error) if io::is_soft(&error) => return Ok(Datum::Bool(false)),
+            Ok(node) if unique && !has_unique_keys(&node) => return Ok(Datum::Bool(false)),
+            node => match node?.kind {
+                NodeKind::Array(_) => "array",
+                NodeKind::Object(_) => "object",
+                _ => "scalar",
+            },
+        }
+    };
+    Ok(Datum::Bool(wanted == "value" || wanted == found))
+}
+
+#[recursive::recursive]
+fn has_unique_keys(node: &Node) -> bool {
+    match &node.kind {
+        NodeKind::Array(items) => items.iter().all(has_unique_keys),
+        NodeKind::Object(members) => {
+            let mut seen = HashSet::new();
+            members.iter().all(|(key, value)| seen.insert(key) && has_unique_keys(value))
+        }
+        _ => true,
+    }
+}

@@ -1,0 +1,226 @@
+//! JSON_EXISTS, JSON_QUERY and JSON_VALUE, which also compute the columns of JSON_TABLE.
+
+use super::{Arguments, Clause, kind};
+use crate::args::{FromDatum, arg};
+use crate::json::build::make_jsonb;
+use crate::json::populate::converted;
+use crate::jsonpath::datetime::DateTime;
+use crate::jsonpath::exec::{Fault, Found, Outcome, Variables, evaluate};
+use crate::jsonpath::item::Item;
+use crate::{CallContext, Datum, JsonPath, Jsonb, Oid, ScalarFn, io, types};
+use redoubt_error::{PgError, PgResult, code};
+
+pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
+    let call = Call::of(ctx, args)?;
+    call.search(0)?.value(call.document)
+})];
+
+/// For the arguments of a query function: true if ON EMPTY applies, false if ON ERROR does, else NULL.
+///
+/// # Errors
+/// Those that ON ERROR does not handle.
+pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let call = Call::of(ctx, args)?;
+    match call.search(0)?.find(call.document) {
+        Ok(Some(_)) => Ok(Datum::Null),
+        Ok(None) => Ok(Datum::Bool(true)),
+        Err(Fault::Suppressible(_)) => Ok(Datum::Bool(false)),
+        Err(Fault::Hard(error)) => Err(error),
+    }
+}
+
+/// The arguments of one call.
+pub(super) struct Call<'a> {
+    ctx: &'a CallContext<'a>,
+    pub(super) document: Option<&'a Jsonb>,
+    pub(super) clauses: Vec<Clause<&'a Datum>>,
+    types: Vec<Clause<&'a Oid>>,
+    variables: Vec<(&'a str, Item<'a>)>,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn of(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
+        let count = arg(args, 0)?;
+        let (values, typed) = (Arguments::of(args, count), Arguments::of(ctx.arg_types, count));
+        let mut variables = Vec::new();
+        for (([name, value], [_, type_oid]), base) in values.passing.into_iter().zip(typed.passing).zip(1..) {
+            let item = match (value, DateTime::of(value)) {
+                (_, Some(datetime)) => Item::of_datetime(datetime)?,
+                (Datum::Jsonb(_), _) => Item::root(FromDatum::from_datum(value)?, base),
+                _ => Item::made_base(make_jsonb(value, *type_oid, ctx.env)?, base),
+            };
+            variables.push((name.as_str()?, item));
+        }
+        Ok(Call {
+            ctx,
+            document: optional(values.document)?,
+            clauses: values.clauses,
+            types: typed.clauses,
+            variables,
+        })
+    }
+
+    /// The clause at a position, ready to be applied.
+    pub(super) fn search(&self, at: usize) -> PgResult<Search<'_>> {
+        let (clause, types) = (&self.clauses[at], &self.types[at]);
+        let (mut base_type, mut typmod) = (*types.typed, clause.typmod.as_int4()?);
+        while let Some(domain) = self.ctx.env.type_info(base_type)?.filter(|info| info.typtype == 'd') {
+            (base_type, typmod) = (domain.basetype, domain.typmod);
+        }
+        Ok(Search {
+            call: self,
+            clause,
+            types,
+            kind: clause.kind.as_str()?,
+            path: optional(clause.path)?,
+            base_type,
+            typmod,
+            raises: clause.on_error[0].as_str()? == "ERROR",
+        })
+    }
+}
+
+fn optional<'a, T: FromDatum<'a>>(value: &'a Datum) -> PgResult<Option<T>> {
+    (!value.is_null()).then(|| T::from_datum(value)).transpose()
+}
+
+/// One clause of a call.
+pub(super) struct Search<'a> {
+    call: &'a Call<'a>,
+    pub(super) clause: &'a Clause<&'a Datum>,
+    types: &'a Clause<&'a Oid>,
+    pub(super) kind: &'a str,
+    path: Option<&'a JsonPath>,
+    /// The result's type, below any domains.
+    base_type: Oid,
+    typmod: i32,
+    /// ERROR ON ERROR.
+    pub(super) raises: bool,
+}
+
+impl Search<'_> {
+    /// The result for a document.
+    pub(super) fn value(&self, document: Option<&Jsonb>) -> PgResult<Datum> {
+        match self.find(document) {
+            Ok(Some(value)) => Ok(value),
+            Ok(None) if self.clause.on_empty[0].as_str()? == "ERROR" => {
+                let column = optional::<&str>(self.clause.name)?.map(|name| format!(" of column \"{name}\""));
+                let message =
+                    format!("no SQL/JSON item found for specified path{}", column.unwrap_or_default());
+                Err(PgError::new(code::NO_SQL_JSON_ITEM, message))
+            }
+            Ok(None) => self.fallback("EMPTY", self.clause.on_empty, *self.types.on_empty[1]),
+            Err(Fault::Suppressible(_)) if !self.raises => {
+                self.fallback("ERROR", self.clause.on_error, *self.types.on_error[1])
+            }
+            Err(Fault::Suppressible(error) | Fault::Hard(error)) => Err(error),
+        }
+    }
+
+    pub(super) fn evaluate<'d>(&'d self, document: &'d Jsonb, found: Found<'_, 'd>) -> Outcome<bool> {
+        let Some(path) = self.path else { return Ok(false) };
+        evaluate(self.call.ctx, path, document, Variables::Passed(&self.call.variables), true, found)
+    }
+
+    /// `None` if the path has no item.
+    fn find(&self, document: Option<&Jsonb>) -> Outcome<Option<Datum>> {
+        let value = match document.filter(|_| self.path.is_some()) {
+            None => Ok(Datum::Null),
+            Some(document) if self.kind == kind::EXISTS => self.of_truth(self.evaluate(document, None)?),
+            Some(document) => {
+                let mut items = Vec::new();
+                self.evaluate(document, Some(&mut items))?;
+                match (&items[..], optional::<bool>(self.clause.wrapper)?) {
+                    ([], _) => return Ok(None),
+                    ([item], _) if self.kind == kind::VALUE && !item.is_container() => self.of_scalar(item),
+                    ([item], None | Some(false)) if self.kind == kind::QUERY => self.of_json(item.value()),
+                    (_, Some(_)) => {
+                        self.of_json(&Jsonb::array(items.into_iter().map(Item::into_value).collect())?)
+                    }
+                    (_, None) => return Err(Fault::Suppressible(self.not_single(items.len()))),
+                }
+            }
+        };
+        self.checked(value).map(Some)
+    }
+
+    fn not_single(&self, count: usize) -> PgError {
+        let place = match self.clause.name {
+            Datum::Text(name) => format!("for column \"{name}\""),
+            _ => format!("in {}", self.kind),
+        };
+        let code = if count > 1 { code::MORE_THAN_ONE_SQL_JSON_ITEM } else { code::SQL_JSON_SCALAR_REQUIRED };
+        let error =
+            |what| PgError::new(code, format!("JSON path expression {place} must return single {what}"));
+        match self.kind {
+            kind::VALUE => error("scalar item"),
+            _ => error("item when no wrapper is requested")
+                .hint("Use the WITH WRAPPER clause to wrap SQL/JSON items into an array."),
+        }
+    }
+
+    fn fallback(&self, event: &str, [words, default]: [&Datum; 2], default_type: Oid) -> PgResult<Datum> {
+        let words = words.as_str()?;
+        let value = match words {
+            "TRUE" | "FALSE" => self.of_truth(words == "TRUE"),
+            "EMPTY ARRAY" => self.of_json(&Jsonb::Array(Vec::new())),
+            "EMPTY OBJECT" => self.of_json(&Jsonb::Object(Vec::new())),
+            _ if default_type == types::JSONB && *self.types.typed != types::JSONB && !default.is_null() => {
+                self.of_json(FromDatum::from_datum(default)?)
+            }
+            _ => Ok(default.clone()),
+        };
+        self.checked(value).map_err(|fault| match fault {
+            Fault::Suppressible(error) if !self.raises => {
+                let message =
+                    format!("could not coerce ON {event} expression ({words}) to the RETURNING type");
+                PgError::new(code::DATATYPE_MISMATCH, message).detail(error.message())
+            }
+            Fault::Suppressible(error) | Fault::Hard(error) => error,
+        })
+    }
+
+    /// Applies the domain's constraints to the outcome of a conversion.
+    fn checked(&self, value: PgResult<Datum>) -> Outcome<Datum> {
+        let value = value.map_err(Fault::of_input)?;
+        if *self.types.typed != self.base_type {
+            self.call.ctx.env.check_domain(*self.types.typed, &value).map_err(Fault::of_input)?;
+        }
+        Ok(value)
+    }
+
+    fn of_truth(&self, truth: bool) -> PgResult<Datum> {
+        match self.base_type {
+            types::BOOL => Ok(Datum::Bool(truth)),
+            types::INT4 => Ok(Datum::Int4(truth.into())),
+            _ => self.of_json(&Jsonb::Bool(truth)),
+        }
+    }
+
+    fn of_scalar(&self, item: &Item<'_>) -> PgResult<Datum> {
+        match (item.value(), item.datetime()) {
+            (Jsonb::Null, _) => Ok(Datum::Null),
+            (value, _) if *self.types.typed != self.base_type => self.of_json(value),
+            (value, _) if matches!(self.base_type, types::JSON | types::JSONB) => {
+                self.of_text(&value.to_text())
+            }
+            (_, Some(datetime)) => self.of_text(&datetime.output(self.call.ctx.env)?),
+            (Jsonb::Bool(truth), _) => self.of_text(if *truth { "t" } else { "f" }),
+            (value, _) => self.of_json(value),
+        }
+    }
+
+    fn of_json(&self, value: &Jsonb) -> PgResult<Datum> {
+        match value {
+            _ if !self.clause.omits_quotes.as_bool()? => {
+                converted(value, self.base_type, self.typmod, self.call.ctx.env)
+            }
+            Jsonb::String(text) => self.of_text(text),
+            _ => self.of_text(&value.to_text()),
+        }
+    }
+
+    fn of_text(&self, text: &str) -> PgResult<Datum> {
+        io::input(self.base_type, self.typmod, text, self.call.ctx.env)
+    }
+}

@@ -1,0 +1,88 @@
+//! JSON_TABLE. A nested path is outer-joined to its parent, and the rows of siblings follow each other.
+
+use super::kind;
+use super::query::{Call, Search};
+use crate::jsonpath::exec::Fault;
+use crate::memory::keep_value;
+use crate::set_returning::{Family, Rows};
+use crate::{CallContext, Datum, Env, Jsonb, RecordValue, TupleDesc, types};
+use redoubt_error::{PgError, PgResult};
+
+pub(crate) static SET_RETURNING: Family = &[(super::TABLE, table)];
+
+/// A path whose items are rows.
+struct RowPath<'a> {
+    search: Search<'a>,
+    first_column: usize,
+    columns: Vec<Search<'a>>,
+    /// Positions among all paths.
+    nested: Vec<usize>,
+}
+
+struct Scan<'a> {
+    env: &'a dyn Env,
+    paths: &'a [RowPath<'a>],
+    desc: &'a TupleDesc,
+    /// NULL in the columns of all paths but those being scanned.
+    row: Vec<Datum>,
+    rows: Vec<Datum>,
+}
+
+fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let desc = ctx.result_desc.ok_or_else(|| PgError::internal("JSON_TABLE has no columns"))?;
+    let call = Call::of(ctx, args)?;
+    let (mut paths, mut open, mut width) = (Vec::<RowPath<'_>>::new(), Vec::<usize>::new(), 0);
+    for at in 0..call.clauses.len() {
+        let (search, next) = (call.search(at)?, paths.len());
+        if search.kind != kind::ROWS {
+            paths[next - 1].columns.push(search);
+            width += 1;
+            continue;
+        }
+        open.truncate(search.clause.depth.as_int4()? as usize);
+        if let Some(parent) = open.last() {
+            paths[*parent].nested.push(next);
+        }
+        open.push(next);
+        paths.push(RowPath { search, first_column: width, columns: Vec::new(), nested: Vec::new() });
+    }
+    let mut scan =
+        Scan { env: ctx.env, paths: &paths, desc, row: vec![Datum::Null; width], rows: Vec::new() };
+    if let Some(document) = call.document {
+        scan.add_rows(0, document)?;
+    }
+    Ok(Box::new(scan.rows.into_iter().map(Ok)))
+}
+
+impl Scan<'_> {
+    #[recursive::recursive]
+    fn add_rows(&mut self, at: usize, document: &Jsonb) -> PgResult<()> {
+        let (paths, mut items) = (self.paths, Vec::new());
+        let path = &paths[at];
+        match path.search.evaluate(document, Some(&mut items)) {
+            Ok(_) => {}
+            Err(Fault::Suppressible(_)) if !paths[0].search.raises => return Ok(()),
+            Err(Fault::Suppressible(error) | Fault::Hard(error)) => return Err(error),
+        }
+        for (item, ordinal) in items.iter().zip(1..) {
+            self.env.check_interrupts()?;
+            for (field, column) in self.row[path.first_column..].iter_mut().zip(&path.columns) {
+                *field = match column.kind {
+                    kind::ORDINALITY => Datum::Int4(ordinal),
+                    _ => column.value(Some(item.value()))?,
+                };
+            }
+            let before = self.rows.len();
+            for nested in &path.nested {
+                self.add_rows(*nested, item.value())?;
+            }
+            if self.rows.len() == before {
+                let fields = self.row.iter().cloned().collect();
+                let row = RecordValue { type_oid: types::RECORD, desc: self.desc.clone(), fields };
+                keep_value(&mut self.rows, Datum::Record(row.into()))?;
+            }
+        }
+        self.row[path.first_column..][..path.columns.len()].fill(Datum::Null);
+        Ok(())
+    }
+}

@@ -1,0 +1,352 @@
+//! SQL/JSON: constructors, IS JSON, query functions and JSON_TABLE.
+
+use super::select::bare_query;
+use crate::cursor::Cursor;
+use crate::tree::*;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
+use sqlparser::tokenizer::Token;
+
+/// Longer phrases come before their beginnings.
+const BEHAVIORS: [(&[&str], &str); 9] = [
+    (&["default"], "DEFAULT"),
+    (&["error"], "ERROR"),
+    (&["null"], "NULL"),
+    (&["true"], "TRUE"),
+    (&["false"], "FALSE"),
+    (&["unknown"], "UNKNOWN"),
+    (&["empty", "object"], "EMPTY OBJECT"),
+    (&["empty", "array"], "EMPTY ARRAY"),
+    (&["empty"], "EMPTY ARRAY"),
+];
+
+impl Cursor<'_> {
+    /// A form whose keyword and parenthesis are next, if any.
+    pub(super) fn json_form(&mut self) -> PgResult<Option<Expr>> {
+        let rule: fn(&mut Self, usize) -> PgResult<JsonForm> = match self.word().unwrap_or_default() {
+            "json" => |c, _| Ok(JsonForm::Parse(c.json_value()?, c.unique_keys())),
+            "json_scalar" => |c, _| c.expr().map(JsonForm::Scalar),
+            "json_serialize" => {
+                |c, _| Ok(JsonForm::Serialize(c.json_value()?, c.json_returning()?.map(Box::new)))
+            }
+            "json_array" => Self::json_array,
+            "json_arrayagg" => |c, pos| c.json_aggregate(false, pos),
+            "json_objectagg" => |c, pos| c.json_aggregate(true, pos),
+            "json_exists" => |c, pos| c.json_query(JsonSearchKind::Exists, pos),
+            "json_query" => |c, pos| c.json_query(JsonSearchKind::Query, pos),
+            "json_value" => |c, pos| c.json_query(JsonSearchKind::Value, pos),
+            "json_object" => return self.json_object().map(Some),
+            _ => return Ok(None),
+        };
+        let name = self.col_label()?;
+        self.expect_lparen()?;
+        let mut form = rule(self, name.pos)?;
+        self.expect_rparen()?;
+        if let JsonForm::Constructor(constructor) = &mut form
+            && let Some(call) = &mut constructor.aggregate
+        {
+            self.filter_and_over(call)?;
+        }
+        Ok(Some(named(name, form)))
+    }
+
+    /// What follows IS \[NOT\].
+    pub(super) fn json_predicate(&mut self, arg: Expr, negated: bool) -> PgResult<Expr> {
+        self.expect("json")?;
+        let kind = ["value", "scalar", "array", "object"].into_iter().find(|word| self.eat(word));
+        let pos = arg.location();
+        let form = JsonForm::Predicate(arg, kind.unwrap_or("value"), self.unique_keys());
+        let test = Expr::Json(Box::new(JsonExpr { name: None, form, pos }));
+        Ok(if negated { Expr::Not { arg: Box::new(test), pos } } else { test })
+    }
+
+    pub(super) fn json_table(&mut self) -> PgResult<Expr> {
+        let name = self.col_label()?;
+        self.expect_lparen()?;
+        let document = self.json_value()?;
+        self.expect_token(&Token::Comma)?;
+        let path = self.expr()?;
+        if !matches!(path, Expr::Literal { value: Literal::String(_), .. }) {
+            let message = "only string constants are supported in JSON_TABLE path specification";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(path.location())));
+        }
+        let path_name = self.eat("as").then(|| self.col_id()).transpose()?;
+        let passing = self.json_passing()?;
+        let mut search = search(self.json_columns()?, path_name, Some(path), name.pos);
+        self.json_behaviors(&mut search)?;
+        self.expect_rparen()?;
+        Ok(named(name, JsonForm::Query(Box::new(JsonQuery { document, passing, search }))))
+    }
+
+    /// Before JSON, FORMAT is no alias.
+    pub(crate) fn at_json_format(&self) -> bool {
+        self.at_seq(&["format", "json"]) && Behavior::SqlJson.is_on()
+    }
+
+    /// The constructor, or a call of the older function of that name.
+    fn json_object(&mut self) -> PgResult<Expr> {
+        let name = self.col_label()?;
+        self.expect_lparen()?;
+        let mut members = Vec::new();
+        if !self.at("returning") && *self.peek() != Token::RParen {
+            let first = self.argument()?;
+            if first.name.is_some() || matches!(self.peek(), Token::Comma | Token::RParen) {
+                let mut args = vec![first];
+                while self.eat_token(&Token::Comma) {
+                    args.push(self.argument()?);
+                }
+                self.expect_rparen()?;
+                let call = FuncCall::system("json_object", Vec::new(), name.pos);
+                return Ok(Expr::Call(Box::new(FuncCall { args, sql_syntax: false, ..call })));
+            }
+            members.push(self.json_member_from(first.value, true)?);
+        }
+        let form = self.json_constructor(true, members, None)?;
+        self.expect_rparen()?;
+        Ok(named(name, form))
+    }
+
+    fn json_array(&mut self, pos: usize) -> PgResult<JsonForm> {
+        if self.at("returning") || *self.peek() == Token::RParen {
+            return self.json_constructor(false, Vec::new(), None);
+        }
+        let query = match (!self.at_query_start()).then(|| self.expr()).transpose()? {
+            None => self.query()?,
+            Some(Expr::SubLink(link))
+                if matches!(link.kind, SubLinkKind::Scalar) && self.at_query_continuation() =>
+            {
+                self.query_from(link.query, None, link.pos)?
+            }
+            Some(first) => {
+                let members = vec![self.json_member_from(first, false)?];
+                return self.json_constructor(false, members, None);
+            }
+        };
+        Ok(array_of_query(query, self.json_format()?, self.json_returning()?, pos))
+    }
+
+    fn json_aggregate(&mut self, is_object: bool, pos: usize) -> PgResult<JsonForm> {
+        let first = self.expr()?;
+        let members = vec![self.json_member_from(first, is_object)?];
+        let mut call = FuncCall::system("", Vec::new(), pos);
+        if !is_object && self.at("order") {
+            call.order_by = self.order_by()?;
+        }
+        self.json_constructor(is_object, members, Some(call))
+    }
+
+    /// The rest of a member or element whose first expression has been read.
+    fn json_member_from(&mut self, first: Expr, has_key: bool) -> PgResult<(Option<Expr>, JsonValue)> {
+        if !has_key {
+            return Ok((None, JsonValue { expr: first, format: self.json_format()? }));
+        }
+        if !self.eat("value") {
+            self.expect_token(&Token::Colon)?;
+        }
+        Ok((Some(first), self.json_value()?))
+    }
+
+    /// What follows the first member.
+    fn json_constructor(
+        &mut self,
+        is_object: bool,
+        mut members: Vec<(Option<Expr>, JsonValue)>,
+        aggregate: Option<FuncCall>,
+    ) -> PgResult<JsonForm> {
+        while aggregate.is_none() && self.eat_token(&Token::Comma) {
+            let first = self.expr()?;
+            members.push(self.json_member_from(first, is_object)?);
+        }
+        let absent = !self.eat_phrase(&["null", "on", "null"])?
+            && (self.eat_phrase(&["absent", "on", "null"])? || !is_object);
+        let (unique, returning) = (is_object && self.unique_keys(), self.json_returning()?);
+        let constructor = JsonConstructor { is_object, members, absent, unique, returning, aggregate };
+        Ok(JsonForm::Constructor(Box::new(constructor)))
+    }
+
+    fn unique_keys(&mut self) -> bool {
+        let unique = self.eat_seq(&["with", "unique"]);
+        if unique || self.eat_seq(&["without", "unique"]) {
+            self.eat("keys");
+        }
+        unique
+    }
+
+    fn json_value(&mut self) -> PgResult<JsonValue> {
+        Ok(JsonValue { expr: self.expr()?, format: self.json_format()? })
+    }
+
+    fn json_format(&mut self) -> PgResult<Option<JsonFormat>> {
+        let pos = self.pos();
+        if !self.eat_seq(&["format", "json"]) {
+            return Ok(None);
+        }
+        if !self.eat("encoding") {
+            return Ok(Some(JsonFormat { encoding: None, pos }));
+        }
+        let name = self.col_id()?;
+        let encoding =
+            ["UTF8", "UTF16", "UTF32"].into_iter().find(|known| known.eq_ignore_ascii_case(&name.name));
+        if encoding.is_none() {
+            let message = format!("unrecognized JSON encoding: {}", name.name);
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(name.pos)));
+        }
+        Ok(Some(JsonFormat { encoding, pos }))
+    }
+
+    fn json_returning(&mut self) -> PgResult<Option<JsonReturning>> {
+        self.eat("returning").then(|| self.json_type()).transpose()
+    }
+
+    fn json_type(&mut self) -> PgResult<JsonReturning> {
+        Ok(JsonReturning { type_name: self.type_name()?, format: self.json_format()? })
+    }
+
+    fn json_query(&mut self, kind: JsonSearchKind, pos: usize) -> PgResult<JsonForm> {
+        let document = self.json_value()?;
+        self.expect_token(&Token::Comma)?;
+        let mut search = search(kind, None, Some(self.expr()?), pos);
+        let passing = self.json_passing()?;
+        if !matches!(search.kind, JsonSearchKind::Exists) {
+            search.returning = self.json_returning()?;
+        }
+        if matches!(search.kind, JsonSearchKind::Query) {
+            self.wrapper_and_quotes(&mut search)?;
+        }
+        self.json_behaviors(&mut search)?;
+        Ok(JsonForm::Query(Box::new(JsonQuery { document, passing, search })))
+    }
+
+    fn json_passing(&mut self) -> PgResult<Vec<(JsonValue, Ident)>> {
+        if !self.eat("passing") {
+            return Ok(Vec::new());
+        }
+        self.comma_list(|c| {
+            let value = c.json_value()?;
+            c.expect("as")?;
+            Ok((value, c.col_label()?))
+        })
+    }
+
+    /// Either clause makes a column a formatted one.
+    fn wrapper_and_quotes(&mut self, search: &mut JsonSearch) -> PgResult<()> {
+        if self.eat("with") {
+            search.wrapper = Some(self.eat("unconditional") || !self.eat("conditional"));
+        }
+        if search.wrapper.is_some() || self.eat("without") {
+            self.eat("array");
+            self.expect("wrapper")?;
+            search.kind = JsonSearchKind::Query;
+        }
+        search.omits_quotes = self.eat("omit");
+        if search.omits_quotes || self.eat("keep") {
+            self.expect("quotes")?;
+            self.eat_phrase(&["on", "scalar", "string"])?;
+            search.kind = JsonSearchKind::Query;
+        }
+        Ok(())
+    }
+
+    fn json_behaviors(&mut self, search: &mut JsonSearch) -> PgResult<()> {
+        let may_be_empty = matches!(search.kind, JsonSearchKind::Query | JsonSearchKind::Value);
+        while search.on_error.is_none() {
+            let pos = self.pos();
+            let Some((_, words)) = BEHAVIORS.into_iter().find(|(phrase, _)| self.eat_seq(phrase)) else {
+                break;
+            };
+            let default = (words == "DEFAULT").then(|| self.expr()).transpose()?;
+            let behavior = Some(JsonBehavior { words, default, pos });
+            self.expect("on")?;
+            if may_be_empty && search.on_empty.is_none() && self.eat("empty") {
+                search.on_empty = behavior;
+            } else {
+                self.expect("error")?;
+                search.on_error = behavior;
+            }
+        }
+        Ok(())
+    }
+
+    fn json_columns(&mut self) -> PgResult<JsonSearchKind> {
+        self.expect("columns")?;
+        self.expect_lparen()?;
+        let columns = self.nested(|c| c.comma_list(Self::json_column))?;
+        self.expect_rparen()?;
+        Ok(JsonSearchKind::Rows(columns))
+    }
+
+    fn json_column(&mut self) -> PgResult<JsonSearch> {
+        let pos = self.pos();
+        if self.eat_seq(&["nested", "path"]) || self.at_string_nth(1) && self.eat("nested") {
+            let path = self.json_path()?;
+            let name = self.eat("as").then(|| self.col_id()).transpose()?;
+            return Ok(search(self.json_columns()?, name, Some(path), pos));
+        }
+        let name = Some(self.col_id()?);
+        if self.eat_phrase(&["for", "ordinality"])? {
+            return Ok(search(JsonSearchKind::Ordinality, name, None, pos));
+        }
+        let returning = self.json_type()?;
+        let kind = match returning.format {
+            Some(_) => JsonSearchKind::Query,
+            None if self.eat("exists") => JsonSearchKind::Exists,
+            None => JsonSearchKind::Value,
+        };
+        let path = self.eat("path").then(|| self.json_path()).transpose()?;
+        let mut column = JsonSearch { returning: Some(returning), ..search(kind, name, path, pos) };
+        if !matches!(column.kind, JsonSearchKind::Exists) {
+            self.wrapper_and_quotes(&mut column)?;
+        }
+        self.json_behaviors(&mut column)?;
+        Ok(column)
+    }
+
+    fn json_path(&mut self) -> PgResult<Expr> {
+        Ok(Expr::Literal { pos: self.pos(), value: Literal::String(self.string()?.into()) })
+    }
+}
+
+fn named(name: Ident, form: JsonForm) -> Expr {
+    Expr::Json(Box::new(JsonExpr { pos: name.pos, name: Some(name), form }))
+}
+
+fn search(kind: JsonSearchKind, name: Option<Ident>, path: Option<Expr>, pos: usize) -> JsonSearch {
+    JsonSearch {
+        kind,
+        name,
+        path,
+        returning: None,
+        wrapper: None,
+        omits_quotes: false,
+        on_empty: None,
+        on_error: None,
+        pos,
+    }
+}
+
+/// `(SELECT JSON_ARRAYAGG(a) FROM (query) q(a))`
+fn array_of_query(
+    query: Query,
+    format: Option<JsonFormat>,
+    returning: Option<JsonReturning>,
+    pos: usize,
+) -> JsonForm {
+    let ident = |name: &str| Ident { name: name.into(), pos };
+    let aggregate = JsonConstructor {
+        members: vec![(None, JsonValue { expr: Expr::column(ident("a")), format })],
+        absent: true,
+        returning,
+        aggregate: Some(FuncCall::system("", Vec::new(), pos)),
+        ..JsonConstructor::default()
+    };
+    let expr = named(ident("json_arrayagg"), JsonForm::Constructor(Box::new(aggregate)));
+    let alias = Some(Alias { name: ident("q"), columns: vec![ident("a")] });
+    let select = Select {
+        targets: vec![Target { expr, alias: None, pos }],
+        from: vec![TableRef::Subquery { lateral: false, query: Box::new(query), alias, pos }],
+        pos,
+        ..Select::default()
+    };
+    let query = bare_query(QueryBody::Select(Box::new(select)), pos);
+    JsonForm::ArrayOfQuery(Box::new(SubLink { kind: SubLinkKind::Scalar, query, pos }))
+}
