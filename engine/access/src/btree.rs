@@ -23,7 +23,7 @@ pub use build::BulkBuilder;
 pub(crate) use hinted::Hints;
 pub use insert::Inserted;
 pub use long_keys::LongKey;
-pub use scan::{BTreeScan, IndexEntry, KeyRange, ScanMark};
+pub use scan::{BTreeScan, ColumnEnd, ColumnFilter, IndexEntry, KeyRange, ScanMark, Skip};
 pub use unique::Unique;
 pub use vacuum::IndexVacuum;
 

@@ -40,8 +40,8 @@ pub use access_method::{AccessMethod, IndexKind};
 pub use brin::Brin;
 pub use btree::check::TreeCheck;
 pub use btree::{
-    BTree, BTreeScan, BulkBuilder, IndexEntry, IndexVacuum, Inserted, KeyRange, LongKey, MAX_ENTRY_BYTES,
-    ScanMark, Unique,
+    BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexVacuum, Inserted, KeyRange,
+    LongKey, MAX_ENTRY_BYTES, ScanMark, Skip, Unique,
 };
 pub use census::{Census, Items, visit_blocks};
 pub use engine::Engine;

@@ -5,6 +5,10 @@
 //! column stores the complement of every byte of its value. Indexes compare keys with `memcmp`
 //! and never see types.
 
+mod layout;
+
+pub use layout::Layout;
+
 use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};

@@ -3,6 +3,7 @@
 //! A plan first becomes a tree of properties, which the formats then write: text as psql users know it,
 //! and JSON.
 
+mod disabled;
 mod expr;
 mod names;
 mod structured;
@@ -10,7 +11,7 @@ pub(crate) use names::range_of;
 mod properties;
 mod text;
 mod usage;
-pub use usage::NodeUsage;
+pub use usage::{NodeUsage, PlanningMemory, Serialization};
 
 use crate::node::Plan;
 use redoubt_catalog::CatalogView;
@@ -90,6 +91,8 @@ pub struct NodeStats {
     pub join_filtered: u64,
     /// Rows that did not satisfy the index conditions any more, over all loops.
     pub recheck_filtered: u64,
+    /// Searches of an index from its root, over all loops.
+    pub searches: u64,
     /// Blocks and redo, over all loops.
     pub usage: NodeUsage,
     /// What only this kind of node has.
@@ -173,6 +176,10 @@ pub struct Report<'a> {
     pub planning_ms: Option<f64>,
     /// What it has used.
     pub planning: NodeUsage,
+    /// With MEMORY.
+    pub memory: Option<PlanningMemory>,
+    /// With SERIALIZE.
+    pub serialization: Option<Serialization>,
     /// Settings to show, by name.
     pub settings: &'a [(&'static str, String)],
     /// The statement's number in `pg_stat_statements`.
@@ -210,6 +217,11 @@ pub fn explain(
     Ok(each.collect::<PgResult<Vec<_>>>()?.join(&String::new()))
 }
 
+/// Digits behind the point in the number of rows per loop.
+fn row_digits() -> usize {
+    redoubt_version::Behavior::RevisedExplain.choose(2, 0)
+}
+
 fn explain_one(
     plan: &Plan,
     options: &ExplainOptions,
@@ -227,10 +239,13 @@ fn explain_one(
     };
     let root = explainer.root()?;
     let measured = report.measured;
+    let mut planning = if options.buffers { report.planning.buffers() } else { Vec::new() };
+    planning.extend(report.memory.iter().flat_map(PlanningMemory::properties));
     let summary = properties::Summary {
         planning_ms: report.planning_ms.filter(|_| options.summary),
         execution_ms: measured.map(|measured| measured.execution_ms).filter(|_| options.summary),
-        planning: if options.buffers { report.planning.buffers() } else { Vec::new() },
+        planning,
+        serialization: report.serialization.iter().flat_map(|output| output.properties(options)).collect(),
         analyzed: measured.is_some(),
         settings: report.settings,
         query_id: report.query_id,

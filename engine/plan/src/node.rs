@@ -74,6 +74,8 @@ pub struct Plan {
     pub has_pages: bool,
     /// Policies hide rows of its tables.
     pub has_policies: bool,
+    /// What it was planned under, for EXPLAIN.
+    pub settings: crate::facts::PlannerSettings,
     /// For each domain among its columns' types the type below, and `anyenum` for each enum. Only filled for another executor.
     pub base_types: std::collections::BTreeMap<Oid, Oid>,
     /// The other plans that rules have made of the statement.

@@ -65,6 +65,7 @@ mod run_condition;
 mod select;
 pub(crate) mod selectivity;
 mod setop;
+mod skip_scan;
 pub(crate) mod sublink;
 mod tid_paths;
 mod virtual_columns;
@@ -209,6 +210,7 @@ impl<'a> Builder<'a> {
             prunable_partitions: self.prunable_partitions.get(),
             has_pages: self.has_pages.get(),
             has_policies: false,
+            settings: self.ctx.settings.clone(),
             base_types: Default::default(),
             rewritten: None,
         };
@@ -219,4 +221,6 @@ impl<'a> Builder<'a> {
 
 pub use constraint_proof::is_implied;
 pub(crate) use inheritance::over_columns;
+pub(crate) use inspect::replace_case_test;
 pub use liveness::children;
+pub(crate) use order::DISABLE_COST;

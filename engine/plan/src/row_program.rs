@@ -84,6 +84,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         prunable_partitions: 0,
         has_pages: false,
         has_policies: false,
+        settings: ctx.settings.clone(),
         base_types: Default::default(),
         rewritten: None,
     };

@@ -10,6 +10,10 @@ use redoubt_functions::{Oid, ScalarFn};
 /// A window node: all functions over one window definition.
 #[derive(Debug)]
 pub struct Windowing {
+    /// What EXPLAIN calls it.
+    pub name: std::sync::Arc<str>,
+    /// The start and end of the frame, for EXPLAIN.
+    pub bounds: Box<[redoubt_analyze::query::FrameBound; 2]>,
     /// Once a row fails this, the rest of its partition would.
     pub run_condition: Option<crate::node::Filter>,
     /// Such rows are dropped. A window below another passes them on, with NULL for results.

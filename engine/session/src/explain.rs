@@ -1,19 +1,24 @@
 //! EXPLAIN: a statement's plan, and with ANALYZE what running it took.
 
 use crate::session::Session;
+use redoubt_analyze::Params;
 use redoubt_buffer::Usage;
 use redoubt_commands::ddl;
 use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
-use redoubt_functions::{Datum, types};
-use redoubt_plan::explain::{ExplainContext, ExplainFormat, ExplainOptions, Measurements, Report, explain};
+use redoubt_functions::{Datum, io, memory, types};
+use redoubt_plan::explain::{
+    ExplainContext, ExplainFormat, ExplainOptions, Measurements, PlanningMemory, Report, Serialization,
+    explain,
+};
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DefElem, DmlStatement, Explain, StatementKind, UtilityStatement,
 };
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::run::{Bound, Planned, fetch};
 use redoubt_statement::scope::StatementScope;
+use redoubt_version::Behavior;
 
 use std::time::Instant;
 
@@ -22,6 +27,9 @@ struct Options {
     shown: ExplainOptions,
     analyze: bool,
     settings: bool,
+    generic: bool,
+    memory: bool,
+    serialization: Option<Serialization>,
 }
 
 impl Session {
@@ -33,7 +41,7 @@ impl Session {
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        let options = options(&statement.options)?;
+        let mut options = options(&statement.options)?;
         self.tx().ensure_transaction()?;
         let (started, used) = (Instant::now(), Usage::so_far());
         let mut creates = None;
@@ -48,10 +56,10 @@ impl Session {
             }
             creates = Some(create);
         }
-        let (mut planned, params) = match options.analyze {
-            true => self.explained_plan(&statement.statement.kind, bound)?,
-            false => self.tx().only_planning(|| self.explained_plan(&statement.statement.kind, bound))?,
-        };
+        let counts = options.memory.then(memory_counts).transpose()?;
+        let plan = || self.explained_plan(&statement.statement.kind, bound, options.generic);
+        let (mut planned, params) = if options.analyze { plan()? } else { self.tx().only_planning(plan)? };
+        let memory = counts.map(memory_since).transpose()?;
         let planning_ms = milliseconds(started);
         let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
         let measured = match creates {
@@ -59,7 +67,7 @@ impl Session {
             Some(create) => {
                 Some(self.measure_creation(create, bound, (&mut planned, params), options.shown.timing)?)
             }
-            None => Some(self.measure(&planned, &params, options.shown.timing, client)?),
+            None => Some(self.measure(&planned, &params, &mut options, client)?),
         };
         let settings = if options.settings { self.tx().changed_planner_settings() } else { Vec::new() };
         let scope = StatementScope::current(self.tx())?;
@@ -69,6 +77,8 @@ impl Session {
             measured: measured.as_ref(),
             planning_ms: Some(planning_ms),
             planning,
+            memory,
+            serialization: options.serialization,
             settings: &settings,
             query_text: None,
             query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.shown.verbose),
@@ -82,14 +92,20 @@ impl Session {
     }
 
     /// The plan of what is explained, and the values of its parameters.
-    fn explained_plan(&self, statement: &StatementKind, bound: Bound<'_>) -> PgResult<(Planned, Vec<Datum>)> {
+    fn explained_plan(
+        &self,
+        statement: &StatementKind,
+        bound: Bound<'_>,
+        generic: bool,
+    ) -> PgResult<(Planned, Vec<Datum>)> {
+        let params = if generic { Params::variable(bound.types.to_vec()) } else { bound.params() };
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
                     return self.bind_execute(execute).map(|(_, planned, params)| (planned, params));
                 }
                 UtilityStatement::DeclareCursor(declare) => {
-                    return Ok((self.plan_cursor(declare, &bound.params())?, bound.values.to_vec()));
+                    return Ok((self.plan_cursor(declare, &params)?, bound.values.to_vec()));
                 }
                 UtilityStatement::CreateTableAs(CreateTableAs {
                     source: CreateTableAsSource::Query(query),
@@ -106,8 +122,8 @@ impl Session {
                 .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?,
         };
         // This plan takes the locks and asks for the privileges.
-        let planned = self.tx().plan(&dml, &bound.params())?;
-        if bound.values.is_empty() {
+        let planned = self.tx().plan(&dml, &params)?;
+        if generic || bound.values.is_empty() {
             return Ok((planned, Vec::new()));
         }
         Ok((self.plan_with_values(&dml, bound)?, bound.values.to_vec()))
@@ -137,13 +153,32 @@ impl Session {
         &self,
         planned: &Planned,
         params: &[Datum],
-        timing: bool,
+        options: &mut Options,
         client: &mut dyn Client,
     ) -> PgResult<Measurements> {
         let scope = StatementScope::current(self.tx())?;
-        let mut execution = Execution::measured(planned.plan.clone(), params, timing);
+        let mut execution = Execution::measured(planned.plan.clone(), params, options.shown.timing);
         let started = Instant::now();
-        fetch(self.tx(), &scope, &mut execution, None, u64::MAX, client)?;
+        if let Some(output) = &mut options.serialization {
+            let (env, mut bytes, mut used) = (scope.env(), Vec::new(), Usage::default());
+            let write = if output.is_binary { io::send } else { io::output };
+            while fetch(self.tx(), &scope, &mut execution, None, 1, client)?.1 {
+                let (started, before) = (options.shown.timing.then(Instant::now), Usage::so_far());
+                bytes.clear();
+                for (value, column) in
+                    execution.row().iter().zip(&*planned.columns).filter(|(value, _)| !value.is_null())
+                {
+                    write(value, column.type_oid, &env, &mut bytes)?;
+                }
+                // A DataRow has the number of its values, and the length of each.
+                output.bytes += (2 + 4 * planned.columns.len() + bytes.len()) as u64;
+                output.spent_ms += started.map_or(0.0, milliseconds);
+                used += Usage::so_far() - before;
+            }
+            output.usage = redoubt_exec::shown_usage(used);
+        } else {
+            fetch(self.tx(), &scope, &mut execution, None, u64::MAX, client)?;
+        }
         let mut measured = execution.measurements();
         measured.execution_ms = milliseconds(started);
         Ok(measured)
@@ -153,6 +188,24 @@ impl Session {
 /// Whether the statement that is explained is run.
 pub(crate) fn runs(statement: &Explain) -> bool {
     options(&statement.options).is_ok_and(|options| options.analyze)
+}
+
+/// Whether the parameters in it are its own, and take no values.
+pub(crate) fn is_generic(statement: &Explain) -> bool {
+    options(&statement.options).is_ok_and(|options| options.generic)
+}
+
+fn memory_counts() -> PgResult<[u64; 2]> {
+    memory::THREAD_COUNTS
+        .get()
+        .and_then(|counts| counts())
+        .ok_or_else(|| PgError::unsupported("EXPLAIN (MEMORY) with this allocator"))
+}
+
+fn memory_since([allocated, freed]: [u64; 2]) -> PgResult<PlanningMemory> {
+    let now = memory_counts()?;
+    let allocated_bytes = now[0] - allocated;
+    Ok(PlanningMemory { allocated_bytes, used_bytes: allocated_bytes.saturating_sub(now[1] - freed) })
 }
 
 fn milliseconds(since: Instant) -> f64 {
@@ -180,13 +233,25 @@ pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
 fn options(elements: &[DefElem]) -> PgResult<Options> {
     let mut shown = ExplainOptions::default();
     let (mut analyze, mut settings, mut wal) = (false, false, false);
-    let (mut timing, mut summary, mut buffers) = (None, None, false);
+    let (mut timing, mut summary, mut buffers) = (None, None, None);
+    let (mut generic, mut memory, mut serialization) = (false, false, None);
+    let has_more = Behavior::AddedOptions.is_on();
     for element in elements {
         match element.name.as_str() {
             "analyze" => analyze = option_boolean(element)?,
             "verbose" => shown.verbose = option_boolean(element)?,
             "costs" => shown.costs = option_boolean(element)?,
-            "buffers" => buffers = option_boolean(element)?,
+            "buffers" => buffers = Some(option_boolean(element)?),
+            "generic_plan" if has_more => generic = option_boolean(element)?,
+            "memory" if has_more => memory = option_boolean(element)?,
+            "serialize" if has_more => {
+                serialization = match element.string().as_deref() {
+                    Some("off" | "none") => None,
+                    None | Some("text") => Some(Serialization::default()),
+                    Some("binary") => Some(Serialization { is_binary: true, ..Serialization::default() }),
+                    Some(other) => return Err(unrecognized_value(element, other)),
+                }
+            }
             "wal" => wal = option_boolean(element)?,
             "settings" => settings = option_boolean(element)?,
             "timing" => timing = Some(option_boolean(element)?),
@@ -208,10 +273,17 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
     if timing == Some(true) && !analyze {
         return needs_analyze("TIMING");
     }
-    (shown.wal, shown.buffers) = (wal, buffers);
+    if serialization.is_some() && !analyze {
+        return needs_analyze("SERIALIZE");
+    }
+    if generic && analyze {
+        let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    (shown.wal, shown.buffers) = (wal, buffers.unwrap_or(analyze && Behavior::RevisedExplain.is_on()));
     shown.timing = timing.unwrap_or(analyze);
     shown.summary = summary.unwrap_or(analyze);
-    Ok(Options { shown, analyze, settings })
+    Ok(Options { shown, analyze, settings, generic, memory, serialization })
 }
 
 fn format(element: &DefElem) -> PgResult<ExplainFormat> {
@@ -223,10 +295,11 @@ fn format(element: &DefElem) -> PgResult<ExplainFormat> {
         "json" => Ok(ExplainFormat::Json),
         "xml" => Ok(ExplainFormat::Xml),
         "yaml" => Ok(ExplainFormat::Yaml),
-        _ => {
-            let message =
-                format!("unrecognized value for EXPLAIN option \"{}\": \"{text}\"", element.name.as_str());
-            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(element.pos)))
-        }
+        _ => Err(unrecognized_value(element, &text)),
     }
+}
+
+fn unrecognized_value(element: &DefElem, text: &str) -> PgError {
+    let message = format!("unrecognized value for EXPLAIN option \"{}\": \"{text}\"", element.name.as_str());
+    PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(element.pos))
 }

@@ -152,6 +152,8 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
         measured: None,
         planning_ms: None,
         planning: NodeUsage::default(),
+        memory: None,
+        serialization: None,
         settings: &[],
         query_text: None,
         query_id: None,

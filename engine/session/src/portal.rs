@@ -22,7 +22,9 @@ use std::sync::Arc;
 fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
     let StatementKind::Utility(utility) = statement else { return statement.as_dml() };
     match &**utility {
-        UtilityStatement::Explain(explain) => planned_part(&explain.statement.kind),
+        UtilityStatement::Explain(explain) if !crate::explain::is_generic(explain) => {
+            planned_part(&explain.statement.kind)
+        }
         UtilityStatement::DeclareCursor(declare) => Some(DmlStatement::Select(declare.query.clone())),
         UtilityStatement::CreateTableAs(CreateTableAs {
             source: CreateTableAsSource::Query(query), ..

@@ -90,6 +90,8 @@ impl StatementScope<'_> {
             measured: measured.as_ref(),
             planning_ms: None,
             planning: NodeUsage::default(),
+            memory: None,
+            serialization: None,
             settings: &settings,
             query_id: None,
             query_text: Some(text),

@@ -65,6 +65,8 @@ behaviors! {
         MinimalCovers,
         /// The collation provider `builtin`, and more operations under nondeterministic collations.
         ExtendedCollations,
+        /// B-tree scans skip over the values of columns that have no equality.
+        SkipScans,
         /// Protocol 3.2, and TLS without an SSLRequest.
         ExtendedHandshake,
         /// Smaller additions to the grammar, such as AT LOCAL and subqueries without an alias.

@@ -5,6 +5,9 @@
 //! below this one's lower bound. So nodes need no left siblings, and a scan may stop, or turn round, anywhere.
 
 mod long;
+mod skip;
+
+pub use skip::{ColumnEnd, ColumnFilter, Skip};
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -278,9 +281,10 @@ impl BTreeScan {
         self.batch.entry(self.at - 1)
     }
 
-    /// The table's blocks that the rest of the current leaf's entries point to.
-    pub fn next_blocks(&self) -> impl Iterator<Item = BlockNo> {
-        (self.at..self.batch.entries.len()).map(|at| self.batch.entries[at].3.block)
+    /// The table's blocks that the rest of the current leaf's entries point to, up to one that fails `filter`.
+    pub fn next_blocks(&self, filter: &[ColumnFilter]) -> impl Iterator<Item = BlockNo> {
+        let passes = move |at: &usize| skip::mismatch(filter, self.batch.entry(*at).key, true).is_none();
+        (self.at..self.batch.entries.len()).take_while(passes).map(|at| self.batch.entries[at].3.block)
     }
 
     /// The reader sees no row for the current entry. Such entries are removed, some at a time, if their rows are dead, so that

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{
-    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan,
+    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Skip,
 };
 use redoubt_error::PgResult;
 use redoubt_functions::GinClass;
@@ -101,8 +101,11 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     let bitmap = match &plan.nodes[id.index()].kind {
         NodeKind::BitmapIndexScan(node) => {
             let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
+            let mut searches = 1;
             let found = match &node.index.form {
-                IndexForm::Ordered | IndexForm::Hashed(_) => search_btree(x, node, &mut bitmap)?,
+                IndexForm::Ordered | IndexForm::Hashed(_) => {
+                    search_btree(x, node, &mut bitmap, &mut searches)?
+                }
                 IndexForm::Nearest { .. } => {
                     return Err(redoubt_error::PgError::internal("an index by distance gives no bitmaps"));
                 }
@@ -112,7 +115,8 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
                 IndexForm::Summarized(layout) => search_brin(x, node, layout, &mut bitmap)?,
             };
             let mut tally = ScanTally::of(x, node.index.storage)?;
-            (tally.scans, tally.returned) = (1, found);
+            (tally.scans, tally.returned) = (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
+            x.note(id, |stats| stats.searches += searches);
             x.note_loop(id, found, started);
             return Ok(bitmap);
         }
@@ -142,19 +146,33 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     Ok(bitmap)
 }
 
-/// Adds the rows that a B-tree finds, and counts them.
-fn search_btree<'a>(x: &mut Exec<'a>, node: &'a BitmapIndexScan, bitmap: &mut Bitmap) -> PgResult<u64> {
+/// Adds the rows that a B-tree finds, and counts them and its searches.
+fn search_btree<'a>(
+    x: &mut Exec<'a>,
+    node: &'a BitmapIndexScan,
+    bitmap: &mut Bitmap,
+    searches: &mut u64,
+) -> PgResult<u64> {
     let (mut scan, mut found) = (None, 0);
-    for range in index_scan::ranges(x, &node.index, &node.conditions)? {
+    let mut ranges = index_scan::ranges(x, &node.index, &node.conditions)?;
+    let filter = index_scan::skip_filter(x, &node.index, &node.conditions, &mut ranges)?;
+    *searches = ranges.len() as u64;
+    for range in ranges {
         x.ctx.storage.index_locks(node.relid, &node.index)?.range(&range);
         match &mut scan {
             None => scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),
             Some(scan) => scan.rescan(range),
         }
         let scan = scan.as_mut().expect("just made");
-        while let Some(entry) = scan.next(Direction::Forward)? {
-            bitmap.insert(entry.tid);
-            found += 1;
+        while scan.advance(Direction::Forward)? {
+            match if filter.is_empty() { Skip::None } else { scan.skip(&filter, Direction::Forward) } {
+                Skip::None => {
+                    bitmap.insert(scan.entry().tid);
+                    found += 1;
+                }
+                Skip::Near => {}
+                Skip::Search => *searches += 1,
+            }
             x.ctx.check_for_interrupts()?;
         }
     }

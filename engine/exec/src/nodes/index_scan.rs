@@ -2,13 +2,16 @@
 //! have the hash code that is looked for; of a GiST index, those that a search comes to.
 //!
 //! Equalities on leading columns, then a range on the next, bound what is read; what other
-//! conditions ask is tested on the rows. Lists of values are read one after the other.
+//! conditions ask is tested on the rows, and in a skip scan on the keys first.
+//! Lists of values are read one after the other.
 
 mod nearest;
 mod only;
 mod search;
+mod skip;
 
 pub(super) use search::search_conditions;
+pub(super) use skip::skip_filter;
 
 use crate::exec::Exec;
 use crate::index_key::{encode_column, hash_code, key_order, key_type};
@@ -16,7 +19,7 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use only::IndexOnly;
-use redoubt_access::{BTreeScan, Direction, FetchBuf, KeyRange, NearestSearch};
+use redoubt_access::{BTreeScan, ColumnFilter, Direction, FetchBuf, KeyRange, NearestSearch, Skip};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::explain::NodeDetail;
@@ -35,6 +38,7 @@ pub(crate) struct IndexScanState {
     nearest: Option<Box<NearestSearch>>,
     /// Ranges still to be read, the next one last.
     ranges: Vec<KeyRange>,
+    filter: Vec<ColumnFilter>,
     started: bool,
     buf: FetchBuf,
     only: Option<IndexOnly>,
@@ -50,19 +54,23 @@ impl IndexScanState {
             search: None,
             nearest: None,
             ranges: Vec::new(),
+            filter: Vec::new(),
             started: false,
             buf: FetchBuf::default(),
             only: None,
         }
     }
 
-    fn open_table(&mut self, x: &Exec<'_>, node: &IndexScan) -> PgResult<()> {
+    fn open_table(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<()> {
         if self.table.is_none() {
             self.table = Some(TableReader::open(x, node.scan.range)?);
             self.only = IndexOnly::new(node);
             self.tally = ScanTally::of(x, node.index.storage)?;
         }
         self.tally.scans += 1;
+        if !matches!(node.index.form, IndexForm::Ordered | IndexForm::Hashed(_)) {
+            x.note(self.id, |stats| stats.searches += 1);
+        }
         Ok(())
     }
 
@@ -73,6 +81,7 @@ impl IndexScanState {
             only.forget();
         }
         self.ranges = ranges(x, &node.index, &node.conditions)?;
+        self.filter = skip_filter(x, &node.index, &node.conditions, &mut self.ranges)?;
         self.tally.scans += self.ranges.len().saturating_sub(1) as u64;
         if node.backward {
             self.ranges.reverse();
@@ -84,12 +93,13 @@ impl IndexScanState {
     }
 
     /// Goes to the next range; false when there is none.
-    fn next_range(&mut self, x: &Exec<'_>, node: &IndexScan) -> PgResult<bool> {
+    fn next_range(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<bool> {
         let Some(range) = self.ranges.pop() else {
             self.scan = None;
             return Ok(false);
         };
         x.ctx.storage.index_locks(node.scan.relid, &node.index)?.range(&range);
+        x.note(self.id, |stats| stats.searches += u64::from(!range.is_empty()));
         match &mut self.scan {
             Some(scan) => scan.rescan(range),
             None => self.scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),
@@ -130,6 +140,14 @@ impl Node for IndexScanState {
                 }
                 continue;
             }
+            if !self.filter.is_empty()
+                && let skip @ (Skip::Near | Skip::Search) = scan.skip(&self.filter, direction)
+            {
+                let searches = u64::from(skip == Skip::Search);
+                self.tally.scans += searches;
+                x.note(self.id, |stats| stats.searches += searches);
+                continue;
+            }
             let entry = scan.entry();
             self.tally.returned += 1;
             let delivered = match &mut self.only {
@@ -143,7 +161,7 @@ impl Node for IndexScanState {
             if !delivered {
                 let found = heap.fetch_from_index(entry.tid, &x.ctx.storage.snapshot, &mut self.buf)?;
                 if self.only.is_none() {
-                    heap.read_ahead(&mut self.buf, scan.next_blocks())?;
+                    heap.read_ahead(&mut self.buf, scan.next_blocks(&self.filter))?;
                 }
                 let Some(tid) = found else {
                     scan.row_missing(heap)?;

@@ -6,7 +6,7 @@
 
 use super::ExplainContext;
 use super::names::Names;
-use crate::node::Plan;
+use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{CallForm, Expr, Var};
@@ -14,6 +14,7 @@ use redoubt_analyze::visit;
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, TupleDesc, quote_identifier};
+use redoubt_version::Behavior;
 
 /// Whether columns are printed with their relation's name.
 #[derive(Clone, Copy)]
@@ -38,6 +39,8 @@ pub(super) struct Printer<'a> {
 
 /// What a made-up column's name begins with. It is no text that users write.
 const MARK: &str = "zqxcolumn";
+/// The range of the subquery's column in a comparison with it.
+const TESTED: usize = usize::MAX;
 
 impl Printer<'_> {
     /// The scanned column that is passed on by a subquery which has no node.
@@ -73,7 +76,12 @@ impl Printer<'_> {
 
     /// An expression as SQL.
     pub(super) fn expr(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
-        let mut expr = expr.clone();
+        self.with_tested(expr, prefix, "")
+    }
+
+    /// `tested` is the column of a subquery that the expression compares with.
+    fn with_tested(&self, expr: &Expr, prefix: Prefix, tested: &str) -> PgResult<String> {
+        let (mut expr, mut windows) = (expr.clone(), Vec::new());
         let mut columns: Vec<(Attribute, String)> = Vec::new();
         let mut failure = None;
         visit::rewrite(&mut expr, 0, &mut |node, _| {
@@ -83,7 +91,9 @@ impl Printer<'_> {
             {
                 call.form = CallForm::Function;
             }
+            windows.extend(self.window_name(node));
             let replaced = match node {
+                Expr::Var(Var { rt: TESTED, .. }) => Ok(Some(tested.to_owned())),
                 Expr::Var(var) => self.column(var, prefix).map(Some),
                 Expr::Row { fields, .. } => Ok(self.whole_new_row(fields)),
                 _ if node.current_of().is_some() => Ok(node.current_of().map(|row| match &row.args[0] {
@@ -129,6 +139,9 @@ impl Printer<'_> {
             pretty: false,
         };
         let mut text = on_one_line(&deparse_expr(&expr, Some(&shape), context)?);
+        for name in windows {
+            text = text.replacen(") OVER (?)", &format!(") OVER {}", quote_identifier(name)), 1);
+        }
         for (index, (_, replacement)) in columns.iter().enumerate() {
             text = text.replace(&format!("{MARK}{index}z"), replacement);
         }
@@ -165,7 +178,7 @@ impl Printer<'_> {
             return self.column(&Var { rt, attno, ..*var }, prefix);
         }
         if let RangeKind::SubPlan(id) = range.kind {
-            return Ok(self.subplan(id));
+            return self.subplan(id, prefix);
         }
         let column = match var.attno {
             0 => return Ok(format!("{}.*", quote_identifier(&self.names.aliases[var.rt]))),
@@ -193,14 +206,55 @@ impl Printer<'_> {
         })
     }
 
-    /// A subquery by its number.
-    fn subplan(&self, id: SubPlanId) -> String {
-        let subplan = &self.plan.subplans[id.index()];
-        if subplan.init {
-            return format!("${}", subplan.param);
+    fn window_name(&self, function: &Expr) -> Option<&str> {
+        if !matches!(function, Expr::WindowFunc(_)) || !Behavior::RevisedExplain.is_on() {
+            return None;
         }
-        let hashed = matches!(subplan.kind, SubPlanKind::HashedAny { .. });
-        format!("({}SubPlan {})", if hashed { "hashed " } else { "" }, subplan.number)
+        self.plan.nodes.iter().find_map(|node| match (&node.kind, function) {
+            (NodeKind::Window(window), Expr::WindowFunc(wanted)) => {
+                let is_it = |expr: &Expr| matches!(expr, Expr::WindowFunc(own) if (own.identity, own.window) == (wanted.identity, wanted.window));
+                window.calls.iter().any(|call| is_it(&call.expr)).then_some(&*window.name)
+            }
+            _ => None,
+        })
+    }
+
+    /// A subquery by its number.
+    fn subplan(&self, id: SubPlanId, prefix: Prefix) -> PgResult<String> {
+        let subplan = &self.plan.subplans[id.index()];
+        let name = match subplan.kind {
+            _ if subplan.init => "InitPlan",
+            SubPlanKind::HashedAny { .. } => "hashed SubPlan",
+            _ => "SubPlan",
+        };
+        let name = format!("({name} {})", subplan.number);
+        if !Behavior::RevisedExplain.is_on() {
+            return Ok(if subplan.init { format!("${}", subplan.param) } else { name });
+        }
+        let quantifier = match subplan.kind {
+            SubPlanKind::Quantified { any: false, .. } => "ALL ",
+            SubPlanKind::Quantified { .. } | SubPlanKind::HashedAny { .. } => "ANY ",
+            SubPlanKind::RowCompare { .. } => "",
+            _ if subplan.init => return Ok(name + ".col1"),
+            SubPlanKind::Exists => return Ok(format!("EXISTS{name}")),
+            SubPlanKind::Array { .. } => return Ok(format!("ARRAY{name}")),
+            SubPlanKind::Scalar => return Ok(name),
+        };
+        let (mut tests, mut joint) = (Vec::new(), " AND ");
+        for (mut test, column) in subplan.tests.iter().cloned().zip(1..) {
+            if let Expr::Call(call) = &test
+                && let CallForm::Operator { symbol, .. } = &call.form
+                && &**symbol != "="
+            {
+                joint = if &**symbol == "<>" { " OR " } else { ", " };
+            }
+            crate::planner::replace_case_test(&mut test, &mut |ty| crate::builder::column_var(TESTED, 1, ty));
+            tests.push(self.with_tested(&test, prefix, &format!("{name}.col{column}"))?);
+        }
+        Ok(match &tests[..] {
+            [test] => format!("({quantifier}{test})"),
+            _ => format!("({quantifier}({}))", tests.join(joint)),
+        })
     }
 }
 

@@ -2,7 +2,9 @@
 
 mod details;
 mod output;
+mod window;
 
+use super::disabled::{is_disabled, shown_estimate};
 use super::expr::{Prefix, Printer};
 use super::names::{Names, ObjectName, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
@@ -17,6 +19,7 @@ use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{CommandType, Expr, SetOp};
 use redoubt_error::PgResult;
 use redoubt_functions::quote_identifier;
+use redoubt_version::Behavior;
 
 /// One node as it is shown.
 #[derive(Debug)]
@@ -50,6 +53,10 @@ pub(super) enum Property {
     Part(u64),
     /// A word of that kind.
     Word(&'static str),
+    /// A time of that kind.
+    Milliseconds(f64),
+    /// The text format has it only if it is true.
+    Flag(bool),
 }
 
 /// What comes after the plan.
@@ -58,6 +65,7 @@ pub(super) struct Summary<'a> {
     pub execution_ms: Option<f64>,
     pub analyzed: bool,
     pub planning: Vec<(&'static str, Property)>,
+    pub serialization: Vec<(&'static str, Property)>,
     pub settings: &'a [(&'static str, String)],
     pub query_id: Option<i64>,
     pub query_text: Option<&'a str>,
@@ -106,7 +114,9 @@ impl<'a> Explainer<'a> {
         for subplan in inits {
             let plan = &self.plan.subplans[subplan.index()];
             let mut child = self.level(plan.root, Some("InitPlan"))?;
-            child.subplan = Some(format!("InitPlan {} (returns ${})", plan.number, plan.param));
+            let returns =
+                Behavior::RevisedExplain.choose(String::new(), format!(" (returns ${})", plan.param));
+            child.subplan = Some(format!("InitPlan {}{returns}", plan.number));
             children.push(child);
         }
         view.children.splice(0..0, children);
@@ -145,18 +155,28 @@ impl<'a> Explainer<'a> {
         let node = self.node_of(id);
         let (node_type, title, words) = self.title(node)?;
         let stats = self.measured.and_then(|measured| measured.nodes.get(id.index()).copied());
+        let disabled = is_disabled(self.plan, node).map(|flag| ("Disabled", Property::Flag(flag)));
         let mut view = View {
             relationship,
             subplan: None,
             node_type,
             title,
             words,
-            estimate: self.options.costs.then_some(node.estimate),
+            estimate: self.options.costs.then(|| shown_estimate(self.plan, node.estimate)),
             stats,
             timing: self.options.timing,
-            properties: self.output(node)?.into_iter().chain(self.details(node, stats)?).collect(),
+            properties: disabled
+                .into_iter()
+                .chain(self.output(node)?)
+                .chain(self.details(node, stats)?)
+                .collect(),
             children: Vec::new(),
         };
+        if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
+            && Behavior::RevisedExplain.is_on()
+        {
+            view.properties.extend(stats.map(|stats| ("Index Searches", Property::Count(stats.searches))));
+        }
         view.properties
             .extend(stats.iter().filter(|_| self.options.buffers).flat_map(|stats| stats.usage.buffers()));
         view.properties.extend(stats.iter().filter(|_| self.options.wal).flat_map(|stats| stats.usage.wal()));
@@ -309,6 +329,13 @@ impl<'a> Explainer<'a> {
                 words.push(("CTE Name", Property::Text(cte.clone())));
                 (quote_identifier(&cte).to_string(), cte)
             }
+            RangeKind::Function
+                if let Some(form @ Expr::Call(call)) = self.only_function(range)
+                    && form.is_table_form() =>
+            {
+                words.push(("Table Function Name", Property::Text(call.name.to_string())));
+                (quote_identifier(&call.name).to_string(), call.name.to_string())
+            }
             RangeKind::Function => match self.function_name(range)? {
                 Some(function) => {
                     words.push(("Function Name", Property::Text(function.name.to_string())));
@@ -327,15 +354,18 @@ impl<'a> Explainer<'a> {
         Ok((name, title, words))
     }
 
-    /// The function of a FROM item that is one plain call.
-    fn function_name(&self, range: usize) -> PgResult<Option<ObjectName>> {
-        let called = self.plan.nodes.iter().find_map(|node| match &node.kind {
+    fn only_function(&self, range: usize) -> Option<&Expr> {
+        self.plan.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::FunctionScan(scan) if scan.range == range && scan.functions.len() == 1 => {
                 Some(&scan.functions[0].expr)
             }
             _ => None,
-        });
-        let Some(Expr::Call(call)) = called else { return Ok(None) };
+        })
+    }
+
+    /// The function of a FROM item that is one plain call.
+    fn function_name(&self, range: usize) -> PgResult<Option<ObjectName>> {
+        let Some(Expr::Call(call)) = self.only_function(range) else { return Ok(None) };
         let found = self.context.catalog.proc_by_oid(call.proc_oid)?;
         found.map(|row| ObjectName::new(row.pronamespace, &row.proname, self.context)).transpose()
     }

@@ -27,14 +27,16 @@ fn query<'a>(root: &'a View, summary: &'a Summary<'a>) -> Value<'a> {
         fields.push(("Settings", Value::Object(settings.collect())));
     }
     fields.extend(summary.query_id.map(|id| ("Query Identifier", Value::Bare(id.to_string()))));
-    if !summary.planning.is_empty() {
-        let parts = summary.planning.iter().filter(|(_, property)| !matches!(property, Property::Line(_)));
-        fields.push(("Planning", Value::Object(parts.map(field).collect())));
-    }
+    let group = |name, properties: &'a [(&'static str, Property)]| {
+        let parts = properties.iter().filter(|(_, property)| !matches!(property, Property::Line(_)));
+        (!properties.is_empty()).then(|| (name, Value::Object(parts.map(field).collect())))
+    };
+    fields.extend(group("Planning", &summary.planning));
     fields.extend(summary.planning_ms.map(|ms| number("Planning Time", ms, 3)));
     if summary.analyzed {
         fields.push(("Triggers", Value::Objects("Trigger", Vec::new())));
     }
+    fields.extend(group("Serialization", &summary.serialization));
     fields.extend(summary.execution_ms.map(|ms| number("Execution Time", ms, 3)));
     Value::Object(fields)
 }
@@ -59,7 +61,7 @@ fn node(view: &View) -> Value<'_> {
             fields.push(number("Actual Startup Time", stats.startup_ms / loops, 3));
             fields.push(number("Actual Total Time", stats.total_ms / loops, 3));
         }
-        fields.push(number("Actual Rows", stats.rows as f64 / loops, 0));
+        fields.push(number("Actual Rows", stats.rows as f64 / loops, super::row_digits()));
         fields.push(number("Actual Loops", stats.loops as f64, 0));
     }
     fields.extend(
@@ -75,6 +77,8 @@ fn field<'a>((name, property): &'a (&str, Property)) -> (&'a str, Value<'a>) {
     let value = match property {
         Property::Text(text) | Property::Line(text) => Value::Text(text),
         Property::Word(text) => Value::Text(text),
+        Property::Flag(flag) => Value::Bare(flag.to_string()),
+        Property::Milliseconds(ms) => Value::Bare(format!("{ms:.3}")),
         Property::List(items) => Value::Texts(items),
         Property::Count(count) | Property::Part(count) => Value::Bare(count.to_string()),
     };

@@ -12,16 +12,25 @@ pub(super) fn write(root: &View, summary: &Summary<'_>) -> Vec<String> {
         lines.push(format!("Settings: {}", settings.join(", ")));
     }
     lines.extend(summary.query_id.map(|id| format!("Query Identifier: {id}")));
-    if let Some((_, Property::Line(line))) = summary.planning.last() {
-        lines.extend(["Planning:".into(), format!("  {line}")]);
+    if whole_lines(&summary.planning).next().is_some() {
+        lines.push("Planning:".into());
     }
+    lines.extend(whole_lines(&summary.planning).map(|line| format!("  {line}")));
     if let Some(ms) = summary.planning_ms {
         lines.push(format!("Planning Time: {ms:.3} ms"));
     }
+    lines.extend(whole_lines(&summary.serialization).enumerate().map(|(at, line)| spaces(at.min(1)) + line));
     if let Some(ms) = summary.execution_ms {
         lines.push(format!("Execution Time: {ms:.3} ms"));
     }
     lines
+}
+
+fn whole_lines<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<Item = &'a str> {
+    properties.iter().filter_map(|(_, property)| match property {
+        Property::Line(line) => Some(line.as_str()),
+        _ => None,
+    })
 }
 
 /// `indent` counts in twos.
@@ -48,7 +57,10 @@ fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
                 lines.push(format!("{}{line}", spaces(indent)));
                 continue;
             }
-            Property::Part(_) | Property::Word(_) => continue,
+            Property::Flag(true) => "true".into(),
+            Property::Flag(false) | Property::Part(_) | Property::Word(_) | Property::Milliseconds(_) => {
+                continue;
+            }
         };
         lines.push(format!("{}{name}: {value}", spaces(indent)));
     }
@@ -71,12 +83,12 @@ fn numbers(view: &View, line: &mut String) {
         return;
     }
     let loops = stats.loops as f64;
-    let rows = stats.rows as f64 / loops;
+    let rows = format!("{:.*}", super::row_digits(), stats.rows as f64 / loops);
     if view.timing {
         let (startup, total) = (stats.startup_ms / loops, stats.total_ms / loops);
-        let _ = write!(line, " (actual time={startup:.3}..{total:.3} rows={rows:.0} loops={loops:.0})");
+        let _ = write!(line, " (actual time={startup:.3}..{total:.3} rows={rows} loops={loops:.0})");
     } else {
-        let _ = write!(line, " (actual rows={rows:.0} loops={loops:.0})");
+        let _ = write!(line, " (actual rows={rows} loops={loops:.0})");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The options BUFFERS and WAL.
+//! The options BUFFERS, WAL, MEMORY and SERIALIZE.
 
 use super::properties::Property;
 
@@ -44,6 +44,51 @@ impl NodeUsage {
     pub(super) fn wal(&self) -> Vec<(&'static str, Property)> {
         let line = phrase("WAL:", [("records", self.wal_records), ("bytes", self.wal_bytes)]);
         properties(line, &[("WAL Records", self.wal_records), ("WAL FPI", 0), ("WAL Bytes", self.wal_bytes)])
+    }
+}
+
+/// The memory that planning has taken.
+#[derive(Clone, Copy, Debug)]
+pub struct PlanningMemory {
+    /// What was still in use at its end.
+    pub used_bytes: u64,
+    /// All that it has allocated.
+    pub allocated_bytes: u64,
+}
+
+impl PlanningMemory {
+    pub(super) fn properties(&self) -> Vec<(&'static str, Property)> {
+        let (used, allocated) = (self.used_bytes.div_ceil(1024), self.allocated_bytes.div_ceil(1024));
+        let line = format!("Memory: used={used}kB  allocated={allocated}kB");
+        properties(Some(line), &[("Memory Used", used), ("Memory Allocated", allocated)])
+    }
+}
+
+/// What making the client's messages of the rows has taken.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Serialization {
+    /// Else it is text.
+    pub is_binary: bool,
+    /// The messages, without their headers.
+    pub bytes: u64,
+    /// Time.
+    pub spent_ms: f64,
+    /// Blocks.
+    pub usage: NodeUsage,
+}
+
+impl Serialization {
+    pub(super) fn properties(&self, options: &super::ExplainOptions) -> Vec<(&'static str, Property)> {
+        let (kib, format) = (self.bytes.div_ceil(1024), if self.is_binary { "binary" } else { "text" });
+        let time = if options.timing { format!("time={:.3} ms  ", self.spent_ms) } else { String::new() };
+        let mut list =
+            vec![("", Property::Line(format!("Serialization: {time}output={kib}kB  format={format}")))];
+        list.extend(options.timing.then_some(("Time", Property::Milliseconds(self.spent_ms))));
+        list.extend([("Output Volume", Property::Part(kib)), ("Format", Property::Word(format))]);
+        if options.buffers {
+            list.extend(self.usage.buffers());
+        }
+        list
     }
 }
 

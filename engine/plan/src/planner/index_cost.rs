@@ -62,7 +62,11 @@ impl LevelPlanner<'_, '_> {
             let share = self.selectivity(&Expr::And(self.predicate_beyond(base.range, index, &[])?))?;
             index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
         }
-        let (bounds, scans) = if index.is_ordered() { bounding(conditions) } else { searching(conditions) };
+        let (bounds, scans) = if index.is_ordered() {
+            self.bounding(base.range, index, conditions)?
+        } else {
+            searching(conditions)
+        };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
         let indexed = self.selectivity(&Expr::And(self.predicate_beyond(base.range, index, conditions)?))?;
         let selectivity = self.clauses_selectivity(&all)? * indexed;
@@ -241,35 +245,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// The conditions that bound the range of the index that is read, and how often the scan starts
-/// for lists of values.
-fn bounding(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
-    let mut bounds = Vec::new();
-    let mut scans = 1.0;
-    let mut column = 0;
-    let mut equal = false;
-    for condition in conditions {
-        if condition.column != column {
-            if !equal || condition.column != column + 1 {
-                break;
-            }
-            (column, equal) = (condition.column, false);
-        }
-        match &condition.test {
-            IndexClauseTest::Compare { strategy, .. } => equal |= *strategy == 3,
-            IndexClauseTest::AnyOf { array } => {
-                scans *= elements(array).max(1.0);
-                equal = true;
-            }
-            IndexClauseTest::IsNull => equal = true,
-            IndexClauseTest::NotNull => {}
-        }
-        bounds.push(condition);
-    }
-    (bounds, scans)
-}
-
-/// As [`bounding`], of an index that is searched by all its conditions at once.
+/// As [`LevelPlanner::bounding`], of an index that is searched by all its conditions at once.
 fn searching(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
         IndexClauseTest::AnyOf { array } => Some(elements(array).max(1.0)),

@@ -319,14 +319,15 @@ impl LevelPlanner<'_, '_> {
             }
             self.add(paths, path);
         }
-        // Values are looked for one after the other: in a B-tree's later columns that mixes up the order, and an index
+        // Without skip scans PostgreSQL takes no order from a B-tree with a list on a later column. An index
         // that knows no order leaves a list to a bitmap.
         let listed = |condition: &IndexClause| matches!(condition.test, IndexClauseTest::AnyOf { .. });
         if !index.is_ordered() && (conditions.is_empty() && !index_only || conditions.iter().any(listed)) {
             return Ok(());
         }
         let ordered = index.is_ordered()
-            && !conditions.iter().any(|condition| condition.column > 0 && listed(condition));
+            && (redoubt_version::Behavior::SkipScans.is_on()
+                || !conditions.iter().any(|condition| condition.column > 0 && listed(condition)));
         for backward in [false, true] {
             let order = if ordered { self.index_order(range, index, backward)? } else { Vec::new() };
             let useful = self.useful_order(&order);

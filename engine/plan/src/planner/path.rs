@@ -301,6 +301,7 @@ pub(crate) struct AggregateSpec {
 /// What a window node computes; its outputs are a computed range.
 #[derive(Debug)]
 pub(crate) struct WindowSpec {
+    pub name: std::sync::Arc<str>,
     /// No other window needs its rows.
     pub is_top: bool,
     pub run_conditions: Vec<Expr>,

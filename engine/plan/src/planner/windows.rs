@@ -119,6 +119,7 @@ impl LevelPlanner<'_, '_> {
         let filter = below.flat_map(|other| self.run_conditions(*other)).collect();
         let run_conditions = self.run_conditions(window);
         let spec = Rc::new(WindowSpec {
+            name: self.window_name(window, active),
             range,
             is_top,
             filter,
@@ -140,6 +141,16 @@ impl LevelPlanner<'_, '_> {
             }
         }
         Ok(result)
+    }
+
+    /// Windows without a name are numbered in the order in which they are computed.
+    fn window_name(&self, window: usize, active: &[usize]) -> std::sync::Arc<str> {
+        let name = |at: &usize| self.query.windows[*at].name.as_deref();
+        let before = active.iter().take_while(|at| **at != window).filter(|at| name(at).is_none()).count();
+        let mut free = (1..)
+            .map(|number| format!("w{number}"))
+            .filter(|made| active.iter().all(|at| name(at) != Some(made.as_str())));
+        name(&window).map_or_else(|| free.nth(before).unwrap_or_default().into(), Into::into)
     }
 
     /// Those of a window that has been planned, over its results.

@@ -106,10 +106,7 @@ impl Explainer<'_> {
             NodeKind::Sort { keys, .. } | NodeKind::MergeAppend(MergeAppend { keys, .. }) => {
                 self.sort_properties(&mut list, keys)?
             }
-            NodeKind::Window(window) => {
-                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
-                self.run_condition(&mut list, node, window)?;
-            }
+            NodeKind::Window(window) => self.window_properties(&mut list, node, window, stats)?,
             NodeKind::ModifyTable(modify) => self.modify_properties(&mut list, modify)?,
             _ => self.filter(&mut list, node, Prefix::ByPlan, stats)?,
         }
@@ -219,7 +216,7 @@ impl Explainer<'_> {
 
     /// Grouping keys as the child has them: what it computes itself stands without the parentheses
     /// that a reference to an inner node's value has.
-    fn group_key_list(&self, keys: &[GroupKey], child: NodeId) -> PgResult<Property> {
+    pub(super) fn group_key_list(&self, keys: &[GroupKey], child: NodeId) -> PgResult<Property> {
         let passes_on = matches!(
             self.plan.nodes[child.index()].kind,
             NodeKind::Sort { .. } | NodeKind::Material(_) | NodeKind::Unique { .. }
@@ -360,6 +357,22 @@ impl Explainer<'_> {
         let presorted: Vec<String> = presorted.collect::<PgResult<_>>()?;
         list.extend((!presorted.is_empty()).then_some(("Presorted Key", Property::List(presorted))));
         Ok(())
+    }
+
+    fn window_properties(
+        &self,
+        list: &mut Properties,
+        node: &PlanNode,
+        window: &crate::window::Windowing,
+        stats: Option<NodeStats>,
+    ) -> PgResult<()> {
+        let Some(definition) = self.window_definition(window)? else {
+            self.filter(list, node, Prefix::ByPlan, stats)?;
+            return self.run_condition(list, node, window);
+        };
+        list.push(definition);
+        self.run_condition(list, node, window)?;
+        self.filter(list, node, Prefix::ByPlan, stats)
     }
 
     fn run_condition(

@@ -34,6 +34,8 @@ impl Builder<'_> {
         }
         let (run_condition, is_top) = (self.filter(&spec.run_conditions)?, spec.is_top);
         let id = self.node(NodeKind::Window(Windowing {
+            name: spec.name.clone(),
+            bounds: Box::new([spec.frame.start.clone(), spec.frame.end.clone()]),
             run_condition,
             is_top,
             child,

@@ -58,6 +58,7 @@ fn verdict(above: Vec<NodeKind>) -> String {
         prunable_partitions: 0,
         has_pages: false,
         has_policies: false,
+        settings: Default::default(),
         base_types: Default::default(),
         rewritten: None,
     };

@@ -1,0 +1,55 @@
+//! Where one column of a key ends, without reading its value.
+
+use super::NOT_NULL;
+use crate::{Oid, types};
+
+/// How the values of a type are delimited in keys.
+#[derive(Clone, Copy, Debug)]
+pub enum Layout {
+    /// So many bytes.
+    Fixed(usize),
+    /// Up to a zero.
+    Text,
+    /// Up to two zeros.
+    Bytes,
+    /// A class; for a finite number other than zero also a weight, and digits up to a zero one.
+    Numeric,
+}
+
+impl Layout {
+    /// That of an operator class's type, if it is one of these. A collator's sort keys are bytes.
+    pub fn of(class_type: Oid, has_collator: bool) -> Option<Layout> {
+        Some(match class_type {
+            types::BOOL | types::CHAR => Layout::Fixed(1),
+            types::INT2 => Layout::Fixed(2),
+            types::INT4 | types::DATE | types::OID => Layout::Fixed(4),
+            types::INT8 | types::FLOAT4 | types::FLOAT8 => Layout::Fixed(8),
+            types::TIME | types::TIMESTAMP | types::TIMESTAMPTZ => Layout::Fixed(8),
+            types::TIMETZ | types::ANYENUM => Layout::Fixed(12),
+            types::UUID | types::INTERVAL => Layout::Fixed(16),
+            types::TEXT | types::BPCHAR | types::NAME if !has_collator => Layout::Text,
+            types::TEXT | types::BPCHAR | types::NAME | types::BYTEA => Layout::Bytes,
+            types::NUMERIC => Layout::Numeric,
+            _ => return None,
+        })
+    }
+
+    /// The length of the column that `key` begins with; `None` if it is cut short.
+    pub fn column_bytes(self, descending: bool, key: &[u8]) -> Option<usize> {
+        let (&NOT_NULL, value) = key.split_first()? else { return Some(1) };
+        let zero = if descending { 0xff } else { 0 };
+        let len = match self {
+            Layout::Fixed(len) => len,
+            Layout::Text => memchr::memchr(zero, value)? + 1,
+            Layout::Bytes => value.windows(2).position(|pair| pair == [zero; 2])? + 2,
+            Layout::Numeric => match value.first()? ^ zero {
+                class @ (2 | 4) => {
+                    let end = [if class == 2 { !zero } else { zero }; 2];
+                    7 + 2 * value.get(5..)?.chunks(2).position(|digit| digit == end)?
+                }
+                _ => 1,
+            },
+        };
+        (len <= value.len()).then_some(1 + len)
+    }
+}

@@ -1,0 +1,40 @@
+//! Nodes of a kind that a setting such as `enable_seqscan` has switched off.
+
+use crate::aggregate::AggStrategy;
+use crate::node::{Estimate, NodeKind, Plan, PlanNode};
+use crate::planner::DISABLE_COST;
+use crate::range::RangeKind;
+use redoubt_version::Behavior;
+
+/// `None` where EXPLAIN tells it by the cost.
+pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
+    let settings = &plan.settings;
+    let is_enabled = match &node.kind {
+        NodeKind::SeqScan(scan) => {
+            let is_foreign =
+                matches!(plan.ranges[scan.scan.range].kind, RangeKind::Relation { relkind: 'f', .. });
+            settings.enable_seqscan || scan.sample.is_some() || is_foreign
+        }
+        NodeKind::IndexScan(_) => settings.enable_indexscan,
+        NodeKind::BitmapHeapScan(_) => settings.enable_bitmapscan,
+        NodeKind::TidScan(_) => settings.enable_tidscan,
+        NodeKind::Sort { keys, .. } => settings.enable_sort || keys.iter().any(|key| key.presorted),
+        NodeKind::Aggregate(node) if matches!(node.strategy, AggStrategy::Hashed | AggStrategy::Mixed) => {
+            settings.enable_hashagg
+        }
+        NodeKind::SetOp(node) if node.hashed => settings.enable_hashagg,
+        NodeKind::NestedLoop(_) => settings.enable_nestloop,
+        NodeKind::MergeJoin(_) => settings.enable_mergejoin,
+        NodeKind::HashJoin(_) => settings.enable_hashjoin,
+        _ => true,
+    };
+    Behavior::RevisedExplain.is_on().then_some(!is_enabled)
+}
+
+/// Where such nodes are marked, their penalty is left out of the costs.
+pub(super) fn shown_estimate(plan: &Plan, estimate: Estimate) -> Estimate {
+    if estimate.total < DISABLE_COST || !plan.nodes.iter().any(|node| is_disabled(plan, node) == Some(true)) {
+        return estimate;
+    }
+    Estimate { startup: estimate.startup % DISABLE_COST, total: estimate.total % DISABLE_COST, ..estimate }
+}

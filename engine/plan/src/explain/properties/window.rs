@@ -1,0 +1,71 @@
+//! The definition of a window.
+
+use super::{Explainer, Prefix, Property};
+use crate::window::{BuiltinWindow as B, WindowFunction, Windowing};
+use redoubt_analyze::query::{FrameBound, FrameExclude, FrameMode};
+use redoubt_error::PgResult;
+use redoubt_functions::quote_identifier;
+
+impl Explainer<'_> {
+    pub(super) fn window_definition(&self, window: &Windowing) -> PgResult<Option<(&'static str, Property)>> {
+        if !redoubt_version::Behavior::RevisedExplain.is_on() {
+            return Ok(None);
+        }
+        let mut parts = Vec::new();
+        for (words, keys) in [("PARTITION BY", &window.partition), ("ORDER BY", &window.order)] {
+            if let Property::List(keys) = self.group_key_list(keys, window.child)?
+                && !keys.is_empty()
+            {
+                parts.push(format!("{words} {}", keys.join(", ")));
+            }
+        }
+        parts.extend(self.frame(window)?);
+        Ok(Some((
+            "Window",
+            Property::Text(format!("{} AS ({})", quote_identifier(&window.name), parts.join(" "))),
+        )))
+    }
+
+    fn frame(&self, window: &Windowing) -> PgResult<Option<String>> {
+        let ignores_frame = |function: &WindowFunction| {
+            matches!(
+                function,
+                WindowFunction::Builtin {
+                    kind: B::RowNumber | B::Rank | B::DenseRank | B::PercentRank | B::CumeDist | B::Ntile,
+                    ..
+                }
+            )
+        };
+        if window.calls.iter().all(|call| ignores_frame(&call.function)) {
+            return Ok(Some("ROWS UNBOUNDED PRECEDING".into()));
+        }
+        let bound = |bound: &FrameBound| -> PgResult<String> {
+            Ok(match bound {
+                FrameBound::UnboundedPreceding => "UNBOUNDED PRECEDING".into(),
+                FrameBound::Preceding(offset) => self.printer().expr(offset, Prefix::ByPlan)? + " PRECEDING",
+                FrameBound::CurrentRow => "CURRENT ROW".into(),
+                FrameBound::Following(offset) => self.printer().expr(offset, Prefix::ByPlan)? + " FOLLOWING",
+                FrameBound::UnboundedFollowing => "UNBOUNDED FOLLOWING".into(),
+            })
+        };
+        let exclusion = match window.frame.exclude {
+            FrameExclude::NoOthers => "",
+            FrameExclude::CurrentRow => " EXCLUDE CURRENT ROW",
+            FrameExclude::Group => " EXCLUDE GROUP",
+            FrameExclude::Ties => " EXCLUDE TIES",
+        };
+        let mode = match (window.frame.mode, &*window.bounds, exclusion) {
+            (FrameMode::Range, [FrameBound::UnboundedPreceding, FrameBound::CurrentRow], "") => {
+                return Ok(None);
+            }
+            (FrameMode::Range, ..) => "RANGE",
+            (FrameMode::Rows, ..) => "ROWS",
+            (FrameMode::Groups, ..) => "GROUPS",
+        };
+        Ok(Some(format!(
+            "{mode} BETWEEN {} AND {}{exclusion}",
+            bound(&window.bounds[0])?,
+            bound(&window.bounds[1])?
+        )))
+    }
+}
