@@ -21,11 +21,5 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> std::process::ExitCode {
     program::raise_open_file_limit();
     redoubt_extensions::register();
-    redoubt_functions::memory::THREAD_COUNTS.get_or_init(|| allocated_and_freed);
     cli::run()
-}
-
-fn allocated_and_freed() -> Option<[u64; 2]> {
-    use tikv_jemalloc_ctl::{Access, AsName};
-    Some(["thread.allocated\0".name().read().ok()?, "thread.deallocated\0".name().read().ok()?])
 }

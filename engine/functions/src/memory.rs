@@ -33,9 +33,6 @@ struct Grant {
     bytes: usize,
 }
 
-/// Tells how many bytes the calling thread has allocated so far, and freed. The program that chooses the allocator sets it.
-pub static THREAD_COUNTS: std::sync::OnceLock<fn() -> Option<[u64; 2]>> = std::sync::OnceLock::new();
-
 /// Sets the budget of this process; 0 is none.
 pub fn set_limit(bytes: usize) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);

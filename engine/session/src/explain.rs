@@ -7,7 +7,7 @@ use redoubt_commands::ddl;
 use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
-use redoubt_functions::{Datum, io, memory, types};
+use redoubt_functions::{Datum, io, types};
 use redoubt_plan::explain::{
     ExplainContext, ExplainFormat, ExplainOptions, Measurements, PlanningMemory, Report, Serialization,
     explain,
@@ -56,10 +56,9 @@ impl Session {
             }
             creates = Some(create);
         }
-        let counts = options.memory.then(memory_counts).transpose()?;
         let plan = || self.explained_plan(&statement.statement.kind, bound, options.generic);
         let (mut planned, params) = if options.analyze { plan()? } else { self.tx().only_planning(plan)? };
-        let memory = counts.map(memory_since).transpose()?;
+        let memory = options.memory.then(|| PlanningMemory::of(&planned.plan));
         let planning_ms = milliseconds(started);
         let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
         let measured = match creates {
@@ -193,19 +192,6 @@ pub(crate) fn runs(statement: &Explain) -> bool {
 /// Whether the parameters in it are its own, and take no values.
 pub(crate) fn is_generic(statement: &Explain) -> bool {
     options(&statement.options).is_ok_and(|options| options.generic)
-}
-
-fn memory_counts() -> PgResult<[u64; 2]> {
-    memory::THREAD_COUNTS
-        .get()
-        .and_then(|counts| counts())
-        .ok_or_else(|| PgError::unsupported("EXPLAIN (MEMORY) with this allocator"))
-}
-
-fn memory_since([allocated, freed]: [u64; 2]) -> PgResult<PlanningMemory> {
-    let now = memory_counts()?;
-    let allocated_bytes = now[0] - allocated;
-    Ok(PlanningMemory { allocated_bytes, used_bytes: allocated_bytes.saturating_sub(now[1] - freed) })
 }
 
 fn milliseconds(since: Instant) -> f64 {

@@ -18,6 +18,7 @@ const TIMES: &[&str] = &[
     "HH24:MI:SS.US",
     "HH24:MI:SS",
 ];
+const TIMES_WITH_ABBREVIATIONS: &[&str] = &["HH24:MI:SS.USTZ", "HH24:MI:SSTZ", "HH24:MI:SS.US", "HH24:MI:SS"];
 
 /// A date or time that was read.
 #[derive(Clone, Debug)]
@@ -40,9 +41,10 @@ impl DateTime {
         if let Some(template) = template {
             return parse_datetime(text, template).map(made);
         }
+        let times = redoubt_version::Behavior::SqlJson.choose(TIMES_WITH_ABBREVIATIONS, TIMES);
         let joined =
-            |joint: &str| TIMES.iter().map(move |time| format!("{DATE}{joint}{time}")).collect::<Vec<_>>();
-        let alone = std::iter::once(DATE.to_string()).chain(TIMES.iter().map(|time| (*time).to_string()));
+            |joint: &str| times.iter().map(move |time| format!("{DATE}{joint}{time}")).collect::<Vec<_>>();
+        let alone = std::iter::once(DATE.to_string()).chain(times.iter().map(|time| (*time).to_string()));
         let found = alone
             .chain(joined(" "))
             .chain(joined("\"T\""))

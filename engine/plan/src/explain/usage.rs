@@ -47,16 +47,30 @@ impl NodeUsage {
     }
 }
 
-/// The memory that planning has taken.
+/// The memory of a plan's arrays. The allocator's own counts cannot be read without `unsafe`.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanningMemory {
-    /// What was still in use at its end.
-    pub used_bytes: u64,
-    /// All that it has allocated.
-    pub allocated_bytes: u64,
+    used_bytes: u64,
+    allocated_bytes: u64,
 }
 
 impl PlanningMemory {
+    /// Adds up the nodes, slots, call sites, subqueries and ranges.
+    pub fn of(plan: &crate::node::Plan) -> Self {
+        fn bytes<T>(items: &Vec<T>) -> [usize; 2] {
+            [items.len() * size_of::<T>(), items.capacity() * size_of::<T>()]
+        }
+        let all = [
+            bytes(&plan.nodes),
+            bytes(&plan.frame),
+            bytes(&plan.call_sites),
+            bytes(&plan.subplans),
+            bytes(&plan.ranges),
+        ];
+        let sum = |at: usize| -> u64 { all.iter().map(|sizes| sizes[at] as u64).sum() };
+        PlanningMemory { used_bytes: sum(0), allocated_bytes: sum(1) }
+    }
+
     pub(super) fn properties(&self) -> Vec<(&'static str, Property)> {
         let (used, allocated) = (self.used_bytes.div_ceil(1024), self.allocated_bytes.div_ceil(1024));
         let line = format!("Memory: used={used}kB  allocated={allocated}kB");
