@@ -40,3 +40,8 @@ insert into town values ('Eskby', 60.1, 24.9), ('Farholm', 60.2, 25.0), ('Gullne
 create index on town using gist (ll_to_earth(lat, lon));
 select name, round(earth_distance(ll_to_earth(60.12, 24.92), ll_to_earth(lat, lon)) / 1000) as km
 from town where earth_box(ll_to_earth(60.12, 24.92), 30000) @> ll_to_earth(lat, lon) order by 2;
+-- Callers in language SQL are in the context too.
+create function inner_sql() returns text language sql as 'select 1; select catches()';
+create function between_them() returns text language plpgsql as $$ begin return inner_sql(); end $$;
+create function outer_sql() returns setof text language sql as 'select * from between_them()';
+select * from outer_sql();

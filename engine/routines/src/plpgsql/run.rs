@@ -70,10 +70,16 @@ impl Machine<'_> {
     /// A context that ends in this function, continued through those that have called it.
     fn with_callers(&self, context: String) -> String {
         let mut lines = vec![context];
-        for frame in self.caller.routines.stack.borrow().iter().rev().skip(1) {
+        let sql_stack = self.caller.routines.sql_stack.borrow();
+        let in_sql = |depth: usize| {
+            sql_stack.iter().rev().filter(move |frame| frame.depth == depth).map(|frame| frame.place())
+        };
+        for (at, frame) in self.caller.routines.stack.borrow().iter().enumerate().rev().skip(1) {
+            lines.extend(in_sql(at + 1));
             lines.extend(frame.statement.as_ref().map(|statement| statement.described()));
             lines.push(Self::place_in(&frame.function.signature, frame.line, frame.doing));
         }
+        lines.extend(in_sql(0));
         lines.join("\n")
     }
 

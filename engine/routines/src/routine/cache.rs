@@ -41,6 +41,8 @@ pub struct Routines {
     pub history_off: Cell<bool>,
     /// Where each PL/pgSQL function that is running has got to, the outermost first.
     pub(crate) stack: RefCell<Vec<crate::plpgsql::Frame>>,
+    /// The calls in language SQL between those.
+    pub(crate) sql_stack: RefCell<Vec<super::sql::SqlFrame>>,
 }
 
 impl Routines {

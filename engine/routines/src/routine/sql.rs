@@ -364,6 +364,20 @@ pub(crate) fn no_rows(declared: &str) -> PgError {
     mismatch(declared, detail)
 }
 
+/// Where a call has got to, for the context of errors.
+pub(crate) struct SqlFrame {
+    /// How many calls of PL/pgSQL are outside it.
+    pub depth: usize,
+    name: Arc<str>,
+    statement: usize,
+}
+
+impl SqlFrame {
+    pub(crate) fn place(&self) -> String {
+        format!("SQL function \"{}\" statement {}", self.name, self.statement)
+    }
+}
+
 /// Runs the body. `each` takes the function's values, and says whether it wants more.
 fn run(
     caller: Caller<'_>,
@@ -380,6 +394,8 @@ fn run(
             };
         };
         for (at, statement) in function.statements.iter().enumerate() {
+            let (depth, name) = (caller.routines.stack.borrow().len(), function.row.proname.clone());
+            caller.routines.sql_stack.borrow_mut().push(SqlFrame { depth, name, statement: at + 1 });
             let done = match &statement.action {
                 Action::Query(dml) => run_statement(env, function, (dml, statement), at == last, args, each),
                 Action::Utility(_) if at == last && !matches!(function.shape, Shape::Void) => {
@@ -391,10 +407,8 @@ fn run(
                     done.map(|()| meter.finish(env.tx, 0, || statement.text.clone().unwrap_or_default()))
                 }
             };
-            done.map_err(|error| {
-                let line = format!("SQL function \"{}\" statement {}", function.row.proname, at + 1);
-                in_body(error, &function.row).context(line)
-            })?;
+            let frame = caller.routines.sql_stack.borrow_mut().pop().expect("it was pushed above");
+            done.map_err(|error| in_body(error, &function.row).context(frame.place()))?;
         }
         Ok(())
     })
