@@ -434,23 +434,23 @@ pub(crate) struct KeyMaker {
     desc: TupleDesc,
     /// So many of the table's columns are read: those behind the last one that is needed are not.
     read_columns: usize,
-    /// Expression columns, then the predicate.
+    predicate: Option<RowEvaluator>,
+    /// Expression columns. They may fail for a row that the predicate leaves out.
     evaluator: Option<RowEvaluator>,
     row: Vec<Datum>,
 }
 
 impl KeyMaker {
     fn new(index: Arc<IndexFacts>, table: &Relation, planner: &PlannerContext<'_>) -> PgResult<KeyMaker> {
-        let mut exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
-        exprs.extend(index.predicate.clone());
-        let evaluator = match exprs.is_empty() {
-            true => None,
-            false => Some(RowEvaluator::new(plan_row(&exprs, &table.desc, planner)?)),
-        };
+        let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
+        let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
+            (!exprs.is_empty()).then(|| plan_row(exprs, &table.desc, planner).map(RowEvaluator::new))
+        });
+        let (evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
         let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
-        let read_columns = if evaluator.is_some() { table.desc.len() } else { last };
+        let read_columns = if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
         let desc = table.desc.clone();
-        Ok(KeyMaker { table: table.oid, index, desc, read_columns, evaluator, row: Vec::new() })
+        Ok(KeyMaker { table: table.oid, index, desc, read_columns, predicate, evaluator, row: Vec::new() })
     }
 
     /// Makes the key of a row, and says whether a column of it is NULL; `None` if the index leaves the row out.
@@ -478,10 +478,14 @@ impl KeyMaker {
     fn load(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
         self.row.clear();
         deform(tuple, &self.desc, self.read_columns, &mut self.row)?;
+        if let Some(predicate) = &mut self.predicate {
+            predicate.evaluate(ctx, &self.row)?;
+            if !matches!(predicate.output(0), Datum::Bool(true)) {
+                return Ok(false);
+            }
+        }
         let Some(evaluator) = &mut self.evaluator else { return Ok(true) };
-        evaluator.evaluate(ctx, &self.row)?;
-        let expressions = self.index.columns.iter().filter(|column| column.expr.is_some()).count();
-        Ok(self.index.predicate.is_none() || matches!(evaluator.output(expressions), Datum::Bool(true)))
+        evaluator.evaluate(ctx, &self.row).map(|_| true)
     }
 
     /// What the index is over in a row that it has.
