@@ -47,7 +47,7 @@ pub(super) fn set_expression(
         remove_expression(&ddl, &relation, attnum)?;
         ddl.forget_statistics(ObjectAddress::column(oid, attnum))?;
         add_defaults(tx, oid, &[(attnum as usize - 1, expr.clone())]).map_err(without_position)?;
-        if column.is_virtual() && column.not_null {
+        if column.is_virtual() && relation.is_never_null(attnum) {
             check_no_nulls(tx, &*current(tx, oid)?, name.as_str())?;
         } else if !column.is_virtual() && relation.has_storage() {
             fill_column(tx, oid, attnum)?;

@@ -53,6 +53,7 @@ pub(super) fn add_column_to_tree(
     add_table_column(tx, table, column, if_not_exists)?;
     let relation = current(tx, table)?;
     let row = relation.attributes.last().ok_or_else(|| PgError::internal("a column was just added"))?;
+    let row = &PgAttribute { attnotnull: relation.has_inheritable_not_null(row.attnum), ..row.clone() };
     let definition = definition_of_column(tx, &relation, row)?;
     for child in &children {
         inherit_column(tx, child.oid, row, &definition)?;
@@ -123,6 +124,8 @@ fn inherit_column(
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
         (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
         own.attstorage = row.attstorage;
+        // All rows show the default, so none has to be read for the constraint.
+        own.attnotnull |= row.attnotnull && own.atthasmissing;
     })?;
     drop(scope);
     children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition))

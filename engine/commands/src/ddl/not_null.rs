@@ -189,9 +189,9 @@ pub(super) fn add_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, 
 
 fn add(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin) -> PgResult<()> {
     let table = current(tx, table)?;
-    spec.column_in(&table)?;
+    let attnum = spec.column_in(&table)?.attnum;
     let Some(old) = table.not_null_constraint(&spec.column) else {
-        if !spec.not_valid {
+        if !spec.not_valid && !table.is_never_null(attnum) {
             check_no_nulls(tx, &table, &spec.column)?;
         }
         let stored = store(tx, &table, spec, origin, i32::from(origin == Origin::Parent))?;
