@@ -34,7 +34,7 @@ create foreign table far (like ticket including all) server nowhere;
 select attname, attnotnull, attidentity from pg_attribute where attrelid = 'far'::regclass and attnum > 0 order by attnum;
 create index on ticket (id);
 create function tell() returns event_trigger language plpgsql as $$
-begin raise notice '% %', tg_tag, array(select object_identity from pg_event_trigger_ddl_commands()); end $$;
+begin raise notice '% %', tg_tag, array(select object_identity from pg_event_trigger_ddl_commands() where schema_name = 'public'); end $$;
 create event trigger rebuilt on ddl_command_end when tag in ('reindex') execute function tell();
 reindex table ticket;
 reindex index concurrently ticket_one_id_idx;

@@ -60,8 +60,7 @@ pub(super) fn make_table(
         match element {
             TableElement::Column(column) if column.type_name.is_none() => said.push(column),
             TableElement::Column(column) => {
-                let at = columns.len();
-                columns.push(new_column(&scope, column, at, &place.name, &mut constraints)?);
+                columns.push(new_column(&scope, column, columns.len(), &place.name, &mut constraints)?);
             }
             TableElement::Constraint(constraint) => constraints.take(constraint)?,
             TableElement::Like(like) => {

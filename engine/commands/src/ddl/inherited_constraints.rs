@@ -136,6 +136,9 @@ fn constraints_to_drop(
             PgError::new(code::UNDEFINED_OBJECT, message)
         })?;
         if !only && own.coninhcount == 1 && !own.conislocal {
+            if Behavior::RevisedChecks.is_on() {
+                super::lookup::check_owner(&StatementScope::current(tx)?, &child)?;
+            }
             constraints_to_drop(tx, own, only, found)?;
             continue;
         }
