@@ -6,6 +6,7 @@ pub(crate) mod console;
 pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod maintenance;
+pub(crate) mod major_upgrade;
 pub(crate) mod nodes;
 mod probes;
 pub(crate) mod reachability;

@@ -8,6 +8,7 @@ mod ctl;
 mod import;
 mod inspect;
 mod keys;
+mod major_upgrade;
 mod nodes;
 mod output;
 mod reference;
@@ -62,6 +63,8 @@ enum Command {
     Salvage(salvage::Arguments),
     /// Takes a cluster back to a moment of its archive, in place, or forward again.
     Backtrack(restore::BacktrackArguments),
+    /// Moves a cluster to a later major version of PostgreSQL, in place.
+    UpgradePostgres(major_upgrade::Arguments),
     /// Prints the script that completes these commands in a shell.
     Completions { shell: clap_complete::Shell },
     /// Writes reference pages, for `make docs` and `make package`.
@@ -107,6 +110,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Restore(arguments) => restore::run(arguments),
         Command::Salvage(arguments) => salvage::run(arguments),
         Command::Backtrack(arguments) => restore::backtrack(arguments),
+        Command::UpgradePostgres(arguments) => major_upgrade::run(arguments),
         Command::Completions { shell } => {
             output::print(&reference::completions(shell, &Arguments::command()))
         }
@@ -129,7 +133,9 @@ pub(crate) fn run() -> ExitCode {
 /// The existing directory or archive that a command works on, unless it runs a member or makes a new directory.
 fn administered(matches: &clap::ArgMatches) -> Option<&std::path::Path> {
     let (command, matches) = matches.subcommand()?;
-    if !["ctl", "backtrack", "cluster"].contains(&command) || matches.subcommand_name() == Some("clone") {
+    if !["ctl", "backtrack", "upgrade-postgres", "cluster"].contains(&command)
+        || matches.subcommand_name() == Some("clone")
+    {
         return None;
     }
     let mut levels = std::iter::successors(Some(matches), |level| Some(level.subcommand()?.1));

@@ -2,6 +2,7 @@
 
 pub(crate) mod caches;
 pub(crate) mod capacity;
+pub(crate) mod catalog_copy;
 pub(crate) mod group_commit;
 pub(crate) mod health;
 pub(crate) mod metrics;

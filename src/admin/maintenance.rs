@@ -13,6 +13,7 @@ use crate::datadir::settings;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
 use redoubt_archive::Stop;
+use redoubt_session::settings::Settings;
 use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
@@ -22,34 +23,58 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Takes a cluster back, or forward again. `overrides` are settings for the storage nodes.
 pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
     let dir = Path::new(place);
-    let topology = Topology::of(dir)?;
-    if matches!(&topology, Topology::Machine(machine) if machine.is_node) {
-        return Err("a storage node may not write the volume; name the directory of an instance".into());
-    }
+    let cluster = Maintenance::of(dir, overrides)?;
     archiving::open(place)?;
-    let running = owner::ask::<Description>(dir, &Request::Describe).ok();
-    let given = running.as_ref().map_or(&[][..], |running| &running.settings);
-    let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
-    let run = |stop| backtrack::run(place, target, topology.mode(), &settings, stop);
-    // A slip in the command costs no session.
     let check = || {
         backups::flush(place);
         target.plan(place).map(drop)
     };
-    match (&topology, running.map(|running| running.pid)) {
-        (Topology::Machine(_), pid) => {
-            check().and_then(|()| while_reserved(dir, pid, || run(Stop::Resign)))?
+    let run = |stop| backtrack::run(place, target, cluster.topology.mode(), &cluster.settings, stop);
+    cluster.while_stopped(dir, Purpose::Backtrack, check, run)
+}
+
+/// A cluster whose volume a command is going to write.
+pub(super) struct Maintenance {
+    pub(super) topology: Topology,
+    pub(super) running: Option<Description>,
+    /// For the storage nodes.
+    pub(super) settings: Settings,
+}
+
+impl Maintenance {
+    pub(super) fn of(dir: &Path, overrides: &[String]) -> Result<Self> {
+        let topology = Topology::of(dir)?;
+        if matches!(&topology, Topology::Machine(machine) if machine.is_node) {
+            return Err("a storage node may not write the volume; name the directory of an instance".into());
         }
-        (_, Some(pid)) => check().and_then(|()| while_suspended(dir, pid, || run(Stop::Resign)))?,
-        (_, None) => run(Stop::Final),
+        let running = owner::ask::<Description>(dir, &Request::Describe).ok();
+        let given = running.as_ref().map_or(&[][..], |running| &running.settings);
+        let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
+        Ok(Self { topology, running, settings })
+    }
+
+    /// Does `work` while no instance runs. `check` comes before any is stopped: a slip in the command costs no session.
+    pub(super) fn while_stopped<T>(
+        &self,
+        dir: &Path,
+        purpose: Purpose,
+        check: impl FnOnce() -> Result<()>,
+        work: impl FnOnce(Stop) -> Result<T>,
+    ) -> Result<T> {
+        match (&self.topology, self.running.as_ref().map(|running| running.pid)) {
+            (Topology::Machine(_), pid) => {
+                check().and_then(|()| while_reserved(dir, pid, purpose, || work(Stop::Resign)))?
+            }
+            (_, Some(pid)) => check().and_then(|()| while_suspended(dir, pid, || work(Stop::Resign)))?,
+            (_, None) => work(Stop::Final),
+        }
     }
 }
 
 /// Does `work` while the instances of all machines are stopped. `pid` is this machine's server, if it runs.
-fn while_reserved<T>(dir: &Path, pid: Option<u32>, work: impl FnOnce() -> T) -> Result<T> {
+fn while_reserved<T>(dir: &Path, pid: Option<u32>, purpose: Purpose, work: impl FnOnce() -> T) -> Result<T> {
     let metadata = Cluster::read(dir)?.metadata()?;
-    let (reservation, begun) =
-        (Reservation::take(&*metadata, Purpose::Backtrack)?, std::time::Instant::now());
+    let (reservation, begun) = (Reservation::take(&*metadata, purpose)?, std::time::Instant::now());
     // A writer that takes longer to notice is fenced, and no other can open the volume.
     while begun.elapsed() < 3 * reservation::POLL || owner::is_there(dir) {
         std::thread::park_timeout(LOOK);
@@ -72,7 +97,7 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
 /// Does `work` while a running cluster is stopped. It starts again however that ends.
 pub(crate) fn while_suspended<T>(directory: &Path, pid: u32, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
-    lock.try_lock().map_err(|_| "another backtrack is under way")?;
+    lock.try_lock().map_err(|_| "another backtrack or upgrade is under way")?;
     owner::ask::<()>(directory, &Request::Suspend)?;
     let done = work();
     drop(lock);

@@ -36,6 +36,7 @@ pub(crate) struct Reservation {
 pub(crate) enum Purpose {
     Restore,
     Backtrack,
+    Upgrade,
 }
 
 impl std::fmt::Display for Purpose {
@@ -43,6 +44,7 @@ impl std::fmt::Display for Purpose {
         f.write_str(match self {
             Self::Restore => "redoubt restore, a clone or a standby's promotion",
             Self::Backtrack => "redoubt backtrack",
+            Self::Upgrade => "redoubt upgrade-postgres",
         })
     }
 }
@@ -61,7 +63,9 @@ impl Reservation {
         update_json(metadata, KEY, |found: &mut Self| {
             match (purpose, found.has_data(metadata)?) {
                 (Purpose::Restore, true) => return Err(has_a_volume()),
-                (Purpose::Backtrack, false) => return Err("the cluster has no complete volume yet".into()),
+                (Purpose::Backtrack | Purpose::Upgrade, false) => {
+                    return Err("the cluster has no complete volume yet".into());
+                }
                 _ => (found.serial, found.purpose) = (found.serial + 1, Some(purpose)),
             }
             Ok(())

@@ -218,6 +218,11 @@ pub fn upgrade(dir: &Path) -> Result<()> {
     mark().context(format!("could not write \"{}\"", path.display()))
 }
 
+/// Whether [`upgrade`] has something to do.
+pub(crate) fn is_of_older_format(dir: &Path) -> bool {
+    fs::read_to_string(dir.join(VERSION_FILE)).ok() != Mode::of(dir).map(version_text)
+}
+
 fn version_text(mode: Mode) -> String {
     format!("{FORMAT_VERSION}\n{}\n", mode.name())
 }

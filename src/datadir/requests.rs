@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(5);
-const MAX_LINE_BYTES: u64 = 1 << 20;
+const MAX_REQUEST_BYTES: u64 = 1 << 20;
 
 /// One end of a connection.
 pub(crate) struct Call(UnixStream);
@@ -31,8 +31,9 @@ pub(crate) fn serve<R: DeserializeOwned>(
     let accept = move || {
         for call in listener.incoming().flatten().map(Call) {
             let handle = handle.clone();
-            let _unanswered =
-                thread().spawn(move || call.read(Some(PATIENCE)).map(|request| handle(request, call)));
+            let _unanswered = thread().spawn(move || {
+                call.read(Some(PATIENCE), MAX_REQUEST_BYTES).map(|request| handle(request, call))
+            });
         }
     };
     thread().spawn(accept).map(drop)
@@ -59,7 +60,8 @@ impl Call {
         request: &impl Serialize,
         limit: Option<Duration>,
     ) -> Result<A> {
-        let answer: io::Result<Result<A, Failure>> = self.write(request).and_then(|()| self.read(limit));
+        let answer: io::Result<Result<A, Failure>> =
+            self.write(request).and_then(|()| self.read(limit, u64::MAX));
         answer
             .map_err(|error| Error::Unavailable(format!("the server did not answer: {error}")))?
             .map_err(Error::from)
@@ -77,10 +79,10 @@ impl Call {
         (&self.0).write_all((serde_json::to_string(message)? + "\n").as_bytes())
     }
 
-    fn read<T: DeserializeOwned>(&self, limit: Option<Duration>) -> io::Result<T> {
+    fn read<T: DeserializeOwned>(&self, limit: Option<Duration>, max_bytes: u64) -> io::Result<T> {
         self.0.set_read_timeout(limit)?;
         let mut line = String::new();
-        BufReader::new((&self.0).take(MAX_LINE_BYTES)).read_line(&mut line)?;
+        BufReader::new((&self.0).take(max_bytes)).read_line(&mut line)?;
         Ok(serde_json::from_str(&line)?)
     }
 }

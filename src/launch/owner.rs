@@ -75,7 +75,9 @@ pub(crate) fn run(start: &Start, serve: impl FnOnce(&Start) -> Result<()>) -> Re
     }
     // The volume is not new the second time.
     let segment_pages = start.segment_pages.filter(|_| !program::is_restarted());
-    serve(&Start { segment_pages, ..start.clone() })?;
+    // An upgrade or a backtrack may have changed it.
+    let postgres_version = start.postgres_version.filter(|_| !program::is_restarted());
+    serve(&Start { segment_pages, postgres_version, ..start.clone() })?;
     let Some(suspender) = SUSPENDER.lock().take() else { return Ok(()) };
     suspender.answer(Ok(()));
     program::start_again()

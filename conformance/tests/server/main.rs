@@ -14,6 +14,7 @@ mod memory;
 mod opening;
 mod package;
 mod pgbench;
+mod postgres_versions;
 mod processes_wiped;
 mod readme;
 mod reuse_build;

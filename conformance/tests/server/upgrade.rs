@@ -5,11 +5,11 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-fn fixture(name: &str) -> PathBuf {
+pub(crate) fn fixture(name: &str) -> PathBuf {
     redoubt_conformance::project_path("conformance/upgrade").join(name)
 }
 
-fn unpack(name: &str) -> PathBuf {
+pub(crate) fn unpack(name: &str) -> PathBuf {
     let home = scratch_dir(name);
     let mut tar = Command::new("tar").arg("-xC").arg(&home).stdin(Stdio::piped()).spawn().expect("tar runs");
     let packed = File::open(fixture(&format!("{name}.tar.zst"))).expect("it is committed");

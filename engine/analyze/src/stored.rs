@@ -13,6 +13,7 @@ use crate::query::{Expr, Query, RteKind, Var};
 use crate::statement::AnalyzeContext;
 use crate::visit;
 use redoubt_catalog::CatalogView;
+use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
@@ -34,6 +35,20 @@ pub fn store_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<s
 /// A constant cannot be stored.
 pub fn store_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
     write(Kind::Query, query, catalog)
+}
+
+/// The relations, types and functions that a stored text names, found without the catalogs. An alias may pass for one.
+pub fn objects_in(text: &str) -> impl Iterator<Item = ObjectAddress> {
+    text.split(['(', ')', ' ']).filter_map(|field| {
+        let (name, value) = field.split_once(':')?;
+        let class = match name {
+            "relid" => class::RELATION,
+            "type_oid" => class::TYPE,
+            "proc_oid" => class::PROC,
+            _ => return None,
+        };
+        Some(ObjectAddress::new(class, value.parse().ok()?))
+    })
 }
 
 /// `pg_class.relpartbound`.

@@ -10,6 +10,7 @@ use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_access::{Engine, InsertOptions, TableId, form_tuple};
 use redoubt_buffer::{Register, RelKey};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
 use redoubt_txn::{Isolation, Txn};
 
 /// The layout of a volume's catalogs: their columns, their indexes and their storage numbers. A volume with another one
@@ -50,36 +51,47 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
 
 /// Runs `write` as one transaction, after which the catalogs have this program's facts.
 fn write_facts(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
+    in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.note_catalog_change()))?;
+    engine.space().set_register(Register::CatalogFacts, facts::checksum())
+}
+
+/// Runs `work` as one transaction without a session.
+pub(crate) fn in_transaction(engine: &Engine, work: impl FnOnce(&Txn) -> PgResult<()>) -> PgResult<()> {
     let backend = engine.txns().connect(0);
     let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
-    let end = write(engine, &txn).and_then(|()| txn.note_catalog_change()).and_then(|()| txn.commit());
+    let end = work(&txn).and_then(|()| txn.commit());
     drop(txn);
     engine.txns().disconnect(&backend);
     // Snapshots see what is durable.
-    engine.pool().wait_durable(end?)?;
-    engine.space().set_register(Register::CatalogFacts, facts::checksum())
+    engine.pool().wait_durable(end?)
 }
 
 fn write_catalogs(engine: &Engine, txn: &Txn) -> PgResult<()> {
     for catalog in system_catalogs().iter().chain(feature_tables()) {
-        write_catalog(engine, txn, catalog)?;
+        let database = if catalog.shared { 0 } else { TEMPLATE1 };
+        write_catalog(engine, txn, database, catalog, &facts::rows(&catalog.columns))?;
     }
     copy_system_relations(engine, txn, TEMPLATE1, TEMPLATE0)?;
     copy_system_relations(engine, txn, TEMPLATE1, POSTGRES)
 }
 
-fn write_catalog(engine: &Engine, txn: &Txn, catalog: &'static SystemCatalog) -> PgResult<()> {
-    let database = if catalog.shared { 0 } else { TEMPLATE1 };
+/// Makes a catalog and its indexes. A shared one is of database 0.
+pub(crate) fn write_catalog(
+    engine: &Engine,
+    txn: &Txn,
+    database: Oid,
+    catalog: &'static SystemCatalog,
+    rows: &[Vec<Datum>],
+) -> PgResult<()> {
     let table = TableId { database, relation: catalog.oid };
     let heap = engine.create_heap(system_node(database, catalog.oid), table, txn.xid()?)?;
-    let rows = facts::rows(&catalog.columns);
     let mut tuples = Vec::with_capacity(rows.len());
-    for row in &rows {
+    for row in rows {
         let mut tuple = Vec::new();
         form_tuple(&catalog.desc, row, &mut tuple)?;
         tuples.push(tuple);
     }
     let mut tids = Vec::with_capacity(rows.len());
     heap.multi_insert(txn, &mut tuples, InsertOptions::default(), &mut tids)?;
-    page_index::build(engine, database, catalog, &rows, &tids, txn.xid()?)
+    page_index::build(engine, database, catalog, rows, &tids, txn.xid()?)
 }

@@ -52,6 +52,11 @@ pub fn system_catalog(oid: Oid) -> Option<&'static SystemCatalog> {
     Some(&SYSTEM[at])
 }
 
+/// The system catalog with this name, which is a constant of this crate.
+pub(crate) fn named(name: &str) -> &'static SystemCatalog {
+    SYSTEM.iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
+}
+
 /// Whether a relation of this OID is a system catalog or an index of one.
 pub fn is_system_relation(oid: Oid) -> bool {
     system_catalog(oid).is_some()

@@ -10,7 +10,7 @@ use crate::pages::PageStore;
 use crate::relation::has_storage;
 use crate::rows::{CatalogRow, PgClass, PgDatabase, PgNamespace};
 use crate::store::{RowId, Store, WriteStore};
-use crate::system::{SystemCatalog, SystemIndex, system_catalogs};
+use crate::system::{SystemCatalog, SystemIndex, named};
 use crate::view::Catalog;
 use redoubt_access::Engine;
 use redoubt_error::PgResult;
@@ -67,10 +67,6 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
         upgrade.add_notes()?;
     }
     Ok(())
-}
-
-fn named(name: &str) -> &'static SystemCatalog {
-    system_catalogs().iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
 }
 
 /// One database.

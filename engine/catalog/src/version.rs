@@ -27,6 +27,12 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     })
 }
 
+/// Notes that the volume is of version `to` once this transaction has committed.
+pub(crate) fn announce_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
+    let versions = PostgresVersion::current().major() | to.major() << 8;
+    engine.space().set_register(Register::PostgresVersion, xid.get() << 16 | u64::from(versions))
+}
+
 /// Makes the volume's version the process's, or the reverse for a new volume, and forgets an upgrade that has ended.
 pub(crate) fn settle(engine: &Engine) -> PgResult<()> {
     let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);

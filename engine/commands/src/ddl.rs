@@ -60,6 +60,7 @@ mod key_constraint;
 mod library;
 mod like;
 pub(crate) mod lookup;
+mod major_upgrade;
 mod materialized_view;
 mod membership;
 mod merge_parents;
@@ -138,6 +139,7 @@ pub use extension::{
 };
 pub use grant::grant;
 pub use library::{load_library, no_label_provider};
+pub use major_upgrade::upgrade_database;
 pub use materialized_view::refresh_materialized_view;
 pub use membership::{alter_group, grant_role};
 pub use move_object::{alter_owner, set_schema};

@@ -1,5 +1,6 @@
 //! What the sessions of one server share.
 
+mod major_upgrade;
 mod migration;
 
 use crate::activity::SharedActivity;

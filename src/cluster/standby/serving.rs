@@ -15,6 +15,7 @@ use redoubt_page::{Lsn, Op, Page, PageId, RecordRef, records};
 use redoubt_session::settings::Parameter;
 use redoubt_session::{Durability, Instance};
 use redoubt_txn::Outcomes;
+use redoubt_version::PostgresVersion;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -107,6 +108,13 @@ impl Replay {
         changed.sort_unstable();
         changed.dedup();
         self.engine.after_replay(&changed)?;
+        if redoubt_catalog::postgres_version(&self.engine)? != Some(PostgresVersion::current()) {
+            tracing::warn!("the primary was upgraded; starting again");
+            // No session may read the new catalogs as the old version's.
+            self.instance.shut_down();
+            self.following.finish(End::Restart);
+            return Ok(());
+        }
         self.catalog.invalidate(name.upto);
         self.following.show(name.time);
         Ok(())

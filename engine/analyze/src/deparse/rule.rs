@@ -56,7 +56,11 @@ impl DeparseContext<'_> {
         Ok((condition.unwrap_or_else(|| NO_CONDITION.into()), actions))
     }
 
-    fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {
+    /// The condition and the actions as SQL.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {
         let mut rows = Scope::of_table(&super::definition::shape_of(relation));
         rows.entries = ["old", "new"].map(|name| (Some(name.to_string()), rows.entries[0].1.clone())).into();
         let mut printer = Printer { scopes: vec![rows], prefix: true, ..Printer::new(self.again()) };

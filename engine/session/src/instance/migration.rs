@@ -11,13 +11,14 @@ use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
 /// These override what has been set for the server, a database or the role.
-const SETTINGS: [(&str, &str); 7] = [
+const SETTINGS: [(&str, &str); 8] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
     ("array_nulls", "on"),
     ("xmloption", "content"),
     ("IntervalStyle", "postgres"),
     ("statement_timeout", "0"),
+    ("transaction_timeout", "0"),
     // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
     ("lock_timeout", "1s"),
 ];
@@ -56,11 +57,16 @@ impl Instance {
         *self.migrating.lock() == Some(std::thread::current().id())
     }
 
-    fn bind_database(self: &Arc<Self>, user: &str, database: &str) -> PgResult<bool> {
+    pub(super) fn migration_session(self: &Arc<Self>, user: &str, database: &str) -> PgResult<Session> {
         let parameters = [("user", user), ("database", database)].into_iter().chain(SETTINGS);
         let parameters = parameters.map(|(name, value)| (name.into(), value.into())).collect();
-        let mut session = Session::start(self, SessionStart { parameters, ..SessionStart::default() })?;
+        let session = Session::start(self, SessionStart { parameters, ..SessionStart::default() })?;
         session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
+        Ok(session)
+    }
+
+    fn bind_database(self: &Arc<Self>, user: &str, database: &str) -> PgResult<bool> {
+        let mut session = self.migration_session(user, database)?;
         session.tx().ensure_transaction()?;
         let mut is_complete = redoubt_commands::ddl::bind_texts(session.tx(), FIRST_NORMAL_OID)?;
         session.commit()?;

@@ -1,0 +1,145 @@
+//! A cluster has a version of PostgreSQL, and `redoubt upgrade-postgres` changes it.
+
+use crate::upgrade::{fixture, unpack};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+const MAJOR: &str = "SELECT current_setting('server_version_num')::int / 10000";
+const UPGRADE: &[&str] = &["upgrade-postgres", "--to", "18"];
+const CHECK: &[&str] = &["upgrade-postgres", "--to", "18", "--check"];
+
+fn command(dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(redoubt_binary());
+    command.args(arguments).arg("-D").arg(dir);
+    command
+}
+
+/// What a command prints that must succeed.
+fn output(command: &mut Command) -> String {
+    let output = command.output().expect("it starts");
+    let [out, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{out}{errors}");
+    out.into()
+}
+
+fn script(server: &Server, name: &str) -> String {
+    output(server.psql_command().args(["-Atq", "-v", "ON_ERROR_STOP=1", "-f"]).arg(fixture(name)))
+}
+
+fn wait_for_version(server: &Server, port: u16, major: &str) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    let ask =
+        || server.psql_command().args(["-p", &port.to_string(), "-Atc", MAJOR]).output().expect("psql runs");
+    while ask().stdout.trim_ascii() != major.as_bytes() {
+        assert!(Instant::now() < deadline, "{}", server.log_tail());
+    }
+}
+
+#[test]
+fn an_upgraded_cluster_equals_a_new_one() {
+    let dir = scratch_dir("versions-new");
+    let new = Server::start_with(&dir, unused_port(), &["--postgres-version", "18"]);
+    script(&new, "versions.sql");
+    assert!(output(&mut command(&dir, &["ctl", "status"])).contains("PostgreSQL  18"));
+    new.kill();
+    let refusal = Server::start_that_fails(&dir, unused_port(), &["--postgres-version", "15"]).stderr;
+    assert!(refusal.contains("is of PostgreSQL 18, not 15"), "{refusal}");
+    let expected = script(&Server::start(&dir), "describe.sql");
+
+    let dir = scratch_dir("versions-upgraded");
+    let old =
+        Server::start_with(&dir, unused_port(), &["--postgres-version", "15", "-c", "wal_level=logical"]);
+    script(&old, "versions.sql");
+    old.psql("SELECT pg_create_logical_replication_slot('kept', 'test_decoding')");
+    old.psql("INSERT INTO log VALUES ('before'); DELETE FROM log");
+    output(&mut command(&dir, UPGRADE));
+    assert!(old.psql("SELECT version()").starts_with("PostgreSQL 18."));
+    assert!(
+        old.psql("SELECT data FROM pg_logical_slot_get_changes('kept', NULL, NULL)").contains("'before'")
+    );
+    let found = script(&old, "describe.sql");
+    found.lines().zip(expected.lines()).for_each(|(found, expected)| assert_eq!(found, expected));
+    assert_eq!(found.len(), expected.len());
+    old.psql("CREATE DATABASE later TEMPLATE template0");
+    assert!(output(&mut command(&dir, UPGRADE)).contains("already"));
+}
+
+#[test]
+fn blockers_are_listed_and_nothing_changes() {
+    let dir = scratch_dir("versions-blocked");
+    let server = Server::start(&dir);
+    server.psql(
+        "CREATE SCHEMA s; CREATE VIEW s.gone AS SELECT attcacheoff FROM pg_attribute;
+         CREATE VIEW s.narrow AS SELECT attndims FROM pg_attribute; CREATE TABLE s.stored (c pg_class);
+         CREATE VIEW s.shifted AS SELECT a FROM pg_auth_members m (a);
+         CREATE VIEW s.leaders AS SELECT leader_pid FROM pg_stat_get_activity(NULL);
+         CREATE FUNCTION s.bytes(int) RETURNS bytea RETURN int4send($1); CREATE CAST (int AS bytea) WITH FUNCTION s.bytes;
+         DROP SCHEMA information_schema CASCADE",
+    );
+    let is_blocked = |arguments| {
+        let output = command(&dir, arguments).output().expect("it starts");
+        let listed = String::from_utf8_lossy(&output.stdout);
+        assert!(!output.status.success());
+        for object in
+            ["s.gone", "s.narrow", "s.stored", "s.shifted", "s.leaders", "cast from integer to bytea"]
+        {
+            assert!(listed.contains(object), "{object}: {output:?}");
+        }
+    };
+    let started = server.psql("SELECT pg_postmaster_start_time()");
+    is_blocked(CHECK);
+    assert_eq!(server.psql("SELECT pg_postmaster_start_time()"), started);
+    server.stop();
+    is_blocked(UPGRADE);
+    let server = Server::start(&dir);
+    assert_eq!(server.psql("SELECT DISTINCT * FROM s.gone; DROP SCHEMA s CASCADE"), "-1");
+    server.stop();
+    output(&mut command(&dir, CHECK));
+    assert!(output(&mut command(&dir, UPGRADE)).contains("upgraded from PostgreSQL 15"));
+    assert_eq!(Server::start(&dir).psql(MAJOR), "18");
+}
+
+#[test]
+fn readers_and_standbys_follow_an_upgrade_and_the_backtrack_that_undoes_it() {
+    let (dir, copy) = (scratch_dir("versions-primary"), scratch_dir("versions-standby"));
+    let port = redoubt_conformance::unused_ports(8);
+    let primary = Server::start_with(&dir, port, &["--processes", "--readers", "1", "-c", "archive_mode=on"]);
+    primary.psql("CREATE TABLE t AS SELECT 1 a");
+    output(&mut command(&dir, &["ctl", "backup", "create"]));
+    output(command(&copy, &["restore", "--standby"]).arg("--from").arg(&dir));
+    let standby = Server::start(&copy);
+    let all_are = |major| {
+        for (server, port) in [(&primary, port), (&primary, port + 1), (&standby, standby.port)] {
+            wait_for_version(server, port, major);
+            assert_eq!(server.psql("TABLE t"), "1");
+        }
+    };
+    let said = output(&mut command(&dir, UPGRADE));
+    all_are("18");
+    output(&mut command(&dir, &["backtrack", "--lsn", said.split_whitespace().last().expect("an LSN")]));
+    all_are("15");
+}
+
+#[test]
+fn older_formats_are_upgraded_whole_also_when_killed() {
+    const CONTENT: &str =
+        "SELECT md5(string_agg(s::text, '' ORDER BY s::text)), count(*) FROM shop.spending s";
+    for (name, mode) in [("format-2-embedded", &[][..]), ("format-3-processes", &["--processes"])] {
+        let expected = Server::start_with(&unpack(name), unused_port(), mode).psql(CONTENT);
+        let (dir, mut life) = (unpack(name), Duration::from_millis(40));
+        // Each attempt lives longer, until one ends by itself.
+        loop {
+            let mut attempt = command(&dir, UPGRADE).stdout(Stdio::null()).spawn().expect("it starts");
+            std::thread::park_timeout(life);
+            match attempt.kill().and_then(|()| attempt.wait()).expect("it ends").code() {
+                None => life = life * 3 / 2,
+                Some(code) => break assert_eq!(code, 0),
+            }
+        }
+        let server = Server::start_with(&dir, unused_port(), mode);
+        assert_eq!((server.psql(MAJOR), server.psql(CONTENT)), ("18".into(), expected));
+        assert_eq!(server.psql("INSERT INTO shop.customers (name) VALUES (' new ') RETURNING name"), "new");
+    }
+}

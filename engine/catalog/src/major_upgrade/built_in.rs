@@ -1,0 +1,172 @@
+//! Built-in objects: what differs between two versions' facts is changed, and what users have changed stays.
+
+use super::conversion::{converted, earlier};
+use super::{rows_where, under};
+use crate::acl::Acl;
+use crate::ddl::{Ddl, FIRST_UNPINNED_OID, ObjectAddress, PG_CATALOG, class};
+use crate::facts::{self, files::key_columns};
+use crate::feature_tables::feature_tables;
+use crate::memory::FIRST_NORMAL_OID;
+use crate::nodes::has_system_node;
+use crate::pages::PageStore;
+use crate::rows::{Field, PgDescription};
+use crate::store::{Store, WriteStore};
+use crate::system::{SystemCatalog, system_catalogs};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, compare, types};
+use redoubt_version::PostgresVersion;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+type Row = Vec<Datum>;
+type Key = Vec<u8>;
+
+/// The facts of one catalog that differ, all in the new columns.
+pub(super) struct Difference {
+    catalog: &'static SystemCatalog,
+    /// Old facts that change or go.
+    old: FxHashMap<Key, Row>,
+    /// New facts that change or come, in order.
+    new: Vec<(Key, Row)>,
+    /// The old version's objects that a user can drop.
+    unpinned: Vec<Oid>,
+}
+
+pub(super) fn differences(from: PostgresVersion) -> PgResult<Vec<Difference>> {
+    let mut all = Vec::new();
+    // Memberships get their facts' OIDs when they are converted.
+    for catalog in system_catalogs().iter().filter(|catalog| catalog.oid != class::MEMBERSHIP) {
+        let (mut old, mut new, mut unpinned) = (FxHashMap::default(), Vec::new(), Vec::new());
+        for row in under(from, || facts::rows(&earlier(from, catalog).columns)) {
+            let row = converted(from, catalog, &row)?;
+            unpinned.extend(own_oid(catalog, &row).filter(|oid| *oid >= FIRST_UNPINNED_OID));
+            old.insert(key_of(catalog, &row)?, row);
+        }
+        for row in facts::rows(&catalog.columns) {
+            let key = key_of(catalog, &row)?;
+            if old.get(&key).is_some_and(|old| (0..row.len()).all(|at| is_same(catalog, at, old, &row))) {
+                old.remove(&key);
+            } else {
+                new.push((key, row));
+            }
+        }
+        all.push(Difference { catalog, old, new, unpinned });
+    }
+    Ok(all)
+}
+
+/// Applies them to a database's catalogs or to the shared ones. Returns the users' objects that are in the way.
+pub(super) fn apply(store: &PageStore<'_>, all: &[Difference], shared: bool) -> PgResult<Vec<String>> {
+    let all: Vec<&Difference> = all.iter().filter(|one| one.catalog.shared == shared).collect();
+    let (absent, mut in_the_way) = (absent_objects(store, &all)?, Vec::new());
+    for Difference { catalog, old, new, .. } in
+        all.into_iter().filter(|one| one.old.len() + one.new.len() > 0)
+    {
+        // All old rows go first, since columns take each other's numbers.
+        let mut present = FxHashMap::default();
+        for (id, row) in
+            rows_where(store, catalog, |row| key_of(catalog, row).is_ok_and(|key| old.contains_key(&key)))?
+        {
+            store.delete(catalog, id, &row)?;
+            present.insert(key_of(catalog, &row)?, row);
+        }
+        for (key, fact) in new {
+            let row = match (old.get(key), present.remove(key)) {
+                (Some(old), Some(present)) => merged(catalog, present, old, fact)?,
+                (None, _) if !refers_to(fact, &absent) => fact.clone(),
+                _ => continue,
+            };
+            match namesake(store, catalog, &row)? {
+                Some(other) => in_the_way.push(ObjectAddress::new(catalog.oid, other)),
+                None => store.insert(catalog, &row).map(drop)?,
+            }
+        }
+        for oid in present.values().filter_map(|removed| own_oid(catalog, removed)) {
+            let (ddl, key) = (Ddl::new(store, &[]), [oid, catalog.oid].map(Datum::Oid));
+            ddl.forget_roles(ObjectAddress::new(catalog.oid, oid), None)?;
+            ddl.remove_all::<PgDescription>(crate::index_oids::DESCRIPTION_OBJECT, &key)?;
+        }
+    }
+    let describe = |object| store.view().describe_object(object, &[PG_CATALOG]);
+    in_the_way
+        .into_iter()
+        .map(|object| Ok(format!("{}: the new version has it built in", describe(object)?)))
+        .collect()
+}
+
+/// Unless a user has made such a table their own, by emptying, extending or indexing it.
+pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
+    for table in feature_tables() {
+        let Some(found) = store.view().relation_by_oid(table.oid)? else { continue };
+        if has_system_node(&found.class) && !found.class.relhasindex && found.desc.len() == table.desc.len() {
+            rows_where(store, table, |_| true)?
+                .iter()
+                .try_for_each(|(id, row)| store.delete(table, *id, row))?;
+            facts::rows(&table.columns).iter().try_for_each(|row| store.insert(table, row).map(drop))?;
+        }
+    }
+    Ok(())
+}
+
+/// The built-in objects that were dropped, and the new ones that would need them.
+fn absent_objects(store: &PageStore<'_>, all: &[&Difference]) -> PgResult<FxHashSet<Oid>> {
+    let mut absent = FxHashSet::default();
+    for Difference { catalog, unpinned, .. } in all.iter().filter(|one| !one.unpinned.is_empty()) {
+        absent.extend(unpinned);
+        store.scan(catalog, &mut |_, row| row[0].as_oid().map(|oid| _ = absent.remove(&oid)))?;
+    }
+    let added = || {
+        let rows = all.iter().flat_map(|one| one.new.iter().map(move |(key, row)| (one, key, row)));
+        rows.filter(|(one, key, _)| !one.old.contains_key(*key))
+            .filter_map(|(one, _, row)| Some((own_oid(one.catalog, row)?, row)))
+    };
+    while let Some((oid, _)) = added().find(|(oid, row)| !absent.contains(oid) && refers_to(row, &absent)) {
+        absent.insert(oid);
+    }
+    Ok(absent)
+}
+
+fn refers_to(row: &[Datum], objects: &FxHashSet<Oid>) -> bool {
+    row.iter().any(|value| matches!(value, Datum::Oid(oid) if objects.contains(oid)))
+}
+
+fn own_oid(catalog: &SystemCatalog, row: &[Datum]) -> Option<Oid> {
+    catalog.oid_index().and_then(|_| row[0].as_oid().ok())
+}
+
+/// A function's name is part of its key: PostgreSQL gives the OIDs of removed functions to new ones.
+fn key_of(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<Key> {
+    let (columns, mut key) =
+        (if catalog.oid == class::PROC { 2 } else { key_columns(catalog.name) }, Key::new());
+    row[..columns].iter().try_for_each(|value| redoubt_access::value::encode(value, &mut key)).map(|()| key)
+}
+
+fn is_same(catalog: &SystemCatalog, at: usize, a: &[Datum], b: &[Datum]) -> bool {
+    compare::eq(catalog.desc.attrs[at].type_oid, &a[at], &b[at])
+}
+
+/// The present row, with the columns in which the facts differ. Privileges stay, and new grantees are added.
+fn merged(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -> PgResult<Row> {
+    for at in (0..new.len()).filter(|at| !is_same(catalog, *at, old, new)) {
+        if catalog.desc.attrs[at].type_oid != types::ACLITEM_ARRAY || is_same(catalog, at, &row, old) {
+            row[at] = new[at].clone();
+            continue;
+        }
+        let acl = |row: &[Datum]| Option::<Acl>::from_datum(&row[at]).map(|acl| acl.unwrap_or_default().0);
+        let (present, before, after) = (acl(&row)?, acl(old)?, acl(new)?);
+        let added = after
+            .iter()
+            .filter(|item| before.iter().chain(&*present).all(|known| known.grantee != item.grantee));
+        row[at] = Acl(present.iter().chain(added).copied().collect()).to_datum(types::ACLITEM_ARRAY);
+    }
+    Ok(row)
+}
+
+/// The user's object that has a row's key in a unique index.
+fn namesake(store: &PageStore<'_>, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<Option<Oid>> {
+    let mut found = None;
+    for index in catalog.indexes.iter().filter(|index| index.unique && catalog.oid_index().is_some()) {
+        let key: Row = index.key.iter().map(|at| row[*at].clone()).collect();
+        store.probe(index, &key, &mut |_, other| other[0].as_oid().map(|oid| found = Some(oid)))?;
+    }
+    Ok(found.filter(|oid| *oid >= FIRST_NORMAL_OID))
+}

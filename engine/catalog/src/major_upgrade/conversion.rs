@@ -1,0 +1,139 @@
+//! Rows in the new version's columns, with the meaning that they had.
+
+use super::{MajorUpgrade, rows_where, under};
+use crate::acl::{Acl, AclItem, PARAMETER_OWNER, Privileges};
+use crate::ddl::{Ddl, MembershipOption, class};
+use crate::nodes::system_node;
+use crate::pages::PageStore;
+use crate::rows::*;
+use crate::store::{WriteStore, scan_rows};
+use crate::system::{SystemCatalog, system_catalog, system_catalogs};
+use crate::{facts, index_oids};
+use redoubt_access::IndexKind;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
+use redoubt_version::{Behavior, PostgresVersion};
+
+/// What ALL was on a table before there was MAINTAIN.
+const FORMER_ALL: Privileges = Privileges(0x7f);
+
+impl MajorUpgrade {
+    /// Replaces every row of the catalogs whose columns differ.
+    pub(super) fn convert(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
+        let database = if shared { 0 } else { store.session().database() };
+        for catalog in system_catalogs().iter().filter(|catalog| catalog.shared == shared) {
+            let old = earlier(self.from, catalog);
+            if old.columns.columns == catalog.columns.columns {
+                continue;
+            }
+            for index in catalog.indexes.iter().filter(|new| old.indexes.iter().all(|old| old.oid != new.oid))
+            {
+                store.create_storage(system_node(database, index.oid), index.oid, Some(IndexKind::BTree))?;
+            }
+            for (id, row) in rows_where(store, old, |_| true)? {
+                under(self.from, || store.delete(old, id, &row))?;
+                let mut row = converted(self.from, catalog, &row)?;
+                if catalog.oid == class::MEMBERSHIP && self.gains(Behavior::MembershipsByGrantor) {
+                    row = with_options(store, PgAuthMembers::from_datums(&row)?)?.to_datums();
+                }
+                store.insert(catalog, &row)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The catalog as an earlier version has it.
+pub(super) fn earlier(version: PostgresVersion, catalog: &SystemCatalog) -> &'static SystemCatalog {
+    under(version, || system_catalog(catalog.oid)).expect("all versions have the same catalogs")
+}
+
+/// A row of an earlier version in the current one's columns.
+pub(super) fn converted(
+    from: PostgresVersion,
+    catalog: &SystemCatalog,
+    row: &[Datum],
+) -> PgResult<Vec<Datum>> {
+    fn by<R: CatalogRow>(from: PostgresVersion, row: &[Datum]) -> PgResult<Vec<Datum>> {
+        under(from, || R::from_datums(row)).map(|row| row.to_datums())
+    }
+    match catalog.oid {
+        class::ATTRIBUTE => {
+            let mut column = under(from, || PgAttribute::from_datums(row))?;
+            if column.attnum < 0 || column.attisdropped {
+                column.attstattarget = -1;
+            }
+            Ok(column.to_datums())
+        }
+        class::COLLATION => by::<PgCollation>(from, row),
+        class::CONSTRAINT => by::<PgConstraint>(from, row),
+        class::DATABASE => by::<PgDatabase>(from, row),
+        class::MEMBERSHIP => by::<PgAuthMembers>(from, row),
+        class::PUBLICATION => by::<PgPublication>(from, row),
+        class::RELATION => by::<PgClass>(from, row),
+        class::STATISTIC_EXT => by::<PgStatisticExt>(from, row),
+        class::SUBSCRIPTION => by::<PgSubscription>(from, row),
+        _ if earlier(from, catalog).columns.columns == catalog.columns.columns => Ok(row.to_vec()),
+        _ => Err(PgError::internal(format!("rows of {} cannot be converted", catalog.name))),
+    }
+}
+
+/// Gives a membership its OID, and the options that were labels or the member's. As after `pg_upgrade`, the grantor is
+/// the bootstrap superuser: the recorded one may be gone, or lack the ADMIN that a grantor now needs.
+fn with_options(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
+    let ddl = Ddl::new(store, &[]);
+    let take_label = |option: MembershipOption| -> PgResult<Option<bool>> {
+        let key =
+            [Datum::Oid(row.member), Datum::Oid(class::MEMBERSHIP), Datum::Text(option.key(row.roleid))];
+        let found = ddl.find::<PgShseclabel>(index_oids::SHSECLABEL_OBJECT, &key)?.pop();
+        found.map(|(id, label)| ddl.remove(id, &label).map(|()| &*label.label == "true")).transpose()
+    };
+    let inherits = store.view().role_by_oid(row.member)?.is_some_and(|member| member.rolinherit);
+    let built_in: Vec<PgAuthMembers> = facts::typed();
+    let fact = built_in.iter().find(|fact| (fact.roleid, fact.member) == (row.roleid, row.member));
+    Ok(PgAuthMembers {
+        oid: fact.map_or_else(|| store.allocate_oid(), |fact| Ok(fact.oid))?,
+        grantor: PARAMETER_OWNER,
+        inherit_option: take_label(MembershipOption::Inherit)?.unwrap_or(inherits),
+        set_option: take_label(MembershipOption::Set)?.unwrap_or(true),
+        ..row
+    })
+}
+
+/// Gives MAINTAIN to the owners of tables, who had it without an entry, and to those who had ALL.
+pub(super) fn add_maintain(store: &PageStore<'_>) -> PgResult<()> {
+    let ddl = Ddl::new(store, &[]);
+    for (id, row) in scan_rows::<PgClass>(store)? {
+        if let Some(acl) = row.relacl.as_ref().filter(|_| row.relkind != 'S') {
+            ddl.update(
+                id,
+                &row,
+                &PgClass { relacl: Some(with_maintain(acl, Some(row.relowner))), ..row.clone() },
+            )?;
+        }
+    }
+    for (id, row) in scan_rows::<PgDefaultAcl>(store)?.into_iter().filter(|(_, row)| row.defaclobjtype == 'r')
+    {
+        let defaclacl = with_maintain(&row.defaclacl, (row.defaclnamespace == 0).then_some(row.defaclrole));
+        ddl.update(id, &row, &PgDefaultAcl { defaclacl, ..row.clone() })?;
+    }
+    for (id, row) in
+        scan_rows::<PgInitPrivs>(store)?.into_iter().filter(|(_, row)| row.classoid == class::RELATION)
+    {
+        ddl.update(id, &row, &PgInitPrivs { initprivs: with_maintain(&row.initprivs, None), ..row.clone() })?;
+    }
+    Ok(())
+}
+
+fn with_maintain(acl: &Acl, owner: Option<Oid>) -> Acl {
+    let extended = |held: Privileges, is_due: bool| match is_due || held.contains(FORMER_ALL) {
+        true => held.union(Privileges::MAINTAIN),
+        false => held,
+    };
+    let items = acl.0.iter().map(|item| AclItem {
+        privileges: extended(item.privileges, Some(item.grantee) == owner && item.grantor == item.grantee),
+        grant_options: extended(item.grant_options, false),
+        ..*item
+    });
+    Acl(items.collect())
+}

@@ -1,0 +1,87 @@
+//! A copy of all catalogs, on which an upgrade can be tried while the cluster runs.
+//!
+//! It is a sequence of values as rows store them: a header, then for each catalog its database, its OID, the number of its
+//! rows, and their values. Only the program that wrote it reads it.
+
+use super::rows_where;
+use crate::bootstrap::{CATALOG_VERSION, in_transaction, write_catalog};
+use crate::feature_tables::feature_tables;
+use crate::nodes::TEMPLATE1;
+use crate::pages::PageStore;
+use crate::rows::PgDatabase;
+use crate::store::WriteStore;
+use crate::system::{SystemCatalog, system_catalogs};
+use crate::view::Catalog;
+use redoubt_access::Engine;
+use redoubt_access::value::{Values, encode};
+use redoubt_buffer::{Ceiling, Register};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
+use redoubt_version::PostgresVersion;
+
+/// Tables whose names begin so hold data, and are copied empty.
+const DATA: [&str; 3] = ["pg_largeobject", "pg_statistic_ext_data", "sql_"];
+
+/// The catalogs of all databases as of now. The process must have the volume's version.
+///
+/// # Errors
+/// Those of reading pages.
+pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut put = |values: &[Datum]| values.iter().try_for_each(|value| encode(value, &mut bytes));
+    in_transaction(engine, |txn| {
+        let (caches, snapshot, space) = (Catalog::new(), txn.latest_snapshot()?, engine.space());
+        let header = [
+            PostgresVersion::current().major().into(),
+            space.register(Register::CatalogFacts),
+            space.ceiling(Ceiling::Oid),
+        ];
+        put(&header.map(|number: u64| Datum::Int8(number.cast_signed())))?;
+        let shared = caches.session(TEMPLATE1);
+        let databases =
+            PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
+        for database in databases.iter().map(|row| row.oid).chain([0]) {
+            let session = caches.session(database);
+            let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
+            for table in tables().filter(|table| table.shared == (database == 0)) {
+                let is_data =
+                    table.name == "pg_statistic" || DATA.iter().any(|start| table.name.starts_with(start));
+                let rows = if is_data { Vec::new() } else { rows_where(&store, table, |_| true)? };
+                put(&[Datum::Oid(database), Datum::Oid(table.oid), Datum::Int8(rows.len() as i64)])?;
+                rows.iter().try_for_each(|(_, row)| put(row))?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
+/// Fills an empty volume from [`export_catalogs`], and gives the process its version. Users' tables get no storage.
+///
+/// # Errors
+/// The bytes are damaged; those of writing pages.
+pub fn import_catalogs(engine: &Engine, bytes: &[u8]) -> PgResult<()> {
+    let (mut values, space) = (Values::new(bytes), engine.space());
+    let mut number = || values.read()?.as_int8().map(i64::cast_unsigned);
+    space.set_register(Register::PostgresVersion, number()?)?;
+    space.set_register(Register::CatalogFacts, number()?)?;
+    space.raise_ceiling(Ceiling::Oid, number()?)?;
+    space.set_register(Register::CatalogVersion, CATALOG_VERSION)?;
+    crate::version::settle(engine)?;
+    in_transaction(engine, |txn| {
+        while !values.is_empty() {
+            let (database, oid, count) =
+                (values.read()?.as_oid()?, values.read()?.as_oid()?, values.read()?.as_int8()?);
+            let table = tables()
+                .find(|table| table.oid == oid)
+                .ok_or_else(|| PgError::internal("unknown catalog"))?;
+            let rows = (0..count).map(|_| (0..table.desc.len()).map(|_| values.read()).collect());
+            write_catalog(engine, txn, database, table, &rows.collect::<PgResult<Vec<Vec<Datum>>>>()?)?;
+        }
+        Ok(())
+    })
+}
+
+fn tables() -> impl Iterator<Item = &'static SystemCatalog> {
+    system_catalogs().iter().chain(feature_tables())
+}

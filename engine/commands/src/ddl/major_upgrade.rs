@@ -1,0 +1,288 @@
+//! One database's part in a major upgrade.
+//!
+//! A stored tree names columns by number and functions by OID. One that names something that changes is printed before the
+//! change and bound again after it, as a dump and a restore would. It blocks the upgrade if it then means something else.
+
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{
+    DeparseContext, RoutineBody, Rule, deparse_over_rows, deparse_query, domain_shape, references_of_policy,
+    references_of_query, stored,
+};
+use redoubt_catalog::ddl::{ObjectAddress, PG_CATALOG, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::*;
+use redoubt_catalog::{
+    MajorUpgrade, RowId, Store, SystemCatalog, WriteStore, join_expressions, split_expressions,
+    system_catalog,
+};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_sql::{is_stored_tree, parse_expression};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::stored_text::{analysis_under, canonical, printing, read_over, read_query, shape_of};
+use redoubt_statement::transaction::Transaction;
+use redoubt_statement::triggers::{ROWS, analyze_when};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const PATH: &[Oid] = &[PG_CATALOG];
+
+/// The catalogs that hold definitions, the class of their first column, and the column that names the table.
+const HOLDERS: &[(Oid, Oid, Option<&str>)] = &[
+    (class::PROC, class::PROC, None),
+    (class::TYPE, class::TYPE, None),
+    (class::ATTRDEF, class::ATTRDEF, Some("adrelid")),
+    (class::CONSTRAINT, class::CONSTRAINT, Some("conrelid")),
+    (class::POLICY, class::POLICY, Some("polrelid")),
+    (class::PUBLICATION_REL, class::PUBLICATION_REL, Some("prrelid")),
+    (class::REWRITE, class::REWRITE, Some("ev_class")),
+    (class::STATISTIC_EXT, class::STATISTIC_EXT, Some("stxrelid")),
+    (class::TRIGGER, class::TRIGGER, Some("tgrelid")),
+    (PgIndex::CATALOG.oid, class::RELATION, Some("indrelid")),
+    (PgPartitionedTable::CATALOG.oid, class::RELATION, Some("partrelid")),
+];
+
+/// Upgrades the catalogs of the transaction's database. Returns what is in the way; if anything is, it must not commit.
+///
+/// # Errors
+/// Those of reading and writing pages.
+pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
+    let scope = StatementScope::current(tx)?;
+    let mut blockers = upgrade.convert_rows(scope.store())?;
+    let mut before = BTreeMap::new();
+    for holder in holders(&scope, |holder| holder.is_affected(upgrade))? {
+        match holder.read(&scope, upgrade) {
+            Ok(meaning) => _ = before.insert(holder.object, (holder, meaning)),
+            Err(error) => blockers.push(holder.blocker(&scope, error.message())?),
+        }
+    }
+    for (holder, meaning) in before.values() {
+        scope.store().update(holder.catalog, holder.id, &holder.row, &meaning.as_sql)?;
+    }
+    blockers.extend(upgrade.apply_facts(scope.store())?);
+    blockers.extend(removed_settings(&scope)?);
+    for is_bound in [false, true] {
+        if before.is_empty() || is_bound && !blockers.is_empty() {
+            break;
+        }
+        if is_bound {
+            super::bind_texts(tx, FIRST_NORMAL_OID)?;
+        }
+        for holder in holders(&scope, |holder| {
+            holder.object.object >= FIRST_NORMAL_OID && before.contains_key(&holder.object)
+        })? {
+            let reason = match holder.read(&scope, upgrade) {
+                Ok(now) => before[&holder.object].1.difference(&now, &scope, upgrade)?,
+                Err(error) => Some(error.message().to_owned()),
+            };
+            blockers.extend(reason.map(|reason| holder.blocker(&scope, &reason)).transpose()?);
+        }
+    }
+    Ok(blockers)
+}
+
+/// A function that sets a parameter which is gone could not be called.
+fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
+    let mut blockers = Vec::new();
+    for row in scope.catalog().scan::<PgProc>()? {
+        for (name, _) in row.proconfig.iter().flatten().filter_map(|setting| setting.split_once('=')) {
+            if !name.contains('.') && Parameter::by_name(name).is_none() {
+                let function =
+                    scope.catalog().describe_object(ObjectAddress::new(class::PROC, row.oid), PATH)?;
+                blockers.push(format!("{function}: it sets \"{name}\", which the new version lacks"));
+            }
+        }
+    }
+    Ok(blockers)
+}
+
+/// A row with definitions.
+struct Holder {
+    catalog: &'static SystemCatalog,
+    id: RowId,
+    row: Vec<Datum>,
+    object: ObjectAddress,
+    table: Oid,
+}
+
+/// What the definitions of a row mean.
+#[derive(Default)]
+struct Meaning {
+    /// The row, with its definitions printed.
+    as_sql: Vec<Datum>,
+    references: BTreeSet<ObjectAddress>,
+    /// The columns that it reads of relations that change.
+    columns: BTreeSet<(Oid, Arc<str>)>,
+    /// A view's columns and their types.
+    results: Vec<(Arc<str>, Oid)>,
+}
+
+fn holders(scope: &StatementScope<'_>, is_wanted: impl Fn(&Holder) -> bool) -> PgResult<Vec<Holder>> {
+    let mut found = Vec::new();
+    for (catalog, class, table) in HOLDERS {
+        let catalog = system_catalog(*catalog).ok_or_else(|| PgError::internal("unknown catalog"))?;
+        let table = table.map(|name| catalog.column(name));
+        scope.store().scan(catalog, &mut |id, row| {
+            let (object, table) =
+                (ObjectAddress::new(*class, row[0].as_oid()?), table.map_or(Ok(0), |at| row[at].as_oid())?);
+            found.extend(Some(Holder { catalog, id, row: row.to_vec(), object, table }).filter(&is_wanted));
+            Ok(())
+        })?;
+    }
+    Ok(found)
+}
+
+impl Holder {
+    /// Its definitions, each with the name of its column.
+    fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.catalog.columns.columns.iter().zip(&self.row).filter_map(|((name, type_oid), value)| match value
+        {
+            Datum::Text(text) if *type_oid == types::PG_NODE_TREE => Some((*name, &**text)),
+            _ => None,
+        })
+    }
+
+    fn is_affected(&self, upgrade: &MajorUpgrade) -> bool {
+        self.texts().filter(|(_, text)| is_stored_tree(text)).any(|(_, text)| {
+            stored::objects_in(text)
+                .chain([ObjectAddress::relation(self.table)])
+                .any(|object| upgrade.changes(object))
+        })
+    }
+
+    fn blocker(&self, scope: &StatementScope<'_>, reason: &str) -> PgResult<String> {
+        let is_view =
+            self.object.class == class::REWRITE && PgRewrite::from_datums(&self.row)?.ev_type == '1';
+        let object = if is_view { ObjectAddress::relation(self.table) } else { self.object };
+        Ok(format!("{}: {reason}", scope.catalog().describe_object(object, PATH)?))
+    }
+
+    fn read(&self, scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<Meaning> {
+        let (env, mut meaning) =
+            (printing(scope), Meaning { as_sql: self.row.clone(), ..Meaning::default() });
+        let printer = || DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
+        for (column, text) in self.texts() {
+            let sql = match column {
+                "ev_qual" => continue,
+                "ev_action" => self.read_rule(scope, printer(), &mut meaning)?,
+                "prosqlbody" => {
+                    let row = PgProc::from_datums(&self.row)?;
+                    let Some(body) = analysis_under(scope, PATH, |context| RoutineBody::read(&row, context))?
+                    else {
+                        continue;
+                    };
+                    meaning
+                        .references
+                        .extend(body.statements.iter().flat_map(|(query, _)| references_of_query(query)));
+                    printer().routine_body(&body, None)?
+                }
+                "tgqual" => {
+                    let expr = analyze_when(
+                        &parse_expression(text)?,
+                        &*scope.relation(self.table)?,
+                        &scope.env(),
+                        PATH,
+                    )?;
+                    meaning.references.extend(references_of_policy(&expr, 0));
+                    deparse_over_rows(&expr, ROWS, printer())?
+                }
+                _ => self.read_expressions(scope, text, &mut meaning)?,
+            };
+            meaning.as_sql[self.catalog.column(column)] = Datum::text(sql);
+        }
+        for used in meaning.references.iter().filter(|used| used.class == class::RELATION && used.sub > 0) {
+            if upgrade.changes(ObjectAddress::relation(used.object)) {
+                let relation = scope.relation(used.object)?;
+                let column = relation.desc.attrs.get(used.sub as usize - 1);
+                meaning.columns.extend(column.map(|column| (used.object, column.name.clone())));
+            }
+        }
+        Ok(meaning)
+    }
+
+    fn read_rule(
+        &self,
+        scope: &StatementScope<'_>,
+        printer: DeparseContext<'_>,
+        meaning: &mut Meaning,
+    ) -> PgResult<String> {
+        let (row, table) = (PgRewrite::from_datums(&self.row)?, scope.relation(self.table)?);
+        if row.ev_type == '1' {
+            let query = read_query(scope, &table)?;
+            let names: Vec<Arc<str>> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
+            let types = query
+                .target_list
+                .iter()
+                .filter(|target| !target.junk)
+                .map(|target| target.expr.ty().type_oid);
+            meaning.results.extend(names.iter().cloned().zip(types));
+            meaning.references.extend(references_of_query(&query));
+            return deparse_query(&query, Some(&names), printer);
+        }
+        let rule = analysis_under(scope, PATH, |context| Rule::read(&row, &table, context))?;
+        meaning.references.extend(rule.references(table.oid));
+        let (condition, actions) = printer.rule_parts(&rule, &table)?;
+        if let Some(condition) = condition {
+            meaning.as_sql[self.catalog.column("ev_qual")] = Datum::text(condition);
+        }
+        Ok(actions.join(";"))
+    }
+
+    fn read_expressions(
+        &self,
+        scope: &StatementScope<'_>,
+        text: &str,
+        meaning: &mut Meaning,
+    ) -> PgResult<String> {
+        let catalog = scope.catalog();
+        let shape = match (self.table, self.object.class) {
+            (0, class::CONSTRAINT) => {
+                let domain = catalog.type_must(PgConstraint::from_datums(&self.row)?.contypid)?;
+                Some(domain_shape(&domain.row, &catalog)?)
+            }
+            (0, _) => None,
+            (table, _) => Some(shape_of(&*scope.relation(table)?)),
+        };
+        let mut printed = Vec::new();
+        for text in split_expressions(text) {
+            let expr: Expr = read_over(scope, &text, shape.as_ref())?;
+            meaning.references.extend(references_of_policy(&expr, self.table));
+            printed.push(canonical(scope, &expr, shape.as_ref())?);
+        }
+        Ok(join_expressions(&printed))
+    }
+}
+
+impl Meaning {
+    /// How `now` differs, if it does.
+    fn difference(
+        &self,
+        now: &Self,
+        scope: &StatementScope<'_>,
+        upgrade: &MajorUpgrade,
+    ) -> PgResult<Option<String>> {
+        let describe = |object: &ObjectAddress| scope.catalog().describe_object(*object, PATH);
+        let is_reordered =
+            |used: &&ObjectAddress| used.class == class::PROC && upgrade.reorders_results(used.object);
+        let is_users = |used: &&ObjectAddress| {
+            [class::PROC, class::OPERATOR].contains(&used.class) && used.object >= FIRST_NORMAL_OID
+        };
+        Ok(if let Some(function) = self.references.iter().find(is_reordered) {
+            Some(format!("the result columns of {} change", describe(function)?))
+        } else if let Some(other) = now.references.symmetric_difference(&self.references).find(is_users) {
+            Some(format!("its SQL does not tell {} from a namesake", describe(other)?))
+        } else if let Some((relation, column)) = self.columns.difference(&now.columns).next() {
+            Some(format!(
+                "it would no longer read column {column} of {}",
+                describe(&ObjectAddress::relation(*relation))?
+            ))
+        } else if let Some((_, (column, type_oid))) =
+            self.results.iter().zip(&now.results).find(|(old, new)| old != new)
+        {
+            Some(format!("column {column} would be of {}", describe(&ObjectAddress::type_(*type_oid))?))
+        } else {
+            None
+        })
+    }
+}

@@ -1,0 +1,135 @@
+//! `redoubt upgrade-postgres`: a cluster becomes a later major version of PostgreSQL, in place.
+//!
+//! The check is the upgrade itself, on a copy of the catalogs in memory. A running cluster is stopped only once that has
+//! succeeded.
+
+use super::maintenance::Maintenance;
+use crate::backup::reservation::Purpose;
+use crate::backup::{archiving, cloning, location, offline};
+use crate::datadir::directory;
+use crate::datadir::topology::Topology;
+use crate::error::{Error, Result};
+use crate::instance::catalog_copy::{self, CatalogCopy};
+use crate::instance::server::open_engine;
+use redoubt_archive::{Request, Stop};
+use redoubt_client::Volume;
+use redoubt_page::Lsn;
+use redoubt_quic::MemberName;
+use redoubt_session::Instance;
+use redoubt_session::settings::Settings;
+use redoubt_version::PostgresVersion;
+use std::path::Path;
+
+/// What an upgrade or a check has found.
+pub(crate) struct Outcome {
+    pub(crate) from: PostgresVersion,
+    /// If there are any, nothing was changed.
+    pub(crate) blockers: Vec<String>,
+    /// A backtrack to this position undoes the upgrade.
+    pub(crate) before: Option<Lsn>,
+}
+
+/// Upgrades the cluster in a directory, or only checks it. `overrides` are settings for the storage nodes.
+pub(crate) fn run(
+    place: &str,
+    to: PostgresVersion,
+    only_checks: bool,
+    overrides: &[String],
+) -> Result<Outcome> {
+    let dir = Path::new(place);
+    let cluster = Maintenance::of(dir, overrides)?;
+    let home = match cluster.topology {
+        Topology::Standby(_) => return Err("a standby follows the upgrade of its primary".into()),
+        Topology::Embedded => dir.to_owned(),
+        _ => dir.join(MemberName::Writer.to_string()),
+    };
+    if cluster.running.as_ref().is_some_and(|running| running.formats != super::upgrade::formats()) {
+        return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
+    }
+    let copy = match CatalogCopy::ask(&home)? {
+        None if only_checks => Some(copy_of_stopped(dir, &cluster)?),
+        copy => copy,
+    };
+    if let Some(copy) = copy {
+        let instance = Instance::offline(&copy.open()?);
+        let outcome = attempt(to, &copy.prepared_transactions, || Ok(instance.upgrade_catalogs(to)?))?;
+        if only_checks || outcome.from == to || !outcome.blockers.is_empty() {
+            return Ok(outcome);
+        }
+    }
+    let is_archived = location::last_folder(dir).is_some() && archiving::open(place)?.departure().is_none();
+    let work = |stop: Stop| {
+        offline::with_volume(dir, cluster.topology.mode(), None, &cluster.settings, |volume| {
+            directory::upgrade(dir)?;
+            volume.inherit(&cloning::opener(dir))?;
+            if !is_archived {
+                return upgrade(volume, to);
+            }
+            let archiver = archiving::resume(volume, dir)?;
+            let before = Some(archiver.wait_for(Request::Flush)?);
+            let outcome = upgrade(volume, to);
+            archiver.stop(stop);
+            Ok(Outcome { before, ..outcome? })
+        })
+    };
+    cluster.while_stopped(dir, Purpose::Upgrade, || Ok(()), work)
+}
+
+fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
+    if cluster.running.is_some() || matches!(cluster.topology, Topology::Machine(_)) {
+        return Err(Error::Unavailable("no writer runs in this directory; check where it runs".into()));
+    }
+    if directory::is_of_older_format(dir) {
+        return Err(
+            "reading this directory would convert it to the present format; start it once first".into()
+        );
+    }
+    offline::with_volume(dir, cluster.topology.mode(), None, &cluster.settings, |volume| {
+        volume.inherit(&cloning::opener(dir))?;
+        let engine = open_engine(volume, &Settings::default())?;
+        redoubt_catalog::postgres_version(&engine)?.ok_or("the cluster has no catalogs yet")?.make_current();
+        CatalogCopy::of(&engine)
+    })
+}
+
+fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
+    let engine = open_engine(volume, &Settings::default())?;
+    redoubt_catalog::bootstrap(&engine)?;
+    attempt(to, &catalog_copy::prepared_transactions(&engine), || {
+        // What a start would do first. Snapshots see a commit once it is durable.
+        let instance = Instance::offline(&engine);
+        for step in [Instance::sweep_temporary, Instance::bind_definitions] {
+            step(&instance)?;
+            volume.wait_durable_blocking(engine.txns().last_commit())?;
+        }
+        Ok(instance.upgrade_catalogs(to)?)
+    })
+}
+
+/// Calls `change` if there is something to do, on a stack like a session's, which held the definitions when they were made.
+fn attempt(
+    to: PostgresVersion,
+    prepared: &[String],
+    change: impl FnOnce() -> Result<Vec<String>> + Send,
+) -> Result<Outcome> {
+    let from = PostgresVersion::current();
+    let blockers = if from > to {
+        return Err(
+            format!("the cluster is of PostgreSQL {from}; only a backtrack or a restore leads back").into()
+        );
+    } else if from == to {
+        Vec::new()
+    } else if prepared.is_empty() {
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES);
+            let changed = thread.spawn_scoped(scope, change).map_err(Error::Threads)?.join();
+            changed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })?
+    } else {
+        prepared
+            .iter()
+            .map(|name| format!("prepared transaction \"{name}\": commit it or roll it back"))
+            .collect()
+    };
+    Ok(Outcome { from, blockers, before: None })
+}

@@ -1,0 +1,44 @@
+//! `redoubt upgrade-postgres`.
+
+use crate::admin::major_upgrade::{self, Outcome};
+use crate::cli::output;
+use crate::error::{Error, Result};
+use redoubt_archive::Position;
+use redoubt_version::PostgresVersion;
+
+/// Arguments of `redoubt upgrade-postgres`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: String,
+    /// The new major version: 18.
+    #[arg(long, value_name = "MAJOR")]
+    to: PostgresVersion,
+    /// Lists what is in the way, and changes nothing. A running cluster goes on running.
+    #[arg(long)]
+    check: bool,
+    /// A setting for the storage nodes, as in postgresql.conf; may be given several times.
+    #[arg(short = 'c', value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+}
+
+pub(super) fn run(Arguments { directory, to, check, settings }: Arguments) -> Result<()> {
+    let Outcome { from, blockers, before } = major_upgrade::run(&directory, to, check, &settings)?;
+    blockers.iter().try_for_each(output::line)?;
+    if !blockers.is_empty() {
+        return Err(Error::Refused(format!(
+            "the cluster stays at PostgreSQL {from}; change or drop what is listed"
+        )));
+    }
+    if from == to {
+        return output::line(format!("the cluster is of PostgreSQL {to} already"));
+    }
+    if check {
+        return output::line(format!("the cluster can be upgraded from PostgreSQL {from} to {to}"));
+    }
+    output::line(format!("upgraded from PostgreSQL {from} to {to}"))?;
+    before.map_or(Ok(()), |lsn| {
+        output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", Position(lsn)))
+    })
+}
