@@ -276,6 +276,20 @@ fn md5_takes_either_kind_of_stored_password() {
     }
 }
 
+#[test]
+fn system_user_names_the_method_and_the_login() {
+    let dir = scratch_dir("system_user").join("data");
+    let start = || Server::start_with(&dir, unused_port(), &["--postgres-version", "18"]);
+    let made = start();
+    made.psql("CREATE ROLE alice LOGIN SUPERUSER PASSWORD 'x'");
+    assert_eq!(made.stop(), Some(0));
+    fs::write(dir.join("pg_hba.conf"), "host all postgres all trust\nhost all all all scram-sha-256\n")
+        .expect("the rules can be written");
+    let server = start();
+    let shown = log_in(&server, "alice", "x", "", "SET SESSION AUTHORIZATION postgres; SELECT system_user");
+    assert_eq!(shown.as_deref(), Ok("SET\nscram-sha-256:alice"));
+}
+
 /// libpq 15 polls its socket while the rest of a longer record lies in OpenSSL's buffer.
 #[test]
 fn tls_records_fit_into_one_read_of_libpq() {

@@ -1,4 +1,4 @@
-//! Which functions may run outside a session: facts from PostgreSQL 15's `pg_proc`.
+//! Which functions may run outside a session: facts from PostgreSQL's `pg_proc`.
 //!
 //! A function is called here by the same code as in the row executor, so its results are the same if it
 //! looks at nothing but its arguments (and the settings, which go along). PostgreSQL's own declaration
@@ -84,8 +84,10 @@ const IMMUTABLE: &[Oid] = &[
     4277, 4278, 4279, 4280, 4281, 4282, 4283, 4284, 4285, 4286, 4287, 4288, 4289, 4290, 4291, 4292, 4293,
     4294, 4295, 4296, 4297, 4298, 4350, 4351, 4388, 4401, 4541, 4542, 5022, 5024, 5042, 5043, 5044, 5045,
     5046, 5047, 5048, 5049, 5054, 6103, 6162, 6163, 6172, 6177, 6178, 6195, 6196, 6198, 6199, 6200, 6201,
-    6202, 6204, 6251, 6252, 6253, 6254, 6255, 6256, 6257, 6258, 6259, 6260, 6261, 6262, 6263, 6264, 6265,
-    6266, 6267, 6268, 6269,
+    6202, 6204, 6219, 6220, 6222,
+    6251, 6252, 6253, 6254, 6255, 6256, 6257, 6258, 6259, 6260, 6261, 6262, 6263, 6264, 6265,
+    6266, 6267, 6268, 6269, 6273, 6330, 6331, 6332, 6333, 6342, 6343, 6364, 6365, 6367, 6368, 6369, 6370,
+    6371, 6372, 6382, 6383, 6384, 6412,
 ];
 
 /// Stable ones that look only at `TimeZone`, `DateStyle` and the transaction's time: casts and comparisons
@@ -96,6 +98,7 @@ const OF_SETTINGS: &[Oid] = &[
     1171, 1174, 1178, 1189, 1190, 1217, 1284, 1299, 1388, 1768, 1770, 1772, 1773, 1774, 1775, 1776, 1777, 1778,
     1780, 2019, 2027, 2028, 2047, 2049, 2351, 2352, 2353, 2354, 2355, 2356, 2377, 2378, 2379, 2380, 2381,
     2382, 2520, 2521, 2522, 2523, 2524, 2525, 2527, 2528, 2529, 2530, 2531, 2532, 3462, 3463, 6203,
+    6221, 6223, 6334, 6335,
 ];
 
 /// Stable ones that write values of any type as text or JSON, which for types with a layout takes the settings alone:

@@ -6,21 +6,24 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
 impl Printer<'_> {
+    fn at_time_zone(&mut self, time: &Expr, zone: Option<&Expr>, whole: &Expr) -> PgResult<()> {
+        self.text("(");
+        self.paren(time, false, whole)?;
+        match zone {
+            Some(zone) => {
+                self.text(" AT TIME ZONE ");
+                self.paren(zone, false, whole)?;
+            }
+            None => self.text(" AT LOCAL"),
+        }
+        self.text(")");
+        Ok(())
+    }
+
     /// Prints the call in its own syntax; false when it has none, or not with these arguments.
     pub(super) fn special(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
         match (&*call.name, call.args.as_slice()) {
-            ("timezone", [zone, time]) => {
-                self.text("(");
-                self.paren(time, false, whole)?;
-                self.text(" AT TIME ZONE ");
-                self.paren(zone, false, whole)?;
-                self.text(")");
-            }
-            ("timezone", [time]) => {
-                self.text("(");
-                self.paren(time, false, whole)?;
-                self.text(" AT LOCAL)");
-            }
+            ("timezone", [zone @ .., time]) => self.at_time_zone(time, zone.first(), whole)?,
             ("system_user", []) => self.text("SYSTEM_USER"),
             ("overlaps", [a, b, c, d]) => {
                 self.text("((");
