@@ -42,6 +42,7 @@ select to_timestamp('2024-05-06 07:08 ' || zone, 'YYYY-MM-DD HH24:MI TZ') from u
 select to_timestamp('2024 nowhere', 'YYYY TZ');
 set timezone = 'Asia/Shanghai';
 select timestamptz '2024-01-01 00:00 CST', timestamp '2024-01-01' at time zone 'cst', to_timestamp('2024 CST', 'YYYY TZ');
+select jsonb_path_query('"10:00 CST"', '$.datetime("HH24:MI TZ")');
 select * from pg_timezone_abbrevs_zone() order by 1;
 -- Input.
 select text, try(format('timestamp %L', text)), try(format('time %L', text)), try(format('interval %L', text))

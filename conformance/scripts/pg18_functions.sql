@@ -17,6 +17,7 @@ select text, try(text), try(quote_literal(text) || '::int2'), try(quote_literal(
 select 7.0 ^ 25, 0.3 ^ 40, width_bucket(0, -1e90::float8, 1, 5), to_bin(-3), to_oct(4096::int8);
 select erf(0.5)::numeric(12, 10), erfc(2)::numeric(12, 10), gamma(6), lgamma(0.25)::numeric(12, 10), try('gamma(-2)');
 select to_number(' mcmxciv', 'RN'), try($$to_number('IIX', 'RN')$$), try($$to_char(4, 'RN0')$$);
+select width_bucket(0, -1e90, 1, 5), to_number('725', '9V99');
 select setseed(0.25);
 select random(1, 6), random(-5e18::int8, 5e18::int8), random(0.5, 9.999), random(0, 1e45 + 0.1), random(2.0, 2),
   random_normal(10, 2)::numeric(12, 8) from generate_series(1, 4);
@@ -57,6 +58,7 @@ rollback;
 select xmltext('<"a" & b>');
 select xmlserialize(document '<?xml version="1.0"?><a k="1"> <b>t<c> <d/></c></b><!--n--><e> </e></a>' as text indent);
 select xmlserialize(content 'x<a><b/></a> <c></c>' as text indent);
+select xmlserialize(document '<p><br/>an <i>old</i> <b>oak</b></p>' as text indent);
 create view shown as select xmlserialize(content '<a/>' as text indent) a, xmlserialize(content '<a/>' as text) b, system_user;
 select *, pg_get_viewdef('shown') from shown;
 -- Text search.

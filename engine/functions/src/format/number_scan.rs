@@ -182,6 +182,10 @@ fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
     if !picture.shift {
         return Ok(Datum::numeric(value));
     }
+    if Behavior::RevisedArithmetic.is_on() {
+        let factor = Numeric::from(10_i64).power(&Numeric::from(-(picture.multi as i64)))?;
+        return value.times(&factor).map(Datum::numeric);
+    }
     let divisor = parse(&format!("1{}", "0".repeat(picture.multi)))?;
     Ok(Datum::numeric(Numeric::divide(&value, &divisor)?))
 }

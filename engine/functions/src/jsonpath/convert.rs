@@ -156,7 +156,7 @@ impl<'a> Evaluation<'a, '_> {
     fn datetime(&self, method: Conversion, modifiers: &[Numeric], text: &str) -> Outcome<DateTime> {
         let unrecognized =
             || fault(NOT_DATETIME, format!("{} format is not recognized: \"{text}\"", method.name));
-        let Ok(mut read) = DateTime::read(text, None) else { return unrecognized() };
+        let Ok(mut read) = DateTime::read(text, None, self.ctx.env) else { return unrecognized() };
         let from = METHODS.iter().find(|other| other.1 == read.type_oid()).map_or("", |other| other.2);
         let to = method.type_name;
         if from != to {

@@ -36,10 +36,10 @@ pub(super) fn needs_zone(from: &str, to: &str) -> PgError {
 
 impl DateTime {
     /// Reads a string by a template, or by the forms of ISO 8601.
-    pub(crate) fn read(text: &str, template: Option<&str>) -> PgResult<DateTime> {
+    pub(crate) fn read(text: &str, template: Option<&str>, env: &dyn crate::Env) -> PgResult<DateTime> {
         let made = |(value, east_s)| DateTime { value, east_s };
         if let Some(template) = template {
-            return parse_datetime(text, template).map(made);
+            return parse_datetime(text, template, env).map(made);
         }
         let times = redoubt_version::Behavior::SqlJson.choose(TIMES_WITH_ABBREVIATIONS, TIMES);
         let joined =
@@ -48,7 +48,7 @@ impl DateTime {
         let found = alone
             .chain(joined(" "))
             .chain(joined("\"T\""))
-            .find_map(|template| parse_datetime(text, &template).ok());
+            .find_map(|template| parse_datetime(text, &template, env).ok());
         found.map(made).ok_or_else(|| {
             let message = format!("datetime format is not recognized: \"{text}\"");
             PgError::new(code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)

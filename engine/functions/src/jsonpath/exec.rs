@@ -264,7 +264,8 @@ impl<'a> Evaluation<'a, '_> {
                         "jsonpath item method .datetime() can only be applied to a string",
                     );
                 };
-                let read = DateTime::read(text, template.as_deref()).map_err(Fault::Suppressible)?;
+                let read =
+                    DateTime::read(text, template.as_deref(), self.ctx.env).map_err(Fault::Suppressible)?;
                 self.next(steps, Item::of_datetime(read)?, found)
             }
         }

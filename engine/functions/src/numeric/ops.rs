@@ -9,6 +9,7 @@ use crate::numeric::io::parse;
 use crate::numeric::{DEC_DIGITS, Kind, MAX_STORED_SCALE, MAX_WEIGHT, Numeric, format_overflow};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 fn plus(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
@@ -286,7 +287,8 @@ fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32) ->
         (low.sub_finite(operand), low.sub_finite(high))
     };
     let scaled = offset.mul_finite(&Numeric::from(count));
-    let quotient = scaled.div_finite(&width, scaled.quotient_scale(&width), true)?;
+    let quotient =
+        scaled.div_finite(&width, scaled.quotient_scale(&width), !Behavior::RevisedArithmetic.is_on())?;
     let bucket = floor(&quotient.add_finite(&Numeric::one()));
     bucket.to_i64().and_then(|value| i32::try_from(value).ok()).ok_or_else(|| out_of_range("integer"))
 }

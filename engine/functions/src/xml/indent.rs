@@ -71,7 +71,7 @@ fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
     }
 }
 
-/// Blanks count under `xml:space="preserve"`, as all that an element holds, and in an element that begins with text.
+/// Blanks count under `xml:space="preserve"`, as all that an element holds, and from its first text on.
 fn significant_children(document: &Document, at: usize) -> Vec<usize> {
     let nodes = &document.nodes;
     let is_blank = |at: usize| nodes[at].kind == Kind::Text && nodes[at].value.trim_ascii().is_empty();
@@ -80,12 +80,11 @@ fn significant_children(document: &Document, at: usize) -> Vec<usize> {
         .find(|own| nodes[*own].name == "xml:space")
         .is_some_and(|own| nodes[own].value == "preserve");
     let mut children = Vec::from_iter(document.children(at, at + 1));
-    if let [first, _, ..] = children[..]
-        && !preserves
-        && (nodes[first].kind != Kind::Text || is_blank(first))
-    {
-        children.retain(|child| !is_blank(*child));
-    }
+    let mut keeps = preserves || children.len() == 1;
+    children.retain(|child| {
+        keeps |= nodes[*child].kind == Kind::Text && !is_blank(*child);
+        keeps || !is_blank(*child)
+    });
     children
 }
 

@@ -3,7 +3,7 @@
 
 use super::{Moment, bad_format, moment};
 use crate::format::picture::{Field, Piece, cached_datetime_pieces};
-use crate::{Datum, TimeTz, datetime::date, datetime::timestamp};
+use crate::{Datum, Env, TimeTz, datetime::date, datetime::timestamp};
 use redoubt_error::{PgError, PgResult, code};
 
 /// Which parts of a moment a picture has.
@@ -44,11 +44,11 @@ impl Parts {
 ///
 /// # Errors
 /// `22007` and its kin when the text does not match, or the picture has no type.
-pub(crate) fn parse_datetime(text: &str, picture: &str) -> PgResult<(Datum, i32)> {
+pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResult<(Datum, i32)> {
     let pieces = cached_datetime_pieces(picture);
     check_separators(picture)?;
     let parts = Parts::of(&pieces);
-    let Moment { civil, east_s, precision } = moment(text, picture, true, &crate::timezone::Zone::utc())?;
+    let Moment { civil, east_s, precision } = moment(text, picture, true, &env.settings().timezone)?;
     let precision = precision.map_or(-1, |digits| digits as i32);
     let out_of_range =
         |what: &str| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("{what} out of range"));
