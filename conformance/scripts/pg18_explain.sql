@@ -13,8 +13,9 @@ select plan_of('memory', 'table t') @@ '$.Planning."Memory Allocated" > 0';
 select plan_of('analyze', 'table t') -> 'Plan' ? 'Shared Hit Blocks';
 explain (analyze, costs off, timing off, summary off, buffers off) select (select b from t i where i.a = o.a + 1) from t o;
 explain (costs off) select * from t where b = (select 1) or b not in (select a from t) or b > all (select t.a);
-explain (costs off, verbose) select sum(a) over w, rank() over (order by b) from t
+explain (costs off) select sum(a) over w, rank() over (order by b) from t
 window w as (partition by b order by a rows between 1 preceding and current row);
+explain (costs off) select * from (select row_number() over (order by b) as n from t) s where n < 3;
 set enable_seqscan = off;
 explain (costs off) select * from t where b = 1;
 select plan_of('costs', 'table t') @@ '$.Plan.Disabled == true && $.Plan."Total Cost" < 1000';

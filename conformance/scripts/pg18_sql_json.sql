@@ -4,9 +4,10 @@ select count(*), count(*) filter (where catcode <> 'U') from pg_get_keywords();
 select quote_ident('json_table'), quote_ident('path'), 'json[]'::regtype, json '{}';
 create table orders (id int, doc jsonb, raw text check (raw is json object with unique keys),
   total numeric(6,2) generated always as (json_value(doc, '$.total' returning numeric(6,2) default 0 on empty)) stored);
-insert into orders values
+-- The NULL document comes first: behind an empty result, PostgreSQL applies ON EMPTY to it too.
+insert into orders values (3, null, null),
   (1, '{"total": 12.345, "who": "Ann", "items": [{"sku": "a", "n": 2, "lots": [7, 8]}, {"sku": "b", "n": "x"}], "tags": ["new"]}', '{}'),
-  (2, '{"who": null, "items": []}', '{"a": [1]}'), (3, null, null);
+  (2, '{"who": null, "items": []}', '{"a": [1]}');
 insert into orders (raw) values ('{"a": {"b": 1, "b": 2}}');
 create index orders_who on orders (json_value(doc, '$.who'));
 create index orders_raw on orders (json_query(raw, '$.a[$i]' passing '0' format json as i));
@@ -39,7 +40,7 @@ create type item as (sku text, n int);
 create view asked as select json_exists(doc, 'strict $.tags' unknown on error) as e,
   json_query(doc, '$.items[*].sku' returning text[] with wrapper empty on empty) as skus,
   json_query(doc, '$.items[0]' returning item) as first, json_query(doc, '$.who' returning text omit quotes) as who,
-  json_value(doc, '$n - 1' passing id as n returning positive default 9 on error) as n from orders;
+  json_value(doc, '$n - 1' passing id as n returning positive default 9 on error) as n from orders, (select) one;
 drop domain positive;
 create sequence needed;
 select json_value(d, '$[0]' returning int default nextval('needed') on empty default -nextval('needed') on error)
