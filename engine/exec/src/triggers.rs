@@ -358,8 +358,7 @@ impl<'a> Exec<'a> {
         let Some(table) = self.touched.iter().rposition(is_it) else { return };
         let done = &self.touched[table].done;
         // What goes from one partition to another is deleted and inserted there, and updated for the statement.
-        let counted = if self.is_moving { TriggerEvent::Update } else { event };
-        let at = done.iter().position(|done| done.event == counted).unwrap_or(0);
+        let at = done.iter().position(|done| done.event == event).unwrap_or(0);
         let (mut wants_old, mut wants_new) = (false, false);
         for trigger in named.triggers.iter().filter(|trigger| trigger.is_for(done[at].event)) {
             wants_old |= trigger.tgoldtable.is_some();
