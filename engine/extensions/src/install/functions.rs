@@ -2,7 +2,7 @@
 
 use super::Installer;
 use crate::definition::{Aggregate, Argument, Function};
-use redoubt_catalog::acl::{Acl, AclItem, Privileges};
+use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
 use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::rows::{PgAggregate, PgCast, PgInitPrivs, PgProc};
 use redoubt_error::{PgError, PgResult, code};
@@ -51,7 +51,7 @@ impl<'a> Installer<'a> {
             &format!("SELECT * FROM {name}({arguments})"),
             &[ObjectAddress::new(class::PROC, called)],
         )?;
-        let acl = [(self.owner, Privileges::ALL_TABLE), (PUBLIC, Privileges::SELECT)];
+        let acl = [(self.owner, AclObject::Table.all()), (PUBLIC, Privileges::SELECT)];
         self.ddl
             .set_relation_acl(view, Some(self.initial_privileges(ObjectAddress::relation(view), &acl)?))?;
         self.add_member(class::RELATION, view)
