@@ -63,6 +63,7 @@ fn revised_in_18(parameter: Parameter) -> Definition {
     match parameter {
         P::AutovacuumMaxWorkers => new.context = Context::Sighup,
         P::EffectiveIoConcurrency | P::MaintenanceIoConcurrency => new.default = "16",
+        P::ExtensionPath => new.default = "/usr/share/postgresql/18/extension",
         P::ForceParallelMode => new.name = "debug_parallel_query",
         P::LogConnections => (new.kind, new.default, new.flags) = (Kind::Text, "", &[Flag::List]),
         P::LogRotationSize => new.kind = Kind::Int(0, i32::MAX.into(), Unit::KB),
