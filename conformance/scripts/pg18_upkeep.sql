@@ -32,9 +32,13 @@ SELECT reltuples FROM pg_class WHERE relname = 'child';
 VACUUM (BUFFER_USAGE_LIMIT 1) parent;
 VACUUM (ONLY_DATABASE_STATS) parent;
 VACUUM (ONLY_DATABASE_STATS);
+CREATE TABLE parted (a int) PARTITION BY LIST (a);
+CREATE TABLE part PARTITION OF parted DEFAULT;
+ANALYZE ONLY parted;
 REINDEX DATABASE;
 SELECT pg_stat_force_next_flush();
-SELECT relname, last_seq_scan <= now() AS scanned, n_tup_newpage_upd, vacuum_count FROM pg_stat_user_tables ORDER BY 1;
+SELECT relname, last_seq_scan <= now() AS scanned, n_tup_newpage_upd, vacuum_count, analyze_count
+FROM pg_stat_user_tables ORDER BY 1;
 SELECT sum(hits) > 0 FROM pg_stat_io WHERE backend_type = 'client backend';
 SELECT wal_bytes > 0 FROM pg_stat_get_backend_wal(pg_backend_pid());
 DELETE FROM child;

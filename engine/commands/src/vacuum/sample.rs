@@ -15,6 +15,7 @@ use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
@@ -57,6 +58,9 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         let rows = analyze_tree(&scope, &relation, &columns, options)?;
         // It has no pages, which PostgreSQL says so.
         scope.store().set_relation_size(relation.oid, -1, rows as f32, 0)?;
+        if Behavior::DetailedStatistics.is_on() {
+            tx.count_analyze((relation.database, relation.oid), 0.0, began.elapsed());
+        }
         return tx.txn().advance_command();
     }
     let most = super::extended::highest_target(&scope, &relation, &columns)?;
