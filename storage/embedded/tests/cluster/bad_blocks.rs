@@ -1,10 +1,13 @@
-//! Any one device block of the log may be lost, that of the last commit included.
+//! Any one device block of the log or of a page store may be lost, that of the last commit included.
 
-use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
+use redoubt_client::Volume;
+use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, block_on};
 use redoubt_page::PageId;
 use redoubt_protocol::Copies;
 
+use crate::kills::Seeded;
 use crate::model::{Model, small_options};
 
 const CHUNK: &str = "log/chunk-00000";
@@ -68,5 +71,85 @@ fn a_single_copy_that_has_lost_a_commit_never_opens() {
     for _ in 0..2 {
         let error = EmbeddedCluster::open_on(storage.clone(), options).err().expect("a refusal").to_string();
         assert!(error.contains("the only copy is damaged"), "{error}");
+    }
+}
+
+/// Changes some of so many pages until so many chunks have been recycled.
+fn go_round(model: &mut Model, (volume, cluster): &(Volume, ClusterHandle), pages: u64, chunks: u64) {
+    let mut random = Seeded::new(pages);
+    while cluster.counters().chunks_recycled < chunks {
+        let (page, len) = (PageId::new(random.below(pages)), [20, 60, 3000][random.below(3) as usize]);
+        let last = model.put(volume, &[page], &Vec::from_iter((0..len).map(|_| random.below(256) as u8)));
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+    model.forget_below(volume.vdl());
+}
+
+async fn copy_of(storage: &ForgettingStorage) -> std::io::Result<ForgettingStorage> {
+    let copy = ForgettingStorage::new();
+    for name in storage.names().await? {
+        match storage.durable(&name) {
+            None => {
+                copy.write_control(&name, &storage.read_control(&name).await?.unwrap_or_default()).await?
+            }
+            Some(bytes) if name.starts_with("log/") => {
+                let log = copy.open_log(&name, bytes.len() as u64).await?;
+                log.write_at_and_flush(0, IoBuf::from_slice(&bytes)).await?;
+            }
+            Some(bytes) => {
+                let pages = copy.open_pages(&name).await?;
+                pages.grow(bytes.len() as u64).await?;
+                pages.write_at(0, IoBuf::from_slice(&bytes)).await?;
+                pages.flush().await?;
+            }
+        }
+    }
+    Ok(copy)
+}
+
+/// The ends of each file and a sample of the rest; with `EVERY_BLOCK=1`, all that were ever written.
+fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
+    let (mut chosen, wants_all) = (Vec::new(), std::env::var_os("EVERY_BLOCK").is_some());
+    for name in block_on(storage.names()).expect("names") {
+        let bytes = storage.durable(&name).unwrap_or_default();
+        let last = (bytes.len() / BLOCK_BYTES).saturating_sub(1);
+        for (block, bytes) in bytes.chunks_exact(BLOCK_BYTES).enumerate() {
+            if bytes != [0; BLOCK_BYTES] && (wants_all || block % 100 == 0 || block == 2 || block == last) {
+                chosen.push((name.clone(), block));
+            }
+        }
+    }
+    chosen
+}
+
+/// Here there are images, deltas, indexes of chunks, and remains of earlier laps.
+#[test]
+fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
+    for copies in [Copies::Three, Copies::Six] {
+        let (sound, mut model) = (ForgettingStorage::new(), Model::default());
+        let options = EmbeddedOptions { copies, ..small_options() };
+        let running = EmbeddedCluster::create_on(sound.clone(), options).expect("a new cluster");
+        go_round(&mut model, &running, 60, 6);
+        let last = running.0.vdl();
+        sound.kill(0);
+        drop(running);
+        for (turn, (name, block)) in blocks_to_try(&sound).into_iter().enumerate() {
+            println!("{copies:?}: {name}, block {block}, damage {}", turn % 3);
+            let (storage, mut model) = (block_on(copy_of(&sound)).expect("a copy"), model.clone());
+            let at = (block * BLOCK_BYTES) as u64;
+            match turn % 3 {
+                0 => storage.spoil(&name, at),
+                fill => storage.damage(&name, at, &[(fill as u8 - 1) * 0x77; BLOCK_BYTES]),
+            }
+            // The second opening finds what the first has made of the damaged chunks.
+            for chunks in [3, 0] {
+                let running = EmbeddedCluster::open_on(storage.clone(), options).expect("it opens");
+                assert!(running.0.vdl() >= last);
+                model.check_all(&running.0, running.0.vdl());
+                go_round(&mut model, &running, 2, chunks);
+                storage.kill(0);
+            }
+        }
     }
 }

@@ -29,7 +29,7 @@ pub fn small_options() -> EmbeddedOptions {
 }
 
 /// Pages as they are in the engine's memory: the newest version of each, and every version by its number.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Model {
     pub newest: BTreeMap<PageId, Page>,
     pub versions: BTreeMap<PageId, BTreeMap<Lsn, Page>>,
