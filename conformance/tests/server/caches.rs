@@ -2,6 +2,7 @@
 
 use redoubt_conformance::{Server, metrics, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -146,4 +147,20 @@ fn the_file_cache_of_another_history_is_not_used() {
     }
     copy(&twin.join("file_cache"), &dir.join("file_cache"));
     check(&start(&dir, cold), "20200", true, "with its twin's cache");
+}
+
+#[test]
+fn dropped_tables_leave_the_file_cache() {
+    let dir = scratch_dir("holes").join("data");
+    let (server, _) = start(&dir, "redoubt.prewarm=off");
+    let blocks = |prefix: &str| -> u64 {
+        let files = fs::read_dir(dir.join("file_cache")).expect("a folder").flatten();
+        let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
+        files.flat_map(|file| file.metadata()).map(|file| file.blocks()).sum()
+    };
+    server.psql(TABLE);
+    server.psql("DELETE FROM t WHERE k % 8 = 0");
+    let before = ["pages", "patches"].map(|file| (file, blocks(file)));
+    server.psql("DROP TABLE t");
+    wait_until("the space is back", || before.iter().all(|(file, before)| blocks(file) <= before / 3));
 }

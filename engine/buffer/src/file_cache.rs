@@ -8,6 +8,7 @@
 
 mod files;
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
@@ -173,15 +174,23 @@ impl FileCache {
         Some(CachedPage { block: self.block(id.get(), place), id, lsn })
     }
 
-    /// The blocks that have become free since the last call.
-    pub(crate) fn take_garbage(&self) -> Vec<u64> {
+    /// The runs of free blocks in which one has become free since the last call. They are whole runs because
+    /// neighbours share blocks of the disk, and a hole frees only those that it covers.
+    pub(crate) fn take_garbage(&self) -> Vec<Range<u64>> {
+        if !self.shards.iter().any(|shard| shard.index.lock().has_garbage()) {
+            return Vec::new();
+        }
         let mut blocks = Vec::new();
         for (number, shard) in (0..).zip(&self.shards) {
             let Index { free, slots, .. } = &mut *shard.index.lock();
-            let garbage = free.iter().filter(|place| std::mem::take(&mut slots[**place].is_garbage));
-            blocks.extend(garbage.map(|place| self.block(number, *place)));
+            blocks
+                .extend(free.iter().map(|place| {
+                    (self.block(number, *place), std::mem::take(&mut slots[*place].is_garbage))
+                }));
         }
-        blocks
+        blocks.sort_unstable();
+        let runs = blocks.chunk_by(|a, b| a.0 + 1 == b.0).filter(|run| run.iter().any(|(_, is_new)| *is_new));
+        runs.map(|run| run[0].0..run[0].0 + run.len() as u64).collect()
     }
 
     pub(crate) fn pages(&self) -> Vec<PageId> {
@@ -214,6 +223,11 @@ impl Index {
         let place = *self.places.get(&id)?;
         let slot = &self.slots[place];
         slot.page.filter(|_| !slot.is_unverified).map(|(_, lsn)| (place, lsn))
+    }
+
+    /// `free` is a stack, so the slots that were freed last are on top.
+    fn has_garbage(&self) -> bool {
+        self.free.last().is_some_and(|place| self.slots[*place].is_garbage)
     }
 
     fn adopt(&mut self, place: usize, page: &CachedPage) {
@@ -254,5 +268,24 @@ impl Index {
         let place = self.free.pop()?;
         self.places.insert(id, place);
         Some(place)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hole_covers_the_neighbours_that_were_freed_before() {
+        let files = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
+        let pages = (0..100).map(|block| CachedPage { block, id: PageId::new(block), lsn: Lsn::new(1) });
+        let cache = FileCache::new(CacheFiles::new(files, None), MIN_SHARDED_PAGES, &Vec::from_iter(pages));
+        let forget = |pages: &[u64]| {
+            pages.iter().for_each(|page| cache.forget(PageId::new(*page)));
+            cache.take_garbage()
+        };
+        assert_eq!(forget(&[30, 32, 50]), [30..31, 32..33, 50..51]);
+        assert_eq!(forget(&[]), []);
+        assert_eq!(forget(&[31, 70]), [30..33, 70..71]);
     }
 }

@@ -27,6 +27,8 @@ const TOKEN_KEY: &str = "file-cache";
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// Between two saves is a second, and one more for so many pages. So saves write at most 240 kB a second.
 const PAGES_PER_SECOND: usize = 10_000;
+/// How often free blocks become holes, however large the cache is.
+const TICK: Duration = Duration::from_secs(1);
 /// How long a server that stops waits for the last save.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 
@@ -159,22 +161,26 @@ impl Saver {
             tracing::info!(pages, "the file cache is verified");
         }
         let (mut saved, mut pause, mut was_failing) = (None, Duration::ZERO, false);
+        let mut ticks_since_save = usize::MAX;
         loop {
             let stopping = stop.recv_timeout(pause);
             let stats = self.pool.stats();
             let state = Some((self.pool.vdl(), stats.pages_dropped, self.pool.is_replaying()));
-            if saved != state && stats.file_pages > 0 {
+            let is_last = !matches!(stopping, Err(RecvTimeoutError::Timeout));
+            let is_due = is_last || ticks_since_save > stats.file_pages / PAGES_PER_SECOND;
+            if is_due && saved != state && stats.file_pages > 0 {
+                ticks_since_save = 0;
                 let done = self.save();
                 if let (Err(error), false) = (&done, std::mem::replace(&mut was_failing, done.is_err())) {
                     tracing::warn!(%error, "the file cache's index was not saved");
                 }
                 saved = state.filter(|_| done.is_ok());
             }
-            if !matches!(stopping, Err(RecvTimeoutError::Timeout)) {
+            if is_last {
                 return;
             }
             self.punch_holes();
-            pause = Duration::from_secs(1 + (stats.file_pages / PAGES_PER_SECOND) as u64);
+            (pause, ticks_since_save) = (TICK, ticks_since_save.saturating_add(1));
         }
     }
 
@@ -190,13 +196,11 @@ impl Saver {
 
     /// Gives back the space of pages that were forgotten, such as those of a dropped table.
     fn punch_holes(&self) {
-        let mut blocks = self.pool.take_free_file_blocks();
-        blocks.sort_unstable();
-        for run in blocks.chunk_by(|a, b| a + 1 == *b) {
+        for run in self.pool.take_free_file_blocks() {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
             for (file, bytes) in self.files.iter().zip(block_bytes()) {
                 let _unsupported =
-                    rustix::fs::fallocate(file, flags, run[0] * bytes, run.len() as u64 * bytes);
+                    rustix::fs::fallocate(file, flags, run.start * bytes, (run.end - run.start) * bytes);
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Giving the pool its file cache, and carrying that over to the next process.
 
+use std::ops::Range;
+
 use redoubt_page::{Lsn, PageId};
 
 use super::BufferPool;
@@ -36,8 +38,8 @@ impl BufferPool {
         (vdl, self.file_cached_pages().into_iter().filter_map(current).collect())
     }
 
-    /// The blocks of the file that have become free since the last call. Clearing one that is in use again costs a miss.
-    pub fn take_free_file_blocks(&self) -> Vec<u64> {
+    /// The runs of free blocks that have grown since the last call. Clearing a block that is in use again costs a miss.
+    pub fn take_free_file_blocks(&self) -> Vec<Range<u64>> {
         self.inner.file_cache.get().map(FileCache::take_garbage).unwrap_or_default()
     }
 }
