@@ -188,6 +188,10 @@ fn describe() {
         "redoubt_deltas_written_total",
         "Deltas written in the place of images (nodes in this process)."
     );
+    describe_counter!(
+        "redoubt_page_jobs_stolen_total",
+        "Jobs done for other shards (nodes in this process)."
+    );
     describe_counter!("redoubt_images_scrubbed_total", "Page images checked (nodes in this process).");
     describe_counter!("redoubt_damage_found_total", "Damaged copies found (nodes in this process).");
     describe_counter!("redoubt_damage_repaired_total", "Damaged copies replaced (nodes in this process).");
@@ -230,6 +234,7 @@ impl Sources {
             counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
             counter!("redoubt_images_written_total").absolute(nodes.images_written);
             counter!("redoubt_deltas_written_total").absolute(nodes.deltas_written);
+            counter!("redoubt_page_jobs_stolen_total").absolute(nodes.page_jobs_stolen);
             counter!("redoubt_images_scrubbed_total").absolute(nodes.images_scrubbed);
             counter!("redoubt_damage_found_total").absolute(nodes.damage_found);
             counter!("redoubt_damage_repaired_total").absolute(nodes.damage_repaired);

@@ -1,18 +1,20 @@
-//! The shards of a storage, each with its own log and page stores, on executor threads that share nothing.
+//! The shards of a storage, each with its own log and page stores, on executor threads that share only work on pages.
 //!
 //! The first shard's files lie in the storage itself, the others' in `shard-1/` and so on. A start with more executors
 //! than there are shards adds shards. After one with fewer, an executor runs several, and new groups go to the first.
 
 use std::io;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{Either, select, try_join_all};
 use redoubt_io::{Storage, Within, block_on};
 use redoubt_node::{
-    Counters, MAX_SHARDS, Outbound, Placement, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions,
+    Counters, MAX_SHARDS, Outbound, PageWork, Placement, Shard, ShardError, ShardHandle, ShardIdentity,
+    ShardOptions,
 };
 use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -74,8 +76,9 @@ impl Shards {
     {
         let mut shards = Self { handles: Vec::new(), threads: Vec::new(), nudging: None };
         let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
+        let work = PageWork::for_threads(plan.executors);
         for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
-            let handle = ShardHandle::new();
+            let handle = ShardHandle::sharing(work[number % plan.executors].clone());
             shards.handles.push(handle.clone());
             executors[number % plan.executors].push(Unopened {
                 storage,
@@ -89,7 +92,13 @@ impl Shards {
             let (started, wait_started) = mpsc::channel();
             shards.threads.push(thread::Builder::new().name("redoubt-shard".into()).spawn(move || {
                 let pinned = if plan.is_pinned { pin(number) } else { Ok(()) };
-                let driven = pinned.and_then(|()| storage.drive(run(own, plan, started)));
+                let first = own[0].handle.clone();
+                let life = async move {
+                    let (shards, work) = (pin!(run(own, plan, started)), pin!(first.serve_page_work()));
+                    let Either::Left((ended, _)) = select(shards, work).await;
+                    ended
+                };
+                let driven = pinned.and_then(|()| storage.drive(life));
                 let result = driven.unwrap_or_else(|error| Err(error.into()));
                 on_end(&result);
                 result

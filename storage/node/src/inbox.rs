@@ -5,6 +5,7 @@
 //! is about to write: a batch fills until it really leaves.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{ImageProgress, Message, NodeId, Origin, SegmentId, Status};
+
+use crate::page_work::PageWork;
 
 /// Fewer bytes of records between two nudges are quiet.
 const QUIET_BYTES: u64 = 64 << 10;
@@ -62,6 +65,7 @@ pub struct ShardHandle {
     inbox: Arc<Mutex<Inbox>>,
     counters: Arc<Mutex<Counters>>,
     statuses: Arc<Mutex<Published>>,
+    pub(crate) work: PageWork,
 }
 
 /// What other threads see of the segments.
@@ -112,6 +116,8 @@ pub struct Counters {
     pub peer_images: u64,
     /// Page images that were read only to be checked.
     pub images_scrubbed: u64,
+    /// Jobs on pages that its thread did for the shards of other threads.
+    pub page_jobs_stolen: u64,
 }
 
 impl std::iter::Sum for Counters {
@@ -136,6 +142,7 @@ impl std::iter::Sum for Counters {
             peer_record_bytes: a.peer_record_bytes + b.peer_record_bytes,
             peer_images: a.peer_images + b.peer_images,
             images_scrubbed: a.images_scrubbed + b.images_scrubbed,
+            page_jobs_stolen: a.page_jobs_stolen + b.page_jobs_stolen,
         })
     }
 }
@@ -202,6 +209,16 @@ impl ShardHandle {
     /// A way into a shard that is not running yet.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The same for a shard that shares its work on pages with other threads.
+    pub fn sharing(work: PageWork) -> Self {
+        Self { work, ..Self::default() }
+    }
+
+    /// Does work on pages for all shards of the node. One for each thread must run while its shards open or run.
+    pub async fn serve_page_work(&self) -> Infallible {
+        self.work.serve(|jobs| self.count(|counters| counters.page_jobs_stolen += jobs)).await
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {

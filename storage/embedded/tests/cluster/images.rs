@@ -167,3 +167,30 @@ fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
     let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
     model.check_all(&volume, last);
 }
+
+#[test]
+fn one_busy_group_uses_all_shards() {
+    let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(2), Model::default());
+    let options = EmbeddedOptions { shards: 3, segment_pages: 256, ..small_options() };
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let (shards, deadline) = (cluster.shards(), Instant::now() + Duration::from_secs(60));
+    while cluster.counters().chunks_recycled < 4
+        || shards[1..].iter().any(|shard| shard.counters().page_jobs_stolen == 0)
+    {
+        assert!(Instant::now() < deadline, "a shard has taken no work");
+        // Page 0 gets more records than one job applies.
+        for step in 0..400 {
+            model.put(&volume, &[0, 1 + step % 200].map(PageId::new), &noise(&mut random, 100));
+        }
+        let last = model.put(&volume, &[PageId::new(0)], b"last");
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+        model.forget_below(last);
+        model.check_all(&volume, last);
+    }
+    assert!(shards[1..].iter().all(|shard| shard.counters().writer_record_bytes == 0), "the log stays");
+    storage.kill(1);
+    drop((volume, cluster));
+    let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
+    model.check_all(&volume, volume.vdl());
+}

@@ -192,7 +192,7 @@ impl<D: PageDevice> PageStore<D> {
 
     async fn copy_page(&self, page: PageId, entry: Entry) -> Result<PageUpdate, StoreError> {
         let Some(lsn) = entry.lsn() else {
-            let mut image = self.read_entry(page, entry).await?;
+            let mut image = self.read_entry(crate::PageWork::INLINE, page, entry).await?;
             image.seal(page);
             return Ok(PageUpdate::image(&image));
         };

@@ -25,6 +25,7 @@ use super::index::{NodeRef, Walk};
 use super::planted::StoreBug;
 use super::superblock::Superblock;
 use crate::lru::Lru;
+use crate::page_work::PageWork;
 use crate::signal::step_back;
 
 /// Reads that background work keeps in flight.
@@ -253,9 +254,14 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `Rot` when what is there is not what was written; it is never taken for absent.
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
+        self.read_by(PageWork::INLINE, page).await
+    }
+
+    /// As [`PageStore::read`], where `work` decompresses the page.
+    pub(crate) async fn read_by(&self, work: &PageWork, page: PageId) -> Result<Option<Page>, StoreError> {
         let _reading = self.begin_reading();
         let Some(entry) = self.entry(page).await? else { return Ok(None) };
-        self.read_entry(page, entry).await.map(Some)
+        self.read_entry(work, page, entry).await.map(Some)
     }
 
     /// Pages in the order in which they are given. Read by whatever the device has for peers that are catching up, so that
@@ -314,9 +320,15 @@ impl<D: PageDevice> PageStore<D> {
         self.file.extents.borrow_mut().release_retired(oldest.unwrap_or(u64::MAX));
     }
 
-    pub(super) async fn read_entry(&self, page: PageId, entry: Entry) -> Result<Page, StoreError> {
+    pub(super) async fn read_entry(
+        &self,
+        work: &PageWork,
+        page: PageId,
+        entry: Entry,
+    ) -> Result<Page, StoreError> {
         let (image, delta) = join(self.read_part(page, entry.image), self.read_part(page, entry.delta)).await;
-        assemble(page, entry, image?, delta?)
+        let (image, delta) = (image?, delta?);
+        work.run(move || assemble(page, entry, image, delta)).await
     }
 
     /// A page's image or delta, if it has one.

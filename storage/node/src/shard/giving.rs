@@ -226,8 +226,9 @@ impl<S: Storage> Shard<S> {
             }
             Err(error) => return Err((pages[0], MakeError::Shard(error.into()))),
         };
-        let make =
-            async |page: &PageId| self.make_page(slot, pg, *page, at).await.map_err(|error| (*page, error));
+        let make = async |page: &PageId| {
+            self.make_page(&self.handle.work, slot, pg, *page, at).await.map_err(|error| (*page, error))
+        };
         let logged = stream::iter(pages.iter().filter(|page| in_log.contains(page)));
         let made: Vec<Page> = logged.map(make).buffered(MADE_AT_ONCE).try_collect().await?;
         let (mut read, mut made) = (read.into_iter(), made.into_iter());

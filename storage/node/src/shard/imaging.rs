@@ -6,12 +6,13 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, Page, PageId, PgId, RecordRef, apply};
+use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{SegmentCore, SegmentId};
 
 use super::materialise::MakeError;
 use super::{Node, Shard};
 use crate::error::ShardError;
+use crate::page_work::PageWork;
 use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, Staged};
 use crate::pages::store::READS_AT_ONCE;
@@ -22,7 +23,7 @@ const STAGE_BYTES: usize = 128 << 10;
 const STAGE_PAGES: usize = 1024;
 /// A page with more new records gets an image.
 const MAX_DELTA_RECORDS: usize = 32;
-/// The shard's other work has its turn after each image, and after so many other pages.
+/// The shard's other work has its turn after each image that is compressed inline, and after so many other pages.
 const PAGES_PER_TURN: usize = 8;
 
 /// How making images ended.
@@ -72,24 +73,26 @@ impl<S: Storage> Shard<S> {
         };
         let (mut outcome, mut any_unmakable) = (Outcome::All, false);
         let make = async |(page, wanted)| (page, self.update_for_all(page, wanted).await);
-        let mut making = stream::iter(pages).map(make).buffered(READS_AT_ONCE).enumerate();
+        let work = &self.handle.work;
+        let compress = async |(page, made): (PageId, Result<Made, ShardError>)| {
+            Ok::<_, ShardError>((page, made?.compressed(work, page).await))
+        };
+        let mut making = stream::iter(pages)
+            .map(make)
+            .buffered(READS_AT_ONCE)
+            .map(compress)
+            .buffered(work.width())
+            .enumerate();
         while outcome == Outcome::All
             && most_images > 0
-            && let Some((count, (page, made))) = making.next().await
+            && let Some((count, made)) = making.next().await
         {
-            let made = made?;
-            if matches!(made, Made::Image(_)) || count.is_multiple_of(PAGES_PER_TURN) {
+            let (page, made) = made?;
+            if matches!(made, Made::Image(_)) && !work.is_shared() || count.is_multiple_of(PAGES_PER_TURN) {
                 step_back().await;
             }
             any_unmakable |= matches!(made, Made::Unmakable);
-            let update = match made {
-                Made::Image(mut image) => {
-                    image.seal(page);
-                    PageUpdate::image(&image)
-                }
-                Made::Delta(update) => update,
-                Made::Same | Made::Unmakable => continue,
-            };
+            let (Made::Image(update) | Made::Delta(update)) = made else { continue };
             self.chains.borrow_mut().forget(page);
             self.idle_work_left.update(|(nudges, left)| (nudges, left.saturating_sub(1)));
             most_images -= 1;
@@ -175,7 +178,7 @@ impl<S: Storage> Shard<S> {
         let entry = store.entry(page).await.map_err(failed)?.unwrap_or_default();
         let stored = match entry.lsn() {
             Some(lsn) => lsn,
-            None => self.stored_image(slot, page).await?.lsn(),
+            None => self.stored_image(&self.handle.work, slot, page).await?.lsn(),
         };
         if stored >= wanted.needed {
             return Ok(Made::Same);
@@ -185,27 +188,20 @@ impl<S: Storage> Shard<S> {
         }
         let found = self.find_records(wanted.pg, page, stored, wanted.limit).await?;
         if found.len() <= MAX_DELTA_RECORDS && entry.max_delta_bytes() > 0 {
-            let mut records = Vec::new();
-            let gather = |record: &RecordRef<'_>| {
-                records.extend_from_slice(record.bytes());
-                Ok(())
-            };
-            self.for_each_record(slot, wanted.pg, &found, gather).await?;
+            let (records, _) = self.gather_records(slot, wanted.pg, &found).await?;
             if let Some(update) = store.merge_delta(page, entry, &records).await.map_err(failed)? {
                 return Ok(Made::Delta(update));
             }
         }
-        let mut image = self.stored_image(slot, page).await?;
-        let count = self
-            .for_each_record(slot, wanted.pg, &found, |record| apply(&mut image, record).map(drop))
-            .await?;
+        let image = self.stored_image(&self.handle.work, slot, page).await?;
+        let (image, count) = self.apply_found(&self.handle.work, slot, wanted.pg, image, &found).await?;
         Ok(if count > 0 { Made::Image(image) } else { Made::Same })
     }
 
     /// The page as of the limit from one node.
     async fn image_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<Page, MakeError> {
-        let image = self.stored_image(slot, page).await?;
-        Ok(self.apply_records(slot, wanted.pg, image, Lsn::ZERO, wanted.limit).await?.0)
+        let image = self.stored_image(&self.handle.work, slot, page).await?;
+        Ok(self.apply_records(&self.handle.work, slot, wanted.pg, image, Lsn::ZERO, wanted.limit).await?.0)
     }
 
     /// Writes updates to all stores, where nobody sees them yet.
@@ -343,13 +339,30 @@ impl<S: Storage> Shard<S> {
 }
 
 /// What became of a page.
-enum Made {
-    Image(Page),
+enum Made<Image = Page> {
+    Image(Image),
     Delta(PageUpdate),
     /// The stores have it all.
     Same,
     /// Every node's copies are damaged.
     Unmakable,
+}
+
+impl Made {
+    async fn compressed(self, work: &PageWork, page: PageId) -> Made<PageUpdate> {
+        match self {
+            Self::Image(mut image) => {
+                let job = move || {
+                    image.seal(page);
+                    PageUpdate::image(&image)
+                };
+                Made::Image(work.run(job).await)
+            }
+            Self::Delta(update) => Made::Delta(update),
+            Self::Same => Made::Same,
+            Self::Unmakable => Made::Unmakable,
+        }
+    }
 }
 
 impl<S: Storage> Node<S> {

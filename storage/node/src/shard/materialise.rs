@@ -6,7 +6,7 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, RecordRef, apply, decode_record_prefix};
+use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, RecordRef, apply, decode_record_prefix, records};
 
 use super::{CachedPage, Shard};
 use crate::error::ShardError;
@@ -16,6 +16,7 @@ use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, Found};
 use crate::log::position::Lap;
 use crate::log::ring::CHUNKS_AT_ONCE;
+use crate::page_work::PageWork;
 use crate::pages::error::StoreError;
 use crate::signal::step_back;
 
@@ -25,6 +26,8 @@ const AHEAD_BYTES: usize = 1 << 20;
 const SINGLE_BLOCKS: usize = 8;
 /// Records that are applied before the shard's other work has its turn.
 const RECORDS_PER_TURN: usize = 256;
+/// Fewer records are applied sooner than they are handed to another thread.
+const MIN_SHARED_RECORDS: usize = 16;
 
 /// Why a page could not be made from what one node holds.
 #[derive(Debug)]
@@ -58,6 +61,7 @@ impl<S: Storage> Shard<S> {
     /// What is wrong with the node's copies; another node has others.
     pub(super) async fn make_page(
         &self,
+        work: &PageWork,
         slot: usize,
         pg: PgId,
         page: PageId,
@@ -65,7 +69,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Page, MakeError> {
         loop {
             let contained = self.contained(slot, pg);
-            let made = self.try_make_page(slot, pg, page, upto, contained).await;
+            let made = self.try_make_page(work, slot, pg, page, upto, contained).await;
             // Others go on without a node whose store is lost, and give up records that its old images lack.
             if self.nodes[slot].needs_rebuild.get() {
                 return Err(MakeError::LostStore);
@@ -96,6 +100,7 @@ impl<S: Storage> Shard<S> {
 
     async fn try_make_page(
         &self,
+        work: &PageWork,
         slot: usize,
         pg: PgId,
         page: PageId,
@@ -110,24 +115,30 @@ impl<S: Storage> Shard<S> {
             if cached.complete_to == upto {
                 return Ok((cached.page.clone(), 0));
             }
-            let made = self.apply_records(slot, pg, cached.page.clone(), cached.complete_to, upto).await;
+            let made =
+                self.apply_records(work, slot, pg, cached.page.clone(), cached.complete_to, upto).await;
             if made.is_ok() {
                 return made;
             }
             // Perhaps the node has records that its older image would not need. From the beginning, then.
         }
-        let image = self.stored_image(slot, page).await?;
+        let image = self.stored_image(work, slot, page).await?;
         let above = image.lsn();
         if above > upto {
             return Err(MakeError::NewerImage(above));
         }
-        self.apply_records(slot, pg, image, above, upto).await
+        self.apply_records(work, slot, pg, image, above, upto).await
     }
 
     /// The durable image on one node; a page that was never stored has none of its records in.
-    pub(super) async fn stored_image(&self, slot: usize, page: PageId) -> Result<Page, MakeError> {
+    pub(super) async fn stored_image(
+        &self,
+        work: &PageWork,
+        slot: usize,
+        page: PageId,
+    ) -> Result<Page, MakeError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let image = store.read(page).await.map_err(|error| self.store_failed(slot, error))?;
+        let image = store.read_by(work, page).await.map_err(|error| self.store_failed(slot, error))?;
         Ok(image.unwrap_or_else(|| Page::absent(page)))
     }
 
@@ -155,16 +166,58 @@ impl<S: Storage> Shard<S> {
     /// many there were.
     pub(super) async fn apply_records(
         &self,
+        work: &PageWork,
         slot: usize,
         pg: PgId,
-        mut page: Page,
+        page: Page,
         above: Lsn,
         upto: Lsn,
     ) -> Result<(Page, usize), MakeError> {
         let found = self.find_records(pg, page.page_id(), above.max(page.lsn()), upto).await?;
-        let count =
-            self.for_each_record(slot, pg, &found, |record| apply(&mut page, record).map(drop)).await?;
+        self.apply_found(work, slot, pg, page, &found).await
+    }
+
+    /// Applies those of these records that are not voided, and counts them.
+    pub(super) async fn apply_found(
+        &self,
+        work: &PageWork,
+        slot: usize,
+        pg: PgId,
+        mut page: Page,
+        mut found: &[Found],
+    ) -> Result<(Page, usize), MakeError> {
+        let mut count = 0;
+        while work.is_shared() && found.len() >= MIN_SHARED_RECORDS {
+            // The places of one record stay together.
+            let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_TURN);
+            let (some, rest) = found.split_at(places.map(<[Found]>::len).sum());
+            let (bytes, gathered) = self.gather_records(slot, pg, some).await?;
+            let job = move || {
+                records(&bytes)
+                    .try_for_each(|record| apply(&mut page, &record.ok()?).ok().map(drop))
+                    .map(|()| page)
+            };
+            page = work.run(job).await.ok_or(MakeError::BrokenChain)?;
+            (count, found) = (count + gathered, rest);
+        }
+        count += self.for_each_record(slot, pg, found, |record| apply(&mut page, record).map(drop)).await?;
         Ok((page, count))
+    }
+
+    /// The bytes of those of these records that are not voided, and their number.
+    pub(super) async fn gather_records(
+        &self,
+        slot: usize,
+        pg: PgId,
+        found: &[Found],
+    ) -> Result<(Vec<u8>, usize), MakeError> {
+        let mut bytes = Vec::new();
+        let gather = |record: &RecordRef<'_>| {
+            bytes.extend_from_slice(record.bytes());
+            Ok(())
+        };
+        let count = self.for_each_record(slot, pg, found, gather).await?;
+        Ok((bytes, count))
     }
 
     pub(super) async fn find_records(

@@ -2,10 +2,12 @@
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::PAGE_BYTES;
+use redoubt_page::filter::RowFilter;
+use redoubt_page::{PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{Message, Origin, RangeReply, ReadPage, ReadRange, Refusal};
 
 use super::Shard;
+use super::materialise::MakeError;
 use super::read_loop::Job;
 use crate::error::ShardError;
 use crate::signal::step_back;
@@ -34,23 +36,23 @@ impl<S: Storage> Shard<S> {
         range: ReadRange,
     ) -> Result<(), ShardError> {
         let ReadRange { first, wanted, filter } = range;
-        let make = async |page| (page, self.make_page(slot, first.to.pg, page, first.read_point).await);
-        let mut pages = stream::iter(ReadRange::pages(first.page, wanted)).map(make).buffered(PAGES_AT_ONCE);
+        let work = &self.handle.work;
+        let make = async |page| (page, self.make_page(work, slot, first.to.pg, page, first.read_point).await);
+        let encode = async |(page, made): (PageId, Result<Page, MakeError>)| match (made, filter.clone()) {
+            (Ok(image), Some(filter)) => (page, Ok(work.run(move || filtered(page, image, &filter)).await)),
+            (made, _) => (page, made.map(|image| whole(page, image))),
+        };
+        let pages = stream::iter(ReadRange::pages(first.page, wanted)).map(make).buffered(PAGES_AT_ONCE);
+        let mut pages = pages.map(encode).buffered(work.width());
         let whole_pages = if filter.is_some() { 1 } else { wanted.count_ones() as usize };
         let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
         while let Some((page, made)) = pages.next().await {
-            let mut image = match made {
-                Ok(image) => image,
+            let part = match made {
+                Ok(part) => part,
                 Err(error) => return self.refuse_unmade(slot, to, ReadPage { page, ..first }, error),
             };
-            parts.extend([0; 2]);
-            let start = parts.len();
-            if !filter.as_ref().is_some_and(|filter| filter.run(&image, &mut parts)) {
-                image.seal(page);
-                parts.extend_from_slice(image.bytes());
-            }
-            let length = (parts.len() - start) as u16;
-            parts[start - 2..start].copy_from_slice(&length.to_le_bytes());
+            parts.extend((part.len() as u16).to_le_bytes());
+            parts.extend_from_slice(&part);
             count += 1;
             if count % PAGES_PER_TURN == 0 {
                 step_back().await;
@@ -69,4 +71,15 @@ impl<S: Storage> Shard<S> {
             counters.bytes_served += bytes as u64;
         });
     }
+}
+
+/// The rows that pass, or the whole page if the filter declines it.
+fn filtered(page: PageId, image: Page, filter: &RowFilter) -> Vec<u8> {
+    let mut rows = Vec::with_capacity(PAGE_BYTES);
+    if filter.run(&image, &mut rows) { rows } else { whole(page, image) }
+}
+
+fn whole(page: PageId, mut image: Page) -> Vec<u8> {
+    image.seal(page);
+    (image.into_box() as Box<[u8]>).into_vec()
 }

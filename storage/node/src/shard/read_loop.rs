@@ -20,6 +20,7 @@ use crate::inbox::Work;
 use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, Found};
 use crate::log::ring::Chunk;
+use crate::page_work::PageWork;
 
 /// No record is shorter than this.
 const LEAST_RECORD_BYTES: usize = 16;
@@ -156,7 +157,8 @@ impl<S: Storage> Shard<S> {
     }
 
     async fn serve_page(&self, slot: usize, to: Origin, read: ReadPage) -> Result<(), ShardError> {
-        let made = self.make_page(slot, read.to.pg, read.page, read.read_point).await;
+        // Somebody waits for this one page, and a queue would cost more than making it.
+        let made = self.make_page(PageWork::INLINE, slot, read.to.pg, read.page, read.read_point).await;
         match made {
             Ok(mut image) => {
                 image.seal(read.page);

@@ -194,13 +194,15 @@ impl<S: Storage> Salvage<S> {
     }
 
     async fn page_from(&self, group: &Group<S>, base: &Source<S>, id: PageId) -> Option<Page> {
-        let mut page = base.shard.stored_image(base.slot, id).await.ok()?;
+        let mut page = base.shard.stored_image(crate::PageWork::INLINE, base.slot, id).await.ok()?;
         let mut above = page.lsn();
         for Source { shard, slot, scl, .. } in group.chain(base) {
             let upto = self.point.min(*scl);
             if above < upto {
-                (page, _) =
-                    shard.apply_records(*slot, self.geometry.pg_of(id), page, above, upto).await.ok()?;
+                (page, _) = shard
+                    .apply_records(crate::PageWork::INLINE, *slot, self.geometry.pg_of(id), page, above, upto)
+                    .await
+                    .ok()?;
                 above = upto;
             }
         }

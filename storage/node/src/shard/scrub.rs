@@ -63,7 +63,7 @@ impl<S: Storage> Shard<S> {
     async fn scrub_pages(&self, slot: usize, pages: &[PageId]) -> Result<(), ShardError> {
         let geometry = self.nodes[slot].segments.borrow().values().next().map(|core| core.control().geometry);
         for page in pages {
-            match (self.stored_image(slot, *page).await, geometry) {
+            match (self.stored_image(crate::PageWork::INLINE, slot, *page).await, geometry) {
                 (Err(MakeError::Shard(error)), _) => return Err(error),
                 (Err(damage), Some(geometry)) => self.note_damage(slot, geometry.pg_of(*page), *page, damage),
                 _ => {}

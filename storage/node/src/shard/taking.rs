@@ -108,12 +108,13 @@ impl<S: Storage> Shard<S> {
             return self.abandon_images(slot, segment, Some(staged));
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        match store.stage(&mut staged, &sealed).await {
+        let count = sealed.len() as u64;
+        match store.stage_by(&self.handle.work, &mut staged, sealed).await {
             Ok(()) => {}
             Err(StoreError::Full) => return self.abandon_images(slot, segment, Some(staged)),
             Err(error) => return Err(error.into()),
         }
-        self.count(|counters| counters.peer_images += sealed.len() as u64);
+        self.count(|counters| counters.peer_images += count);
         self.taken.borrow_mut().insert((slot, segment), (store.store_id(), staged));
         let mut segments = self.nodes[slot].segments.borrow_mut();
         if let Some(core) = segments.get_mut(&segment) {

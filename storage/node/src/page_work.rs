@@ -1,0 +1,161 @@
+//! Work on pages that any thread of a node may do: decompressing, applying records, filtering, compressing.
+//!
+//! A job owns its input and touches no shard's state, so the log and the stores of a group stay with one thread
+//! (decision 62). Each thread has a queue. It serves that first, and calls other threads when jobs pile up.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+
+use futures_channel::oneshot;
+use futures_util::task::AtomicWaker;
+
+use crate::pages::store::READS_AT_ONCE;
+use crate::signal::step_back;
+
+/// Jobs that a thread does before its log has a turn. Fewer are not worth waking another thread.
+const JOBS_PER_TURN: usize = 4;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// One thread's end of a node's queues. The default has none, and does each job at once.
+#[derive(Clone, Default)]
+pub struct PageWork {
+    queues: Option<Arc<[Queue]>>,
+    thread: usize,
+}
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Queue {
+    jobs: Mutex<VecDeque<Job>>,
+    /// How often its thread has called another: they take turns.
+    calls: AtomicUsize,
+    is_called: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl PageWork {
+    /// Does each job at once, on the caller's thread.
+    pub const INLINE: &'static Self = &Self { queues: None, thread: 0 };
+
+    /// The ends for so many threads. Each must run [`crate::ShardHandle::serve_page_work`] beside its shards.
+    pub fn for_threads(count: usize) -> Vec<Self> {
+        let queues: Option<Arc<[Queue]>> =
+            (count > 1).then(|| (0..count).map(|_| Queue::default()).collect());
+        (0..count).map(|thread| Self { queues: queues.clone(), thread }).collect()
+    }
+
+    /// How many of this thread's jobs nobody has begun.
+    pub fn waiting_jobs(&self) -> usize {
+        self.queues.as_ref().map_or(0, |queues| queues[self.thread].jobs().len())
+    }
+
+    /// Does one job, if there is any. Returns whether it was another thread's.
+    pub fn run_next(&self) -> Option<bool> {
+        let queues = self.queues.as_ref()?;
+        let take =
+            |step: usize| Some((step, queues[(self.thread + step) % queues.len()].jobs().pop_front()?));
+        let (step, job) = (0..queues.len()).find_map(take)?;
+        job();
+        Some(step > 0)
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        self.queues.is_some()
+    }
+
+    /// How many jobs a caller should have under way.
+    pub(crate) fn width(&self) -> usize {
+        if self.is_shared() { READS_AT_ONCE } else { 1 }
+    }
+
+    /// Has some thread do a job.
+    pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let Some(queues) = &self.queues else { return job() };
+        let (own, (done, result)) = (&queues[self.thread], oneshot::channel());
+        let waiting = {
+            let mut jobs = own.jobs();
+            jobs.push_back(Box::new(move || drop(done.send(job()))));
+            jobs.len()
+        };
+        // No job depends on another thread, which may be busy or have ended.
+        own.call();
+        if waiting > JOBS_PER_TURN && waiting % JOBS_PER_TURN == 1 {
+            let step = 1 + own.calls.fetch_add(1, Ordering::Relaxed) % (queues.len() - 1);
+            queues[(self.thread + step) % queues.len()].call();
+        }
+        result.await.expect("a job on a page does not panic")
+    }
+
+    /// Does jobs whenever this thread is called, and tells how many were those of others.
+    pub(crate) async fn serve(&self, on_stolen: impl Fn(u64)) -> Infallible {
+        let Some(queues) = &self.queues else { return std::future::pending().await };
+        loop {
+            queues[self.thread].called().await;
+            loop {
+                let turn = std::iter::from_fn(|| self.run_next()).take(JOBS_PER_TURN);
+                let (done, stolen) =
+                    turn.fold((0, 0), |(done, stolen), is_stolen| (done + 1, stolen + u64::from(is_stolen)));
+                on_stolen(stolen);
+                if done < JOBS_PER_TURN {
+                    break;
+                }
+                step_back().await;
+            }
+        }
+    }
+}
+
+impl Queue {
+    fn jobs(&self) -> MutexGuard<'_, VecDeque<Job>> {
+        // No job runs under the lock.
+        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn call(&self) {
+        if !self.is_called.swap(true, Ordering::AcqRel) {
+            self.waker.wake();
+        }
+    }
+
+    async fn called(&self) {
+        poll_fn(|context| {
+            self.waker.register(context.waker());
+            if self.is_called.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+    use futures_util::future::{Either, join_all, select};
+
+    use super::*;
+
+    #[test]
+    fn other_threads_are_called_only_for_a_backlog_and_need_not_come() {
+        for (jobs, expected) in [(4, [0, 0]), (8, [4, 0]), (20, [4, 4])] {
+            let threads = PageWork::for_threads(3);
+            let mut all = pin!(join_all((0..jobs).map(|job| threads[0].run(move || job))));
+            assert_eq!(all.as_mut().now_or_never(), None);
+            let one_turn = |thread: usize| {
+                let stolen = Cell::new(0);
+                threads[thread].serve(|count| stolen.set(count)).now_or_never();
+                stolen.get()
+            };
+            assert_eq!([1, 2].map(one_turn), expected);
+            let own = pin!(threads[0].serve(|stolen| assert_eq!(stolen, 0)));
+            let Either::Left((results, _)) = redoubt_io::block_on(select(all, own));
+            assert_eq!(results, Vec::from_iter(0..jobs));
+        }
+    }
+}
