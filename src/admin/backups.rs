@@ -8,7 +8,7 @@ use crate::cluster::Recipient;
 use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use crate::progress;
-use redoubt_archive::{Archive, Kind, Moment, Name, Position, Request, Time, Window};
+use redoubt_archive::{Archive, CatalogSource, Kind, Moment, Name, Position, Request, Time, Window};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -113,17 +113,17 @@ fn ask(place: &str, request: &Request) -> Result<Lsn> {
 
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
     let lsn = ask(place, &Request::Flush)?;
-    archiving::open(place)?.create_snapshot(name, lsn)?;
+    archiving::open(place, CatalogSource::Store)?.create_snapshot(name, lsn)?;
     Ok(Position(lsn))
 }
 
 pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
-    Ok(archiving::open(place)?.drop_snapshot(name)?)
+    Ok(archiving::open(place, CatalogSource::Store)?.drop_snapshot(name)?)
 }
 
 /// Releases a hold on the archive or on one of its snapshots.
 pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
-    let archive = archiving::open(place)?;
+    let archive = archiving::open(place, CatalogSource::Store)?;
     let mut is_released = archive.release_hold(Time(id))?;
     for snapshot in archive.snapshots()?.iter().flat_map(|name| archive.snapshot(name)) {
         is_released |= snapshot.release_hold(Time(id))?;
@@ -135,7 +135,7 @@ pub(crate) fn verify(place: &str) -> Result<Verified> {
     let check = |archive: &Archive| {
         progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
     };
-    let archive = archiving::open(place)?;
+    let archive = archiving::open(place, CatalogSource::Store)?;
     let (mut problems, snapshots) = (check(&archive)?, archive.snapshots()?);
     for name in &snapshots {
         match archive.snapshot(name) {
@@ -156,7 +156,7 @@ pub(crate) fn verify(place: &str) -> Result<Verified> {
 
 pub(crate) fn list(place: &str) -> Result<Listing> {
     let archiver = Status::of(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
-    let archive = archiving::open(place)?;
+    let archive = archiving::open(place, CatalogSource::Store)?;
     let catalog = &archive.catalog;
     let moment = |at: Moment| ArchivedMoment { time: at.time.to_string(), lsn: Position(at.lsn).to_string() };
     let window = |window: Window| Restorable { from: moment(window.from), to: moment(window.to) };

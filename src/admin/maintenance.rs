@@ -12,7 +12,7 @@ use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
-use redoubt_archive::Stop;
+use redoubt_archive::{CatalogSource, Stop};
 use redoubt_session::settings::Settings;
 use std::fs::{self, File};
 use std::path::Path;
@@ -24,10 +24,10 @@ const LOOK: Duration = Duration::from_millis(20);
 pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
     let dir = Path::new(place);
     let cluster = Maintenance::of(dir, overrides)?;
-    archiving::open(place)?;
+    archiving::open(place, CatalogSource::SavedListing)?;
     let check = || {
         backups::flush(place);
-        target.plan(place).map(drop)
+        target.plan(place, CatalogSource::SavedListing).map(drop)
     };
     let run = |stop| backtrack::run(place, target, cluster.topology.mode(), &cluster.settings, stop);
     cluster.while_stopped(dir, Purpose::Backtrack, check, run)

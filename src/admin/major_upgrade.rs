@@ -11,7 +11,7 @@ use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use crate::instance::catalog_copy::{self, CatalogCopy};
 use crate::instance::server::open_engine;
-use redoubt_archive::{Request, Stop};
+use redoubt_archive::{CatalogSource, Request, Stop};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
@@ -57,7 +57,8 @@ pub(crate) fn run(
             return Ok(outcome);
         }
     }
-    let is_archived = location::last_folder(dir).is_some() && archiving::open(place)?.departure().is_none();
+    let is_archived = location::last_folder(dir).is_some()
+        && archiving::open(place, CatalogSource::Store)?.departure().is_none();
     let work = |stop: Stop| {
         offline::with_volume(dir, cluster.topology.mode(), None, &cluster.settings, |volume| {
             directory::upgrade(dir)?;

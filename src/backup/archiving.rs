@@ -7,8 +7,8 @@ use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use redoubt_archive::{
-    Archive, ArchiveError, Archiver, CommitTime, Files, Host, Limits, Location, LogPin, Position, Request,
-    Stop, Time,
+    Archive, ArchiveError, Archiver, CatalogSource, CommitTime, Files, Host, Limits, Location, LogPin,
+    Position, Request, Stop, Time,
 };
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
@@ -43,7 +43,7 @@ static RUNNING: Mutex<Option<(Archiver, Volume, PathBuf)>> = Mutex::new(None);
 static PINNED: Mutex<Option<LogPin>> = Mutex::new(None);
 
 /// The archive that a user means: that of a data directory, or one by its own path.
-pub(crate) fn open(place: &str) -> Result<Archive> {
+pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
     let directory = Path::new(place);
     let location = match location::last_folder(directory) {
         Some(folder) => Location::parse(&folder, directory),
@@ -55,7 +55,7 @@ pub(crate) fn open(place: &str) -> Result<Archive> {
         }
         None => Location::parse(place, Path::new("")),
     };
-    Ok(Archive::open(&location?)?)
+    Ok(Archive::open(&location?, source)?)
 }
 
 /// Why the archive of `place` is known not to have all of its cluster's commits.
@@ -298,7 +298,8 @@ impl Archiving for ForSessions {
 
     fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()> {
         let failed = |error: &dyn std::error::Error| PgError::new(code::IO_ERROR, error.to_string());
-        let archive = open(&self.1.to_string_lossy()).map_err(|error| failed(&error))?;
+        let archive =
+            open(&self.1.to_string_lossy(), CatalogSource::Store).map_err(|error| failed(&error))?;
         archive.create_snapshot(name, lsn).map_err(|error| match error {
             ArchiveError::Refused(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
             other => failed(&other),

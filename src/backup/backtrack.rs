@@ -8,7 +8,7 @@ use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory::Mode;
 use crate::error::Result;
 use crate::progress;
-use redoubt_archive::{Archiver, Backtrack, Request, Stop, Target};
+use redoubt_archive::{Archiver, Backtrack, CatalogSource, Request, Stop, Target};
 use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
@@ -48,7 +48,7 @@ pub(crate) fn run(
 fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver) -> Result<Backtracked> {
     let control = PageId::new(0);
     let present = archiver.wait_for(Request::Flush)?;
-    let archive = archiving::open(place)?;
+    let archive = archiving::open(place, CatalogSource::SavedListing)?;
     let target = match target {
         RecoveryTarget::Snapshot(name) => Target::Lsn(archive.snapshot(name)?.catalog.end()),
         RecoveryTarget::Log(target) => target.clone(),

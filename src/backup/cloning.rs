@@ -12,7 +12,7 @@ use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::{Joining, Machine};
 use crate::error::{Error, Result};
 use crate::progress;
-use redoubt_archive::{Archive, Origin, Plan};
+use redoubt_archive::{Archive, CatalogSource, Origin, Plan};
 use redoubt_buffer::{BufferPool, pages_in_use};
 use redoubt_client::{Inherited, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
@@ -90,7 +90,8 @@ pub(crate) fn run(
     joining: Option<&Joining>,
     is_on_demand: bool,
 ) -> Result<AsOf> {
-    restore::make_directory(from, target, directory, mode, joining, |archive, plan, dir, mode| {
+    let source = CatalogSource::SavedListing;
+    restore::make_directory(from, source, target, directory, mode, joining, |archive, plan, dir, mode| {
         copies::choose(dir, copies)?;
         let origin = begin(archive, &plan.clone().on_demand(is_on_demand), dir)?;
         // Its first base backup would take the space that it has saved.

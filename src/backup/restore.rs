@@ -12,7 +12,9 @@ use crate::datadir::joining::{Joining, Machine, Part};
 use crate::datadir::members::Cluster;
 use crate::error::{Context, Result};
 use crate::progress;
-use redoubt_archive::{Archive, Files, Location, Manifest, Plan, Position, Restored, Target, Time};
+use redoubt_archive::{
+    Archive, CatalogSource, Files, Location, Manifest, Plan, Position, Restored, Target, Time,
+};
 use redoubt_buffer::{backtrack_origin, kinds};
 use redoubt_page::{Lsn, Page, PageId, PageKind, RecordRef};
 use redoubt_session::settings::Settings;
@@ -49,10 +51,10 @@ impl std::fmt::Display for AsOf {
 }
 
 impl RecoveryTarget {
-    pub(crate) fn plan(&self, place: &str) -> Result<(Archive, Plan)> {
+    pub(crate) fn plan(&self, place: &str, source: CatalogSource) -> Result<(Archive, Plan)> {
         let (archive, target) = match self {
-            Self::Log(target) => (archiving::open(place)?, target),
-            Self::Snapshot(name) => (archiving::open(place)?.snapshot(name)?, &Target::Latest),
+            Self::Log(target) => (archiving::open(place, source)?, target),
+            Self::Snapshot(name) => (archiving::open(place, source)?.snapshot(name)?, &Target::Latest),
         };
         if let (Self::Log(Target::Latest), Some(shortfall)) = (self, archiving::shortfall(place, &archive)) {
             tracing::warn!("{shortfall}");
@@ -67,7 +69,8 @@ pub(crate) fn is_archive_of(from: &str, joining: &Joining) -> bool {
     let own = metadata_of(joining).ok().and_then(|metadata| location::in_metadata(&*metadata));
     let own = own.and_then(|folder| Location::parse(&folder, Path::new(from)).ok());
     own.is_some_and(|own| {
-        archiving::open(from).is_ok_and(|archive| archive.location().absolute() == own.absolute())
+        archiving::open(from, CatalogSource::SavedListing)
+            .is_ok_and(|archive| archive.location().absolute() == own.absolute())
     })
 }
 
@@ -75,6 +78,7 @@ pub(crate) fn is_archive_of(from: &str, joining: &Joining) -> bool {
 /// several machines, whose volume is reserved for it.
 pub(crate) fn make_directory<T>(
     from: &str,
+    source: CatalogSource,
     target: &RecoveryTarget,
     dir: &Path,
     mode: Mode,
@@ -82,7 +86,7 @@ pub(crate) fn make_directory<T>(
     make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
 ) -> Result<T> {
     check_empty(dir)?;
-    let (archive, plan) = target.plan(from)?;
+    let (archive, plan) = target.plan(from, source)?;
     if let Some(metadata) = joining.map(metadata_of).transpose()?
         && Reservation::read(&*metadata)?.has_data(&*metadata)?
     {

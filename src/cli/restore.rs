@@ -9,7 +9,7 @@ use crate::datadir::copies;
 use crate::datadir::joining::Joining;
 use crate::error::Result;
 use clap::Args;
-use redoubt_archive::{Position, Target, Time};
+use redoubt_archive::{CatalogSource, Position, Target, Time};
 use redoubt_protocol::Copies;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -146,6 +146,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     let make = if standby { standby::make } else { restore::make };
     let at = restore::make_directory(
         &from,
+        CatalogSource::Store,
         &target.into(),
         &directory,
         super::mode(processes),

@@ -32,7 +32,7 @@ fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
 }
 
 #[test]
-fn a_start_believes_the_saved_listing_until_the_store_differs() {
+fn starts_and_clones_believe_the_saved_listing_until_the_store_differs() {
     let (home, settings) = (Home::new("listing"), ["archive_timeout=1h", "autovacuum=off"]);
     let restart = |server: Server| {
         let server = start(&server.kill(), &settings);
@@ -66,6 +66,16 @@ fn a_start_believes_the_saved_listing_until_the_store_differs() {
     assert!(!was_misled());
     verify(&home.0).expect("a sound archive");
 
+    // Whoever lists the old log finds this object, and reads it in the place of the real ones.
+    server.psql("SELECT pg_create_restore_point('p')");
+    server.kill();
+    let stray = object.with_file_name("0000000000000000-00000FFFFFFFFFFF-999-0-0-0");
+    fs::write(&stray, "no log").expect("written");
+    verify(&home.0).expect_err("it lists everything");
+    assert_eq!(ask_cloned(&home.0, &["--name", "p"], "SELECT count(*) FROM t"), "8");
+    fs::remove_file(stray).expect("removed");
+
+    let server = start(&home.0, &settings);
     fs::remove_file(object).expect("removed");
     let _server = restart(server);
     assert!(was_misled());

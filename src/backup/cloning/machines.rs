@@ -9,7 +9,7 @@ use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::shared_config;
 use crate::error::{Context, Result};
-use redoubt_archive::{Archive, Kind, Origin, Target};
+use redoubt_archive::{Archive, CatalogSource, Kind, Origin, Target};
 use redoubt_buffer::pages_in_use;
 use redoubt_client::MetadataStore;
 use redoubt_page::{Lsn, PageId};
@@ -94,7 +94,7 @@ pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<(
 
 impl SharedOrigin {
     fn open(&self) -> Result<Archive> {
-        let archive = archiving::open(&self.archive)?;
+        let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
         Ok(match &self.snapshot {
             Some(name) => archive.snapshot(name)?,
             None => archive,
@@ -103,7 +103,7 @@ impl SharedOrigin {
 
     fn drop_snapshot(&self) -> Result<()> {
         let Some(name) = &self.snapshot else { return Ok(()) };
-        let archive = archiving::open(&self.archive)?;
+        let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
         if archive.snapshots()?.contains(name) {
             archive.drop_snapshot(name)?;
         }

@@ -1,6 +1,6 @@
 //! Taking a folder of the archive and keeping it: the driver of [`OwnershipCore`].
 
-mod listing;
+pub(crate) mod listing;
 
 use redoubt_client::{Follower, MetadataError, MetadataStore, VolumeError};
 use redoubt_page::{RecordRef, VolumeEpoch, records};

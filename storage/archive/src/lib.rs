@@ -39,7 +39,7 @@ pub use moment::{Moment, Position, Time};
 pub use name::{FullBase, Kind, Name};
 pub use origin::Origin;
 pub use replay::Restored;
-pub use restore::{Archive, CommitTime, Plan, Progress, Target};
+pub use restore::{Archive, CatalogSource, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
 pub use writing::{Backtrack, fill_volume};
 

@@ -7,6 +7,7 @@ use redoubt_page::{Lsn, PageKind, RecordRef};
 
 use crate::Files;
 use crate::catalog::Catalog;
+use crate::claim::listing;
 use crate::error::{ArchiveError, Result, damaged};
 use crate::location::Location;
 use crate::merge::ends_in;
@@ -72,6 +73,15 @@ impl Plan {
     }
 }
 
+/// How a reader learns which objects an archive has.
+#[derive(Clone, Copy, Debug)]
+pub enum CatalogSource {
+    /// The store lists them all.
+    Store,
+    /// Manifests and the saved listing name the older ones. One that was lost is noticed only when it is read.
+    SavedListing,
+}
+
 /// One volume's archive, to be read. Its writer may be running.
 pub struct Archive {
     pub(crate) store: Store,
@@ -85,9 +95,12 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails, or has several.
-    pub fn open(location: &Location) -> Result<Self> {
+    pub fn open(location: &Location, source: CatalogSource) -> Result<Self> {
         let store = Store::open(location.clone())?.only_volume()?;
-        let mut catalog = store.list()?;
+        let mut catalog = match source {
+            CatalogSource::Store => store.list()?,
+            CatalogSource::SavedListing => listing::list(&store, Owner::read(&store)?.listing)?.0,
+        };
         // A listing may miss an object that is written meanwhile, and show a later one.
         if !catalog.holes().is_empty() {
             let (end, again) = (catalog.end(), store.list()?);

@@ -71,7 +71,7 @@ impl Archive {
     /// # Errors
     /// When there is none of this name, or it was not finished, or the store fails.
     pub fn snapshot(&self, name: &str) -> Result<Archive> {
-        let snapshot = Archive::open(&self.existing(name)?)?;
+        let snapshot = Archive::open(&self.existing(name)?, crate::CatalogSource::Store)?;
         if snapshot.catalog.of(Kind::Base).next().is_none() {
             return Err(ArchiveError::Refused(format!("snapshot \"{name}\" is unfinished")));
         }

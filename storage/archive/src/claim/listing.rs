@@ -1,4 +1,4 @@
-//! The saved listing: the older part of the log in one object, so that a writer that starts lists only the rest.
+//! The saved listing: the older part of the log in one object, so that a start, a clone or a backtrack lists only the rest.
 //! README, rule 15.
 
 use redoubt_page::Lsn;
@@ -17,8 +17,8 @@ const PAGE_OBJECTS: usize = 1000;
 const SAVED_PER_NEW: usize = 8;
 const MIN_NEW_OBJECTS: usize = 4;
 
-/// A writer's catalog, and `saved` if that could be read.
-pub(super) fn list(store: &Store, saved: Option<Name>) -> Result<(Catalog, Option<Name>)> {
+/// The catalog but for old orphans, and `saved` if that could be read.
+pub(crate) fn list(store: &Store, saved: Option<Name>) -> Result<(Catalog, Option<Name>)> {
     let mut catalog = store.list_by_manifests()?;
     let read = |name: Name| Some((name, store.get_json::<Vec<(Name, u64)>>(&name).ok()?));
     let (saved, objects) = saved.and_then(read).unzip();
