@@ -99,6 +99,27 @@ impl World {
         let void = self.truth.check_survivors(&history);
         self.coverage.add("records void in the end", void);
         self.read_everything(end_us);
+        if self.sound_members().is_empty() {
+            self.read_from_any_copy();
+        }
+    }
+
+    /// Rot in a log that all nodes share leaves no segment above suspicion. Some copy must still give each page.
+    fn read_from_any_copy(&mut self) {
+        let at = self.computes.len() - 1;
+        let (epoch, geometry) = (self.computes[at].epoch, self.geometry);
+        let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
+        for page in Vec::from_iter(self.truth.pages()) {
+            for to in self.addresses_on(0).into_iter().filter(|to| to.pg == geometry.pg_of(page)) {
+                let read = self.computes[at].read_at(to, page, vdl).expect("it is open");
+                self.send(Party::Compute(epoch), Party::Host(0), read);
+            }
+            let end_us = self.now_us + 100_000;
+            while !self.computes[at].compared.contains(&(page, vdl)) {
+                assert!(self.now_us < end_us, "no copy gives page {page}");
+                self.run_until(self.now_us + 1_000);
+            }
+        }
     }
 
     fn is_open(&self) -> bool {

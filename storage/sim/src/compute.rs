@@ -1,7 +1,7 @@
 //! A compute process: it takes an epoch, opens the volume, and writes and reads it. It does not know what the
 //! simulation knows; what it is told by segments is all it goes by.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish};
@@ -72,6 +72,8 @@ pub struct Compute {
     pages: BTreeMap<PageId, Page>,
     reads: BTreeMap<RequestId, PendingRead>,
     next_read: u64,
+    /// Pages that were read and found right, with their read points.
+    pub compared: BTreeSet<(PageId, Lsn)>,
     /// Read points handed out some time ago; the floor follows them.
     points: VecDeque<Lsn>,
     /// Replaces and repairs segments.
@@ -124,6 +126,7 @@ impl Compute {
             geometry,
             pages: BTreeMap::new(),
             reads: BTreeMap::new(),
+            compared: BTreeSet::new(),
             next_read: 1,
             points: VecDeque::new(),
             members,
@@ -240,6 +243,7 @@ impl Compute {
                     found.lsn(),
                     expected.lsn()
                 );
+                self.compared.insert((read.page, read.at));
                 Some(Heard::Compared)
             }
             Message::Refused(refused) if refused.request.get() & READ_REQUEST != 0 => {

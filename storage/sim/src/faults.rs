@@ -93,7 +93,9 @@ pub struct FaultPlan {
     pub has_spares: bool,
     /// Whether writers discard pages, and nodes are nudged to give space back.
     pub has_discards: bool,
-    /// Groups begin on the first so many nodes, and are rebalanced over the others of their zones.
+    /// Whether jobs on pages wait like flushes.
+    pub shares_work: bool,
+    /// Groups begin on the first so many nodes. Where each has a host, they are rebalanced over the others of their zones.
     pub copies: Copies,
 }
 
@@ -141,8 +143,17 @@ impl FaultPlan {
             has_tails: false,
             has_spares: false,
             has_discards: false,
+            shares_work: false,
             copies: Copies::Six,
         }
+    }
+
+    /// One small log for all nodes, with rot beside the usual faults of such seeds.
+    pub fn in_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
+        let mut rng = Rng::new(seed, 1);
+        let drawn = IN_ONE_TIGHT_LOG.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.below(4) as u64));
+        let strength = drawn.filter(|(fault, how)| *how > 0 && !without.contains(fault)).collect();
+        FaultPlan { strength, is_tight: true, is_together: true, ..Self::draw(seed, without) }
     }
 
     /// No faults by chance. Every other seed has small logs.
@@ -156,6 +167,7 @@ impl FaultPlan {
             has_tails: false,
             has_spares: false,
             has_discards: false,
+            shares_work: false,
             copies: Copies::Six,
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use redoubt_io::Storage;
 use redoubt_io::forgetting::ForgettingStorage;
-use redoubt_node::{Outbound, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
+use redoubt_node::{Outbound, PageWork, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_protocol::{Message, NodeId, Origin};
 
 #[cfg(feature = "planted-bugs")]
@@ -82,6 +82,7 @@ pub struct Host {
     options: ShardOptions,
     process: Process,
     handle: ShardHandle,
+    work: PageWork,
     outbox: Outbox,
     woken: Arc<Woken>,
     #[cfg(feature = "planted-bugs")]
@@ -100,6 +101,7 @@ impl Host {
             options,
             process: Process::Down,
             handle: ShardHandle::new(),
+            work: PageWork::default(),
             outbox: Outbox::default(),
             woken: Arc::new(Woken(AtomicBool::new(false))),
             #[cfg(feature = "planted-bugs")]
@@ -134,9 +136,10 @@ impl Host {
     }
 
     /// Starts a process. It makes the shard when the disk is empty, under numbers drawn by the caller.
-    pub fn start(&mut self, log_id: u64) {
+    pub fn start(&mut self, log_id: u64, shares_work: bool) {
         assert!(!self.is_up(), "a host has one process");
-        self.handle = ShardHandle::new();
+        self.work = PageWork::for_threads(1 + usize::from(shares_work)).swap_remove(0);
+        self.handle = ShardHandle::sharing(self.work.clone());
         self.outbox = Outbox::default();
         self.woken = Arc::new(Woken(AtomicBool::new(true)));
         let (disk, options, handle) = (Rc::clone(&self.disk), self.options, self.handle.clone());
@@ -192,8 +195,14 @@ impl Host {
         self.storage.held_flushes()
     }
 
+    /// Whether flushes or jobs on pages wait.
+    pub fn is_waiting(&self) -> bool {
+        self.held_flushes() + self.work.waiting_jobs() > 0
+    }
+
     /// Finishes what waits. What the process begins afterwards waits again.
     pub fn release_flushes(&self) {
+        while self.work.run_next().is_some() {}
         self.storage.release_flushes();
         self.storage.hold_flushes();
     }

@@ -10,7 +10,7 @@ use redoubt_protocol::{
 
 use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreFaults};
 use crate::party::Party;
-use crate::world::{NODES, World, ZONES};
+use crate::world::{World, ZONES};
 
 /// See `MembershipCore::new`.
 pub(crate) const PATIENCE_MS: u64 = 300;
@@ -40,11 +40,11 @@ fn key(pg: PgId) -> String {
 }
 
 impl Metadata {
-    pub(crate) fn new(seed: u64, faults: StoreFaults) -> Self {
+    pub(crate) fn new(seed: u64, faults: StoreFaults, nodes: usize) -> Self {
         Self {
             epoch: VolumeEpoch::new(1),
             next_segment: 1,
-            pool: NodePool { active: (0..NODES.into()).map(node_of).collect(), ..NodePool::default() },
+            pool: NodePool { active: (0..nodes).map(node_of).collect(), ..NodePool::default() },
             store: SimulatedStore::new(seed, faults),
             memberships: Vec::new(),
             named: Vec::new(),

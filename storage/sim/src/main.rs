@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--shared-log] [--shared-work]";
 
 enum Wanted {
     One(u64),
@@ -29,12 +29,15 @@ fn main() -> ExitCode {
 fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Options), String> {
     let (mut wanted, mut options) = (None, Options::default());
     while let Some(name) = arguments.next() {
-        if name == "--tails" {
-            options.has_tails = true;
-            continue;
-        }
-        if name == "--discards" {
-            options.has_discards = true;
+        let switch = match name.as_str() {
+            "--tails" => Some(&mut options.has_tails),
+            "--discards" => Some(&mut options.has_discards),
+            "--shared-log" => Some(&mut options.shares_log),
+            "--shared-work" => Some(&mut options.shares_work),
+            _ => None,
+        };
+        if let Some(switch) = switch {
+            *switch = true;
             continue;
         }
         let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
@@ -90,7 +93,7 @@ fn one(seed: u64, options: &Options) -> ExitCode {
     let without = shrink(seed, options);
     let words: Vec<&str> = without.iter().map(|fault| fault.word()).collect();
     let needed: Vec<String> =
-        redoubt_sim::FaultPlan::draw(seed, &without).present().map(|f| f.to_string()).collect();
+        outcome.plan.present().filter(|f| !without.contains(f)).map(|f| f.to_string()).collect();
     println!("it fails with {} alone: --without {}", needed.join(", "), words.join(","));
     ExitCode::FAILURE
 }
@@ -129,7 +132,10 @@ fn many(seeds: Range<u64>, options: &Options) -> ExitCode {
         events as f64 / seconds
     );
     let absent: Vec<&str> = MUST_HAPPEN.iter().copied().filter(|what| coverage.count(what) == 0).collect();
-    let is_drawn = options.without.is_empty() && options.script.is_none();
+    let is_drawn = options.without.is_empty()
+        && options.script.is_none()
+        && !options.shares_log
+        && options.copies.count() == 6;
     if !absent.is_empty() && is_drawn && count >= 100 {
         println!("never happened: {}", absent.join("; "));
         return ExitCode::FAILURE;

@@ -36,6 +36,10 @@ pub struct Options {
     pub script: Option<Script>,
     /// Whether three of the six segments are tails.
     pub has_tails: bool,
+    /// Whether all nodes share one small log, as in an embedded cluster, and its disk also rots.
+    pub shares_log: bool,
+    /// Whether another thread does the nodes' work on pages, and takes its time.
+    pub shares_work: bool,
     /// Whether groups fall idle at the end.
     pub idles: bool,
     /// Segments in each group. Scripts and tails need six.
@@ -85,6 +89,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     keep_panics();
     let mut plan = match options.script {
         Some(_) => FaultPlan::scripted(seed),
+        None if options.shares_log => FaultPlan::in_shared_log(seed, &options.without),
         None => FaultPlan::draw(seed, &options.without),
     };
     if options.has_tails || options.script == Some(Script::FullSegmentsAway) {
@@ -94,6 +99,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
     }
     plan.has_discards = options.has_discards;
+    plan.shares_work = options.shares_work;
     plan.copies = options.copies;
     let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);
     #[cfg(feature = "planted-bugs")]
@@ -127,7 +133,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
 /// all be left out.
 pub fn shrink(seed: u64, options: &Options) -> Vec<Fault> {
     let mut without = options.without.clone();
-    let plan = FaultPlan::draw(seed, &without);
+    let plan = run(seed, options, Trace::Off).plan;
     for fault in plan.present().collect::<Vec<_>>() {
         let mut fewer = without.clone();
         fewer.push(fault);

@@ -168,7 +168,10 @@ impl Run {
         let (done, killed) = match self.rng.below(10) {
             0 | 1 => (self.store.sweep_some(u64::MAX).await.map(drop), "killed while cleaning"),
             2 => (self.store.punch_holes().await, "killed while punching"),
-            _ => (self.change(&mut next).await, "killed while merging"),
+            _ => match self.rng.below(12) {
+                kind @ (0 | 1) => (self.change(&mut next, kind).await, "killed while discarding"),
+                kind => (self.change(&mut next, kind).await, "killed while merging"),
+            },
         };
         match done {
             _ if self.machine.is_killed.take() => {
@@ -213,7 +216,11 @@ impl Run {
                     b"it rots!",
                 );
                 self.model.rotten.insert(id);
-                self.coverage.hit("sector rotted");
+                self.coverage.hit(if self.store.is_migrating() {
+                    "rot while migrating"
+                } else {
+                    "sector rotted"
+                });
             }
         } else if self.slow_read.is_none() && self.rng.permille(50) {
             let (store, model) = (Rc::clone(&self.store), self.model.clone());
@@ -231,9 +238,9 @@ impl Run {
         ensure(read.await, "a slow read is not as of its beginning")
     }
 
-    async fn change(&mut self, next: &mut Model) -> Result<(), StoreError> {
+    async fn change(&mut self, next: &mut Model, kind: usize) -> Result<(), StoreError> {
         let ids: BTreeSet<PageId> = (0..1 + self.rng.below(60)).map(|_| any_page(&mut self.rng)).collect();
-        let (kind, mut updates) = (self.rng.below(12), Vec::new());
+        let mut updates = Vec::new();
         for id in ids {
             updates.push(match kind {
                 0 => next.discard(id),

@@ -63,12 +63,14 @@ impl Shape {
         let node = NodeId::new;
         let is_apart = plan.is_scripted || plan.has_tails || plan.strength(Fault::Wipe) > 0;
         let layout = if is_apart { 0 } else { rng.below(10) };
+        // Nodes that share a log have no spares, as in the product.
+        let copies = plan.copies.count() as u16;
         let hosts = match layout {
-            _ if plan.is_together => vec![(0..NODES).map(node).collect()],
+            _ if plan.is_together => vec![(0..copies).map(node).collect()],
             _ if plan.has_spares => (0..2 * NODES).map(|n| vec![node(n)]).collect(),
             0..=6 => (0..NODES).map(|n| vec![node(n)]).collect(),
-            7..=8 => (0..ZONES).map(|z| vec![node(z), node(z + ZONES)]).collect(),
-            _ => vec![(0..NODES).map(node).collect()],
+            7..=8 if copies == NODES => (0..ZONES).map(|z| vec![node(z), node(z + ZONES)]).collect(),
+            _ => vec![(0..copies).map(node).collect()],
         };
         let is_tight = plan.is_tight;
         let is_busy = is_tight && plan.strength(Fault::DiskFull) == 0;
@@ -227,7 +229,7 @@ impl World {
             network: Network::new(seed, &plan),
             places,
             computes: Vec::new(),
-            metadata: Metadata::new(seed, store_faults),
+            metadata: Metadata::new(seed, store_faults, shape.hosts.concat().len().min(NODES.into())),
             store_served_ms: 0,
             truth: Truth::default(),
             coverage: Coverage::default(),
@@ -335,7 +337,7 @@ impl World {
         #[cfg(feature = "planted-bugs")]
         place.host.plant(self.planted);
         place.starts += 1;
-        place.host.start(log_id);
+        place.host.start(log_id, self.plan.shares_work);
         self.say(&Party::Host(host), format_args!("starts"));
         self.run_host(host);
     }
@@ -358,7 +360,7 @@ impl World {
             self.host_said(host, to, message);
         }
         let place = &mut self.places[host];
-        if place.host.held_flushes() > 0 && !place.flush_scheduled {
+        if place.host.is_waiting() && !place.flush_scheduled {
             place.flush_scheduled = true;
             let (boot, slowness) = (place.boot, place.slowness);
             let usual = self.rng.between(self.shape.flush_us / 2, self.shape.flush_us * 2);

@@ -73,6 +73,28 @@ fn one_copy_and_three_lose_nothing() {
 }
 
 #[test]
+fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
+    let mut total = Coverage::default();
+    for copies in [Copies::One, Copies::Three, Copies::Six] {
+        for seed in 0..8 {
+            let options = Options {
+                copies,
+                shares_log: true,
+                shares_work: seed % 2 == 0,
+                has_discards: true,
+                ..Options::default()
+            };
+            let outcome = run(seed, &options, Trace::Off);
+            assert_eq!(outcome.failure, None, "seed {seed}, {options:?}");
+            total.merge(&outcome.coverage);
+        }
+    }
+    for event in ["host killed with writes in flight", "sector rotted", "disk full", "log recycled"] {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}
+
+#[test]
 fn growth_and_surveys_survive_a_failing_store() {
     // In 598 the store offers a repair the numbers of a new group.
     for seed in (0..400).chain([598]) {
@@ -91,10 +113,22 @@ fn page_stores_lose_nothing() {
         }
     }
     assert_eq!(failed, []);
-    let kills = ["killed while merging", "killed while cleaning", "killed while migrating"];
-    for event in ["delta merged", "disk full", "full while migrating", "sector rotted", "index rotted"]
-        .iter()
-        .chain(&kills)
+    let kills = [
+        "killed while merging",
+        "killed while discarding",
+        "killed while cleaning",
+        "killed while migrating",
+    ];
+    for event in [
+        "delta merged",
+        "disk full",
+        "full while migrating",
+        "rot while migrating",
+        "sector rotted",
+        "index rotted",
+    ]
+    .iter()
+    .chain(&kills)
     {
         assert!(total.count(event) > 0, "{event}");
     }
