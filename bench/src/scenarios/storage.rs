@@ -61,16 +61,22 @@ fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[f64; 2], String> {
 /// The rows that change between the two are spread evenly over the table.
 fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
     let backup = |words: &str| run.redoubt(&format!("ctl backup {words} -D {}/data", peer.name));
-    let create_mb = |words| -> Result<f64, String> {
-        let list = backup(words).and_then(|_| backup("list --json"))?;
-        let list: serde_json::Value = serde_json::from_str(&list).map_err(|error| error.to_string())?;
-        let bytes = list["base_backups"].as_array().and_then(|bases| bases.last()?["bytes"].as_f64());
-        Ok(bytes.ok_or("no base backup is listed")? / 1e6)
+    let create_mb = |is_incremental: bool| -> Result<f64, String> {
+        backup(if is_incremental { "create" } else { "create --full" })?;
+        let list: serde_json::Value =
+            serde_json::from_str(&backup("list --json")?).map_err(|error| error.to_string())?;
+        let newest = list["base_backups"].as_array().and_then(|bases| bases.last());
+        let bytes = newest
+            .filter(|base| base["incremental"] == is_incremental)
+            .and_then(|base| base["bytes"].as_f64());
+        Ok(bytes.ok_or_else(|| format!("the newest base backup is not of the kind asked for: {list}"))? / 1e6)
     };
-    let first = create_mb("create --full")?;
+    // The command joins a backup that is under way, and one that began during the load lacks most pages.
+    backup("create")?;
+    let first = create_mb(false)?;
     let rows = format!("ARRAY(SELECT {} * generate_series(1, 1000))", 100 * run.size.scale);
     peer.sql(run.suite, &format!("UPDATE pgbench_accounts SET abalance = 1 WHERE aid = ANY ({rows})"))?;
-    let second = create_mb("create")?;
+    let second = create_mb(true)?;
     run.note(
         &format!("{}: a base backup, and the next after 1,000 rows changed, MB", peer.name),
         &[first, second],
