@@ -20,6 +20,7 @@ use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::nudging::{own_statistics, start_nudging};
+use crate::wiring::WRITER;
 
 /// Nodes of one shard keep no more copies of a page image than this: one for each zone.
 const MAX_STORES: usize = 3;
@@ -142,6 +143,8 @@ impl Shards {
         self.nudging = None;
         self.handles.iter().for_each(ShardHandle::close);
         let ended: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
+        // An embedded writer holds the handles, and they hold the writer.
+        self.handles.iter().for_each(|handle| handle.forget(WRITER));
         ended.into_iter().try_for_each(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 }

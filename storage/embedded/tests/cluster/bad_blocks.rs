@@ -108,11 +108,12 @@ async fn copy_of(storage: &ForgettingStorage) -> std::io::Result<ForgettingStora
     Ok(copy)
 }
 
-/// The ends of each file and a sample of the rest; with `EVERY_BLOCK=1`, all that were ever written.
+/// The ends of each file and a sample of the rest; with `EVERY_BLOCK=prefix`, all that were written in those files.
 fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
-    let (mut chosen, wants_all) = (Vec::new(), std::env::var_os("EVERY_BLOCK").is_some());
+    let (mut chosen, prefix) = (Vec::new(), std::env::var("EVERY_BLOCK").ok());
     for name in block_on(storage.names()).expect("names") {
         let bytes = storage.durable(&name).unwrap_or_default();
+        let wants_all = prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix));
         let last = (bytes.len() / BLOCK_BYTES).saturating_sub(1);
         for (block, bytes) in bytes.chunks_exact(BLOCK_BYTES).enumerate() {
             if bytes != [0; BLOCK_BYTES] && (wants_all || block % 100 == 0 || block == 2 || block == last) {
@@ -126,7 +127,7 @@ fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
 /// Here there are images, deltas, indexes of chunks, and remains of earlier laps.
 #[test]
 fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
-    for copies in [Copies::Three, Copies::Six] {
+    for copies in [Copies::Six, Copies::Three] {
         let (sound, mut model) = (ForgettingStorage::new(), Model::default());
         let options = EmbeddedOptions { copies, ..small_options() };
         let running = EmbeddedCluster::create_on(sound.clone(), options).expect("a new cluster");
