@@ -39,5 +39,5 @@ COPY t TO STDOUT (REJECT_LIMIT 1);
 COPY t TO STDOUT (LOG_VERBOSITY loud);
 -- Long enough to be read ahead.
 CREATE TABLE many (a int DEFAULT -1, b text);
-\copy many FROM PROGRAM 'seq 3000 | sed "s/.*00$/bad/; s/.*5$/D/; s/$/,\"\"/"' (FORMAT csv, ON_ERROR ignore, DEFAULT 'D', FORCE_NULL *)
+\copy many FROM PROGRAM 'seq 3000 | sed "s/.*00$/bad/; s/.*5$/D/; s/$/,\"\"/"' (FORMAT csv, LOG_VERBOSITY default, ON_ERROR ignore, DEFAULT 'D', FORCE_NULL *)
 SELECT count(*), count(b), sum(a), count(*) FILTER (WHERE a = -1) FROM many;

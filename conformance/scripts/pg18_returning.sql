@@ -44,3 +44,5 @@ UPDATE t SET value = 'h' RETURNING new;
 RESET ROLE;
 DROP OWNED BY blind_writer;
 DROP ROLE blind_writer;
+CREATE TABLE bare ();
+INSERT INTO bare SELECT RETURNING old, new;

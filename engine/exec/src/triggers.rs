@@ -290,11 +290,11 @@ impl<'a> Exec<'a> {
             match self.ctx.storage.relations.fire(&fired)? {
                 None => return Ok(false),
                 Some(mut row) if new.is_some() => {
-                    let virtuals = row
-                        .iter_mut()
-                        .zip(node.rules.desc.attrs.iter())
-                        .filter(|(_, column)| column.is_virtual());
-                    virtuals.for_each(|(value, _)| *value = Datum::Null);
+                    for (value, column) in row.iter_mut().zip(node.rules.desc.attrs.iter()) {
+                        if column.is_virtual() || column.generated != 0 && event == TriggerEvent::Update {
+                            *value = Datum::Null;
+                        }
+                    }
                     new = Some(row);
                 }
                 Some(_) => {}

@@ -22,6 +22,7 @@ const AFTER_TARGETS: &[&str] = &[
     "offset",
     "fetch",
     "for",
+    "returning",
 ];
 
 impl Cursor<'_> {

@@ -131,6 +131,10 @@ impl Cursor<'_> {
                     c.expect_rparen()?;
                     Some(DefValue::List(items))
                 }
+                _ if redoubt_version::Behavior::AddedOptions.is_on() && c.at("default") => {
+                    c.advance();
+                    Some(DefValue::String("default".into()))
+                }
                 _ => Some(DefValue::String(c.boolean_or_string()?)),
             };
             Ok(DefElem { namespace: None, name, value, pos })
