@@ -103,6 +103,8 @@ pub fn run(
             peer.wait_until_ready(suite)?;
             passes.pass(peer, Some("restarted"), 1);
             passes.beside_writes(peer, &workload.writes, &dir)?;
+        } else {
+            passes.pass(peer, Some(NO_WORKERS), 1);
         }
     }
     if with_readers {
@@ -114,6 +116,9 @@ pub fn run(
     std::fs::remove_dir_all(&dir).map_err(explain)?;
     results.note_answers(&workload.name, passes.all)
 }
+
+/// PostgreSQL's pass on one core, which is all that the row executor has.
+const NO_WORKERS: &str = "no workers";
 
 /// Passes over all queries.
 struct Passes<'a> {
@@ -202,6 +207,9 @@ impl Passes<'_> {
         let mut settings = format!("SET statement_timeout = '{LIMIT_SECONDS}s'; ");
         if let Some(executor @ ("row" | "datafusion")) = answered.executor.as_deref() {
             settings.push_str(&format!("SET redoubt.executor = '{executor}'"));
+        }
+        if answered.executor.as_deref() == Some(NO_WORKERS) {
+            settings.push_str("SET max_parallel_workers_per_gather = 0");
         }
         let readers = READERS.iter().position(|kind| answered.executor.as_deref() == Some(kind));
         settings.extend(readers.map(|at| format!("SET redoubt.max_readers_per_query = {}", at + 1)));
