@@ -10,6 +10,11 @@ DIST ?= ./dist
 # Builds stay out of the checkout, so that a fresh clone can reuse them.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
+# The major version of PostgreSQL for conformance, differential, clients and applications.
+ifeq ($(origin VERSION),command line)
+export SUITE_VERSION := $(VERSION)
+endif
+
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
 .PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs package test-install test-console advisories
@@ -20,7 +25,7 @@ help:
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
 	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
 	@echo "make campaigns      the long runs of which make test has a slice, one after the other: several hours"
-	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors)"
+	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors)"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
 	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The version of a cluster that is made without `--postgres-version`.
+const DEFAULT_MAJOR: u32 = 15;
+
 /// PostgreSQL's regression and isolation suites with the programs of the same minor version.
 #[derive(Clone, Debug)]
 pub struct Suite {
@@ -10,34 +13,53 @@ pub struct Suite {
     pub root: PathBuf,
     /// Debian's version of it.
     pub version: String,
+    /// Its major version, which the clusters that it judges get too.
+    pub major: u32,
 }
 
 impl Suite {
-    /// Fetches the suite unless it is there. The error says what is missing, such as a network.
+    /// [`Suite::of`] the major version in `SUITE_VERSION`, or of the default one.
     pub fn fetch() -> Result<Suite, String> {
-        let root = fetched("suite")?;
+        let chosen = std::env::var("SUITE_VERSION").map_or(Ok(DEFAULT_MAJOR), |text| text.parse());
+        Suite::of(chosen.map_err(|error| format!("SUITE_VERSION: {error}"))?)
+    }
+
+    /// Fetches the suite unless it is there. The error says what is missing, such as a network.
+    pub fn of(major: u32) -> Result<Suite, String> {
+        let root = fetched(&format!("suite-{major}"))?;
         let version = read(&root.join("VERSION"))?.trim().to_string();
-        Ok(Suite { root, version })
+        Ok(Suite { root, version, major })
+    }
+
+    /// The checkout's directory with this version's score and lists of what passes.
+    pub fn results(&self) -> PathBuf {
+        let all = crate::project_path("conformance");
+        if self.major == DEFAULT_MAJOR { all } else { all.join(self.major.to_string()) }
+    }
+
+    /// What makes `redoubt start` create a cluster of this version.
+    pub fn version_argument(&self) -> Option<String> {
+        (self.major != DEFAULT_MAJOR).then(|| format!("--postgres-version={}", self.major))
     }
 
     /// The same suite, copied elsewhere.
     pub fn at(&self, root: PathBuf) -> Suite {
-        Suite { root, version: self.version.clone() }
+        Suite { root, ..self.clone() }
     }
 
     /// `initdb`, `postgres`, `psql`, `pg_regress`, `isolationtester` and their like.
     pub fn bin(&self) -> PathBuf {
-        self.root.join("usr/lib/postgresql/15/bin")
+        self.root.join(format!("usr/lib/postgresql/{}/bin", self.major))
     }
 
     /// Where `regress.so` is: pg_regress's `--dlpath`.
     pub fn libraries(&self) -> PathBuf {
-        self.root.join("usr/lib/postgresql/15/lib")
+        self.root.join(format!("usr/lib/postgresql/{}/lib", self.major))
     }
 
     /// The sample files of text search dictionaries.
     pub fn dictionaries(&self) -> PathBuf {
-        self.root.join("usr/share/postgresql/15/tsearch_data")
+        self.root.join(format!("usr/share/postgresql/{}/tsearch_data", self.major))
     }
 
     /// The regression suite's sources: pg_regress's `--inputdir`.

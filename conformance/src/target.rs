@@ -109,7 +109,7 @@ impl Target {
                 let mut command = Command::new("prlimit");
                 command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
                 command.args(["-c", &format!("redoubt.tsearch_data={}", shown(&self.suite.dictionaries()))]);
-                command.args(["-c", "redoubt.verify_plans=on"]);
+                command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.version_argument());
                 command.args(self.settings.iter().flat_map(|setting| ["-c", setting]));
                 command
             }

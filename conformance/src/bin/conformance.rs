@@ -8,10 +8,10 @@
 
 use redoubt_conformance::{
     BothExecutors, Compared, Contrib, Difference, Expected, FileRun, Reference, Run, Score, Suite, Target,
-    Todo, draw, judge, redoubt_binary, scratch_dir, unused_port,
+    Todo, draw, judge, project_path, redoubt_binary, scratch_dir, unused_port,
 };
 use std::io::{IsTerminal, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitCode};
 
 /// Compares the executors.
@@ -55,12 +55,8 @@ fn progress(text: &str) {
     let _flushed = out.flush();
 }
 
-fn crate_path(name: &str) -> PathBuf {
-    redoubt_conformance::project_path("conformance").join(name)
-}
-
-fn write(name: &str, content: &str) -> Result<(), String> {
-    let path = crate_path(name);
+fn write(suite: &Suite, name: &str, content: &str) -> Result<(), String> {
+    let path = suite.results().join(name);
     std::fs::write(&path, content).map_err(|error| format!("{}: {error}", path.display()))
 }
 
@@ -75,7 +71,7 @@ fn commit() -> String {
         return named;
     }
     let output =
-        Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(crate_path("")).output();
+        Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(project_path("")).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_string()).unwrap_or_default()
 }
 
@@ -121,12 +117,12 @@ fn everything(accept: bool) -> Result<(), String> {
     println!("{}", score.table());
     println!("{}", todo.list(30));
     let json = serde_json::to_string_pretty(&score.json()).map_err(|error| error.to_string())?;
-    write("score.json", &(json + "\n"))?;
-    write("score.svg", &draw(&score))?;
-    write("todo.txt", &todo.list(100))?;
+    write(&suite, "score.json", &(json + "\n"))?;
+    write(&suite, "score.svg", &draw(&score))?;
+    write(&suite, "todo.txt", &todo.list(100))?;
     println!("Everything is in {}", home.display());
     if accept {
-        accept_passing(&score)?;
+        accept_passing(&suite, &score)?;
     }
     contrib(&[], accept)
 }
@@ -138,12 +134,12 @@ fn last_statement(file: &FileRun) -> String {
 
 /// The lists the ratchet holds: what passes now. The first of the schedule is run for its tables
 /// whether it passes or not.
-fn accept_passing(score: &Score) -> Result<(), String> {
+fn accept_passing(suite: &Suite, score: &Score) -> Result<(), String> {
     let list = |names: Vec<&str>| names.into_iter().map(|name| format!("{name}\n")).collect::<String>();
     let files = score.files.iter().filter(|file| file.passed).map(|file| file.name.as_str()).collect();
     let specs = score.specs.iter().filter(|spec| spec.1).map(|spec| spec.0.as_str()).collect();
-    write("passing/files", &list(files))?;
-    write("passing/specs", &list(specs))
+    write(suite, "passing/files", &list(files))?;
+    write(suite, "passing/specs", &list(specs))
 }
 
 /// Runs the named files and specs, and shows how each answer differs.
@@ -243,7 +239,7 @@ fn contrib(names: &[String], accept: bool) -> Result<(), String> {
     if has_fallen {
         return Err("the server fell".into());
     }
-    if accept && names.is_empty() { write("passing/contrib", &passing) } else { Ok(()) }
+    if accept && names.is_empty() { write(&suite, "passing/contrib", &passing) } else { Ok(()) }
 }
 
 /// Asks the queries of the named files, or of all, in both executors.
