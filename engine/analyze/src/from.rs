@@ -51,8 +51,8 @@ impl Analyzer<'_> {
                 }
                 Ok(Ranged::of(item))
             }
-            ast::TableRef::Subquery { lateral, query, alias, pos } => {
-                self.range_subquery(*lateral, query, alias.as_ref(), *pos).map(Ranged::of)
+            ast::TableRef::Subquery { lateral, query, alias, .. } => {
+                self.range_subquery(*lateral, query, alias.as_ref()).map(Ranged::of)
             }
             ast::TableRef::Function(function) => self.range_function(function).map(Ranged::of),
             ast::TableRef::Join(join) => self.range_join(join),
@@ -85,15 +85,10 @@ impl Analyzer<'_> {
         lateral: bool,
         query: &ast::Query,
         alias: Option<&ast::Alias>,
-        position: usize,
     ) -> PgResult<NsItem> {
-        let Some(alias) = alias else {
-            return Err(PgError::new(code::SYNTAX_ERROR, "subquery in FROM must have an alias")
-                .hint("For example, FROM (SELECT ...) [AS] foo.")
-                .at(Some(position)));
-        };
         let query = self.at_lateral(lateral, Place::FromSubselect, |a| a.analyze_subquery(query, true))?;
-        self.add_subquery(query, &alias.name.name, Some(alias), lateral)
+        let item = self.add_subquery(query, &"unnamed_subquery".into(), alias, lateral)?;
+        Ok(NsItem { rel_visible: alias.is_some(), ..item })
     }
 
     /// Does something at a place of FROM, where items to the left are visible or not.

@@ -3,6 +3,7 @@
 use super::{INDENT, INDENT_LIST, Printer};
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
@@ -16,7 +17,9 @@ impl Printer<'_> {
     ) -> PgResult<()> {
         let scope = self.scope_of(query);
         let (indent, prefix, in_group_by) = (self.indent, self.prefix, self.in_group_by);
-        self.prefix = true;
+        // The statements of rules and routines come here with a prefix: other names are in scope there.
+        self.prefix |=
+            !Behavior::RevisedDeparsing.is_on() || !self.scopes.is_empty() || query.rtable.len() != 1;
         self.in_group_by = false;
         self.scopes.push(scope);
         let result = match query.result_relation {
@@ -44,7 +47,10 @@ impl Printer<'_> {
             self.keyword(" ORDER BY ", -INDENT, INDENT, 1);
             self.list(&query.sort, |p, key| {
                 let expr = &query.target_list[key.target].expr;
-                p.sort_key(query, key, by_number)?;
+                match by_number {
+                    true => p.text(&(key.target + 1).to_string()),
+                    false => p.output_key(query, key, columns)?,
+                }
                 p.sort_direction(expr.ty().type_oid, key.sort_operator, key.nulls_first)
             })?;
         }
@@ -118,7 +124,7 @@ impl Printer<'_> {
             Some(Distinct::All(_)) => self.text(" DISTINCT"),
             Some(Distinct::On(keys)) => {
                 self.text(" DISTINCT ON (");
-                self.list(keys, |p, key| p.sort_key(query, key, false))?;
+                self.list(keys, |p, key| p.output_key(query, key, columns))?;
                 self.text(")");
             }
         }
@@ -155,12 +161,12 @@ impl Printer<'_> {
         self.keyword(" GROUP BY ", -INDENT, INDENT, 1);
         self.in_group_by = true;
         match &query.grouping_sets {
-            None => self.list(&query.group_by, |p, key| p.sort_key(query, key, false))?,
+            None => self.list(&query.group_by, |p, key| p.sort_key(query, key))?,
             Some(sets) => {
                 self.text("GROUPING SETS (");
                 self.list(sets, |p, set| {
                     p.text("(");
-                    p.list(set, |p, key| p.sort_key(query, &query.group_by[*key], false))?;
+                    p.list(set, |p, key| p.sort_key(query, &query.group_by[*key]))?;
                     p.text(")");
                     Ok(())
                 })?;
@@ -171,12 +177,26 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A key of ORDER BY, GROUP BY or DISTINCT ON.
-    fn sort_key(&mut self, query: &Query, key: &SortGroup, by_number: bool) -> PgResult<()> {
-        if by_number {
-            self.text(&(key.target + 1).to_string());
-            return Ok(());
+    /// A key of ORDER BY or DISTINCT ON, where a bare name means an output column if there is one.
+    fn output_key(&mut self, query: &Query, key: &SortGroup, columns: Option<&[Arc<str>]>) -> PgResult<()> {
+        let prefix = self.prefix;
+        if let (false, Expr::Var(var)) = (prefix, &query.target_list[key.target].expr) {
+            let start = self.out.len();
+            let own = self.variable(var, false)?;
+            self.out.truncate(start);
+            self.prefix = query.outputs().iter().enumerate().any(|(index, target)| {
+                let name = columns.and_then(|columns| columns.get(index)).unwrap_or(&target.name);
+                own.as_deref() == Some(&**name)
+                    && !matches!(&target.expr, Expr::Var(other) if other.attno == var.attno)
+            });
         }
+        let printed = self.sort_key(query, key);
+        self.prefix = prefix;
+        printed
+    }
+
+    /// A key of ORDER BY, GROUP BY or DISTINCT ON.
+    fn sort_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         self.sort_value(&query.target_list[key.target].expr)
     }
 

@@ -132,15 +132,16 @@ impl Cursor<'_> {
     }
 
     fn subquery(&mut self, query: Query, lateral: bool, pos: usize) -> PgResult<TableRef> {
-        let Some(alias) = self.optional_alias()? else {
+        let alias = self.optional_alias()?;
+        if alias.is_none() && !redoubt_version::Behavior::AddedClauses.is_on() {
             let (what, example) = match query.body {
                 QueryBody::Values { .. } => ("VALUES", "VALUES"),
                 _ => ("subquery", "SELECT"),
             };
             let error = PgError::new(code::SYNTAX_ERROR, format!("{what} in FROM must have an alias"));
             return Err(error.hint(format!("For example, FROM ({example} ...) [AS] foo.")).at(Some(pos)));
-        };
-        Ok(TableRef::Subquery { lateral, query: Box::new(query), alias: Some(alias), pos })
+        }
+        Ok(TableRef::Subquery { lateral, query: Box::new(query), alias, pos })
     }
 
     /// A join in parentheses may carry an alias.
