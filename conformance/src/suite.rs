@@ -31,6 +31,11 @@ impl Suite {
         Ok(Suite { root, version, major })
     }
 
+    /// [`Suite::of`], for a test that says SKIPPED without it.
+    pub fn or_skip(major: u32, what: &str) -> Option<Suite> {
+        Suite::of(major).inspect_err(|reason| crate::say_skipped(&format!("{what} ({major})"), reason)).ok()
+    }
+
     /// The checkout's directory with this version's score and lists of what passes.
     pub fn results(&self) -> PathBuf {
         let all = crate::project_path("conformance");

@@ -4,6 +4,7 @@ use crate::call::Call;
 use crate::fault::{Fault, Kind};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_session::CancelSecret;
 use redoubt_session::{Instance, settings::Parameter};
 use redoubt_wire::{DirectSession, Host, Proof, Visitor};
 use std::collections::HashMap;
@@ -31,7 +32,7 @@ pub(crate) struct Handle {
     id: String,
     role: String,
     instance: Arc<Instance>,
-    cancel_key: (i32, i32),
+    cancel_key: (i32, CancelSecret),
     jobs: mpsc::Sender<Event>,
     turn: Arc<Semaphore>,
 }

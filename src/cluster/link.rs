@@ -2,6 +2,7 @@
 
 use crate::datadir::options::Start;
 use crate::error::{Error, Failure, Result};
+use redoubt_session::CancelSecret;
 use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::io::retry_on_intr;
@@ -40,7 +41,7 @@ pub(super) enum Request {
     /// A client's request that may be for another instance's session.
     Cancel {
         pid: i32,
-        secret: i32,
+        secret: CancelSecret,
     },
     /// From an instance that steps down, with a client's socket and a file that describes its session.
     Session,
@@ -116,7 +117,7 @@ pub(super) enum Order {
     },
     Cancel {
         pid: i32,
-        secret: i32,
+        secret: CancelSecret,
     },
     Reload,
     Promoted(Member),

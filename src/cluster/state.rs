@@ -9,6 +9,7 @@ use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
+use redoubt_session::CancelSecret;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Readers, Role, cpu_percent, now_us};
 use redoubt_wire::{Host, Keepalive};
@@ -251,7 +252,7 @@ impl Cluster for State {
         });
     }
 
-    fn forward_cancel(&self, pid: i32, secret: i32) {
+    fn forward_cancel(&self, pid: i32, secret: CancelSecret) {
         self.tell_router(&Request::Cancel { pid, secret });
     }
 

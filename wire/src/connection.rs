@@ -410,7 +410,7 @@ where
         let (pid, secret) = (self.session.process_id(), self.session.secret());
         self.output.message(b'K', |body| {
             body.put_i32(pid);
-            body.put_i32(secret);
+            body.put_slice(&secret.to_bytes());
         });
         if let Err(error) = self.session.fire_login_triggers() {
             self.farewell(&error).await;

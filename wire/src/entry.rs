@@ -9,15 +9,16 @@ use crate::hba::{Method, Origin};
 use crate::proof::{Proof, Visitor, invalid};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
 use crate::socket::Socket;
-use crate::startup::{Encryption, Opening, StartupPacket, connection_lost, open};
-use crate::tls::Tls;
+use crate::startup::{Encryption, LONG_SECRET_MINOR, Opening, StartupPacket, connection_lost, open};
+use crate::tls::{HANDSHAKE_RECORD, Tls};
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Encoding;
 use redoubt_session::{Instance, LoginSecret, Session, scram};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio_rustls::server::TlsStream;
 
 /// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
@@ -41,7 +42,7 @@ struct Guest<S> {
 /// By which transport it came.
 enum Entered<S> {
     Plain(Box<Guest<S>>),
-    Encrypted(Box<Guest<TlsStream<S>>>),
+    Encrypted(Box<Guest<TlsStream<BufReader<S>>>>),
 }
 
 /// Serves one accepted stream until it ends. Errors are told to the client, not to the caller: nobody else can
@@ -84,12 +85,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Guest<S> {
     }
 }
 
-async fn enter<S>(
-    mut stream: S,
-    visitor: Visitor,
-    instance: &Arc<Instance>,
-    rules: &Rules,
-) -> Option<Entered<S>>
+async fn enter<S>(stream: S, visitor: Visitor, instance: &Arc<Instance>, rules: &Rules) -> Option<Entered<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
@@ -98,14 +94,19 @@ where
     // TLS is for what crosses a network.
     let offered = rules.tls.as_ref().filter(|_| matches!(origin, Origin::Host { .. }));
     let encryption = if offered.is_some() { Encryption::Offered } else { Encryption::Refused };
-    let opening = open(&mut stream, &mut input, encryption).await;
+    // Holds the first byte while it is looked at. All later reads pass it by.
+    let mut stream = BufReader::with_capacity(1, stream);
+    let is_direct =
+        Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD];
+    let opening = if is_direct { Ok(Opening::Tls) } else { open(&mut stream, &mut input, encryption).await };
     let (Ok(Opening::Tls), Some(tls)) = (&opening, offered) else {
         let door = Threshold { visitor, instance, rules, tls: None };
         let session = door.cross(&mut stream, &mut input, opening).await?;
-        return Some(Entered::Plain(Box::new(Guest { stream, input, session })));
+        return Some(Entered::Plain(Box::new(Guest { stream: stream.into_inner(), input, session })));
     };
     assert!(input.is_empty(), "nothing that was said in the clear counts as said under encryption");
-    let mut stream = match tls.accept(stream).await {
+    let accepted = if is_direct { tls.accept_direct(stream).await } else { tls.accept(stream).await };
+    let mut stream = match accepted {
         Ok(stream) => stream,
         Err(error) => {
             tracing::info!(?origin, %error, "could not accept SSL connection");
@@ -159,10 +160,18 @@ impl Threshold<'_> {
         }
     }
 
-    async fn start<S>(self, stream: &mut S, input: &mut BytesMut, packet: StartupPacket) -> PgResult<Session>
+    async fn start<S>(
+        self,
+        stream: &mut S,
+        input: &mut BytesMut,
+        mut packet: StartupPacket,
+    ) -> PgResult<Session>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        if let Some(answer) = packet.negotiate() {
+            stream.write_all(&answer).await.map_err(connection_lost)?;
+        }
         let method = self.method(&packet)?;
         let user = packet.get("user").unwrap_or_default();
         let system_user = self.visitor.system_user(method, user);
@@ -183,7 +192,11 @@ impl Threshold<'_> {
                 _ => self.scram(stream, input, user, found).await?,
             }
         }
-        Session::start(self.instance, self.visitor.session_start(packet.parameters, system_user))
+        let mut session = Session::start(self.instance, self.visitor.session_start(packet.parameters, system_user))?;
+        if packet.minor >= LONG_SECRET_MINOR {
+            session.lengthen_secret()?;
+        }
+        Ok(session)
     }
 
     /// Applies `pg_hba.conf`.

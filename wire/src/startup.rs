@@ -4,8 +4,10 @@
 //! to finish, and an empty buffer before any change of transport, so that bytes sent in the clear
 //! behind an SSLRequest can never be taken for part of the encrypted session (CVE-2021-23214).
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_session::CancelSecret;
+use redoubt_version::Behavior;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::frame::violation;
@@ -15,6 +17,8 @@ const STARTUP_BYTES: usize = 10_000;
 const CANCEL_CODE: u32 = 80_877_102;
 const SSL_CODE: u32 = 80_877_103;
 const GSS_CODE: u32 = 80_877_104;
+/// From this minor version on, a cancel request's secret may be longer than four bytes.
+pub const LONG_SECRET_MINOR: u16 = 2;
 
 /// What the first packets asked for.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,7 +30,7 @@ pub enum Opening {
         /// `BackendKeyData`'s process id.
         pid: i32,
         /// Its secret.
-        secret: i32,
+        secret: CancelSecret,
     },
     /// Encryption, which the client has been promised.
     Tls,
@@ -55,6 +59,26 @@ pub struct StartupPacket {
 }
 
 impl StartupPacket {
+    /// Takes out a later version and options of the protocol. Returns the `NegotiateProtocolVersion` that says so, if any.
+    pub fn negotiate(&mut self) -> Option<BytesMut> {
+        let options: Vec<_> = self.parameters.extract_if(.., |(name, _)| name.starts_with("_pq_.")).collect();
+        if options.is_empty() && self.minor <= newest_minor() {
+            return None;
+        }
+        self.minor = self.minor.min(newest_minor());
+        let mut answer = BytesMut::new();
+        crate::encode::message(&mut answer, b'v', |body| {
+            body.put_u16(3);
+            body.put_u16(self.minor);
+            body.put_u32(options.len() as u32);
+            for (name, _) in &options {
+                body.put_slice(name.as_bytes());
+                body.put_u8(0);
+            }
+        });
+        Some(answer)
+    }
+
     /// The last value given for a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.parameters.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
@@ -125,9 +149,14 @@ where
 }
 
 fn cancel(body: &[u8]) -> PgResult<Opening> {
-    let body: [u8; 8] = body.try_into().map_err(|_| violation("invalid length of startup packet"))?;
-    let [a, b, c, d, e, f, g, h] = body;
-    Ok(Opening::Cancel { pid: i32::from_be_bytes([a, b, c, d]), secret: i32::from_be_bytes([e, f, g, h]) })
+    let request = body.split_first_chunk().and_then(|(pid, secret)| {
+        Some(Opening::Cancel { pid: i32::from_be_bytes(*pid), secret: CancelSecret::from_bytes(secret)? })
+    });
+    request.ok_or_else(|| violation("invalid length of startup packet"))
+}
+
+fn newest_minor() -> u16 {
+    Behavior::ExtendedHandshake.choose(LONG_SECRET_MINOR, 0)
 }
 
 fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
@@ -136,7 +165,10 @@ fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
         return Err(PgError::report(
             Severity::Fatal,
             code::FEATURE_NOT_SUPPORTED,
-            format!("unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.0"),
+            format!(
+                "unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.{}",
+                newest_minor()
+            ),
         ));
     }
     let mut parameters = Vec::new();
@@ -205,7 +237,10 @@ mod tests {
         assert_eq!(answer, b"");
 
         let cancel = packet(CANCEL_CODE, &[0, 0, 0, 7, 0, 0, 0, 9]);
-        assert_eq!(open_with(&cancel).await.0, Ok(Opening::Cancel { pid: 7, secret: 9 }));
+        assert_eq!(
+            open_with(&cancel).await.0,
+            Ok(Opening::Cancel { pid: 7, secret: CancelSecret::Short(9) })
+        );
         assert_eq!(open_with(b"").await.0, Ok(Opening::Gone));
         assert_eq!(open_with(&packet(SSL_CODE, b"")).await, (Ok(Opening::Gone), b"N".to_vec()));
     }

@@ -15,11 +15,17 @@ use tokio_rustls::server::TlsStream;
 /// libpq before 18 may read as little as this at a time, and then polls the socket. The rest of a longer record would lie
 /// unseen in its TLS library.
 const MAX_RECORD_BYTES: usize = 8192;
+/// The name of PostgreSQL's protocol in a handshake.
+const ALPN_PROTOCOL: &[u8] = b"postgresql";
+/// The first byte of a handshake. No startup packet is long enough to begin with it.
+pub(crate) const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// A certificate, its key, and the ways to use them: TLS 1.2 and 1.3.
 #[derive(Clone)]
 pub struct Tls {
     acceptor: TlsAcceptor,
+    /// The same with [`ALPN_PROTOCOL`].
+    direct_acceptor: TlsAcceptor,
     binding: Option<Vec<u8>>,
 }
 
@@ -49,7 +55,9 @@ impl Tls {
             .and_then(|builder| builder.with_client_cert_verifier(clients).with_single_cert(chain, private))
             .map_err(|error| format!("could not use private key file \"{}\": {error}", key.display()))?;
         config.max_fragment_size = Some(MAX_RECORD_BYTES);
-        Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), binding })
+        let acceptor = TlsAcceptor::from(Arc::new(config.clone()));
+        config.alpn_protocols = vec![ALPN_PROTOCOL.into()];
+        Ok(Tls { acceptor, direct_acceptor: TlsAcceptor::from(Arc::new(config)), binding })
     }
 
     /// The certificate's hash by RFC 5929, section 4.1; nothing for a signature that the section does not cover.
@@ -66,6 +74,18 @@ impl Tls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         self.acceptor.accept(stream).await
+    }
+
+    /// The handshake without an SSLRequest. Only ALPN tells then that the client means to reach a database.
+    pub(crate) async fn accept_direct<S>(&self, stream: S) -> std::io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let stream = self.direct_acceptor.accept(stream).await?;
+        match stream.get_ref().1.alpn_protocol() {
+            Some(_) => Ok(stream),
+            None => Err(std::io::Error::other("a direct SSL connection needs ALPN")),
+        }
     }
 }
 

@@ -159,7 +159,7 @@ fn failures_have_their_sqlstates() {
 }
 
 /// A certificate for `localhost` that vouches for itself.
-fn make_certificate(dir: &Path) -> (PathBuf, PathBuf) {
+pub fn make_certificate(dir: &Path) -> (PathBuf, PathBuf) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["localhost".to_string()]).expect("a certificate");
     let (certificate, key) = (dir.join("server.crt"), dir.join("server.key"));

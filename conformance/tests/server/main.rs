@@ -9,6 +9,7 @@ mod documents;
 mod encryption;
 mod flushes;
 mod groups;
+mod handshake;
 mod inspect;
 mod memory;
 mod opening;

@@ -2,6 +2,7 @@
 
 mod cpu;
 
+use crate::CancelSecret;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, io, types};
@@ -171,7 +172,7 @@ pub trait Cluster: Send + Sync {
     /// Begins a switchover to this instance.
     fn ask_for_promotion(&self);
     /// Passes a cancel request to all instances.
-    fn forward_cancel(&self, pid: i32, secret: i32);
+    fn forward_cancel(&self, pid: i32, secret: CancelSecret);
     /// The goal is reached when snapshots here see every commit that was acknowledged before the call. A standby has
     /// no way to ask.
     fn ask_writer(&self) -> Option<Goal>;

@@ -3,6 +3,7 @@
 mod major_upgrade;
 mod migration;
 
+use crate::CancelSecret;
 use crate::activity::SharedActivity;
 use crate::archive::Archiving;
 use crate::autovacuum::Autovacuum;
@@ -96,7 +97,7 @@ type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 /// A session as others see it.
 struct Registered {
     is_worker: bool,
-    secret: i32,
+    secret: CancelSecret,
     lifeline: Lifeline,
     waker: SharedWaker,
     activity: SharedActivity,
@@ -106,13 +107,20 @@ struct Registered {
 pub(crate) struct Registration {
     instance: Arc<Instance>,
     pub process_id: i32,
-    pub secret: i32,
+    pub secret: CancelSecret,
     pub lifeline: Lifeline,
     pub activity: SharedActivity,
     waker: SharedWaker,
 }
 
 impl Registration {
+    pub(crate) fn replace_secret(&mut self, secret: CancelSecret) {
+        self.secret = secret;
+        if let Some(session) = self.instance.sessions.lock().get_mut(&self.process_id) {
+            session.secret = secret;
+        }
+    }
+
     /// What to call when the session is interrupted while it waits for its client.
     pub(crate) fn set_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
         *self.waker.lock() = Some(Box::new(wake));
@@ -306,7 +314,7 @@ impl Instance {
     }
 
     /// Cancels the statement that a session runs, if the secret is the session's own.
-    pub fn cancel(&self, process_id: i32, secret: i32) {
+    pub fn cancel(&self, process_id: i32, secret: CancelSecret) {
         if !self.interrupt(process_id, Interrupt::Cancel, Some(secret))
             && let Some(cluster) = self.cluster()
         {
@@ -316,10 +324,15 @@ impl Instance {
     }
 
     /// Raises an interrupt; says whether there is such a session (with this secret, if one is asked for).
-    pub(crate) fn interrupt(&self, process_id: i32, interrupt: Interrupt, secret: Option<i32>) -> bool {
+    pub(crate) fn interrupt(
+        &self,
+        process_id: i32,
+        interrupt: Interrupt,
+        secret: Option<CancelSecret>,
+    ) -> bool {
         let sessions = self.sessions.lock();
         let Some(session) = sessions.get(&process_id) else { return false };
-        if secret.is_some_and(|secret| secret != session.secret) {
+        if secret.is_some_and(|secret| !secret.matches(session.secret)) {
             return false;
         }
         raise(session, interrupt);
@@ -418,7 +431,7 @@ impl Instance {
     pub(crate) fn register(
         self: &Arc<Self>,
         is_worker: bool,
-        cancel_key: Option<(i32, i32)>,
+        cancel_key: Option<(i32, CancelSecret)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
     ) -> PgResult<Registration> {
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
@@ -438,11 +451,8 @@ impl Instance {
                 break candidate;
             }
         };
-        let mut bytes = [0; 4];
-        getrandom::fill(&mut bytes)
-            .map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
         let cancel_key = cancel_key.filter(|(known, _)| !sessions.contains_key(known));
-        let (process_id, secret) = cancel_key.unwrap_or((process_id, i32::from_be_bytes(bytes)));
+        let (process_id, secret) = cancel_key.unwrap_or((process_id, CancelSecret::random_short()?));
         let waker = Arc::default();
         let activity = SharedActivity::default();
         let lifeline = Lifeline::new(backend(process_id));

@@ -8,6 +8,7 @@ mod activity;
 mod advisory;
 mod archive;
 mod autovacuum;
+mod cancel_secret;
 pub mod cluster;
 mod column_cache;
 mod commit;
@@ -50,6 +51,7 @@ mod utility;
 mod waiting;
 
 pub use archive::{ArchiverStatistics, Archiving};
+pub use cancel_secret::CancelSecret;
 pub use commit::Hold;
 pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, Place, Unreadable};
 pub use function_call::FunctionCall;

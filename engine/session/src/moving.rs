@@ -1,5 +1,6 @@
 //! A session between two transactions, written down by a writer that steps down and continued by the next.
 
+use crate::CancelSecret;
 use crate::extended::Prepared;
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
@@ -22,7 +23,7 @@ pub struct MovedSession {
     system_user: Option<String>,
     client_address: Option<(IpAddr, u16)>,
     server_address: Option<(IpAddr, u16)>,
-    cancel_key: (i32, i32),
+    cancel_key: (i32, CancelSecret),
     /// The database, the user who logged in, and the current one: names may have passed to others since.
     identity: [Oid; 3],
     /// Name, value, and whether SET gave it.

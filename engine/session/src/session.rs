@@ -1,5 +1,6 @@
 //! One connection's state.
 
+use crate::CancelSecret;
 use crate::extended::{Portal, Prepared};
 use crate::instance::{Instance, Registration};
 use crate::startup_options::apply_startup;
@@ -116,7 +117,7 @@ impl Session {
         instance: &Arc<Instance>,
         start: SessionStart,
         is_worker: bool,
-        cancel_key: Option<(i32, i32)>,
+        cancel_key: Option<(i32, CancelSecret)>,
     ) -> PgResult<Session> {
         let mut backend = None;
         let registration = instance.register(is_worker, cancel_key, |process_id| {
@@ -218,8 +219,13 @@ impl Session {
         self.registration.process_id
     }
 
+    /// Gives it a secret of protocol 3.2, before the client is told.
+    pub fn lengthen_secret(&mut self) -> PgResult<()> {
+        CancelSecret::random_long().map(|secret| self.registration.replace_secret(secret))
+    }
+
     /// The secret that a cancel request must know.
-    pub fn secret(&self) -> i32 {
+    pub fn secret(&self) -> CancelSecret {
         self.registration.secret
     }
 

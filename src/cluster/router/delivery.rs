@@ -6,6 +6,7 @@ use super::remote::Command;
 use crate::cluster::addresses::Waiting;
 use crate::cluster::link::Order;
 use crate::error::{Error, Result};
+use redoubt_session::CancelSecret;
 use redoubt_session::cluster::Member;
 use redoubt_wire::Ends;
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,7 @@ pub(super) enum Call {
     Cancel {
         run: u64,
         pid: i32,
-        secret: i32,
+        secret: CancelSecret,
     },
     StepDown {
         run: u64,

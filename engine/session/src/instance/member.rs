@@ -1,6 +1,7 @@
 //! What its cluster does to an instance's sessions.
 
 use super::{Instance, raise};
+use crate::CancelSecret;
 use crate::cluster::{Cluster, Readers};
 use redoubt_commands::ddl::database_lock;
 use redoubt_statement::settings::Parameter;
@@ -54,7 +55,7 @@ impl Instance {
     }
 
     /// Cancels a statement of one of this instance's sessions, if the secret is the session's own.
-    pub fn cancel_here(&self, process_id: i32, secret: i32) {
+    pub fn cancel_here(&self, process_id: i32, secret: CancelSecret) {
         self.interrupt(process_id, Interrupt::Cancel, Some(secret));
     }
 
