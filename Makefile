@@ -17,7 +17,7 @@ endif
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs package test-install test-console advisories
+.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -44,7 +44,8 @@ help:
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
 	@echo "make build          the binary alone: $(BIN)"
 	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
-	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=, REDOUBT_BIN= packs that binary)"
+	@echo "make optimize       the binary with profile-guided optimisation, as packages have it: $(BIN)-optimized"
+	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=; PGO=0 packs make build's binary; REDOUBT_BIN= packs that binary)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
@@ -72,8 +73,13 @@ campaigns:
 docs: $(if $(REDOUBT_BIN),,build)
 	$(or $(REDOUBT_BIN),$(BIN)) generate docs docs
 
-package: $(if $(REDOUBT_BIN),,build)
-	@packaging/build $(or $(REDOUBT_BIN),$(BIN)) $(DIST)
+optimize:
+	@tools/install-client
+	@packaging/optimize $(BIN)-optimized
+
+NO_PGO := $(filter 0,$(PGO))
+package: $(if $(REDOUBT_BIN),,$(if $(NO_PGO),build,optimize))
+	@packaging/build $(or $(REDOUBT_BIN),$(BIN)$(if $(NO_PGO),,-optimized)) $(DIST)
 
 test-install:
 	@tools/install-client
@@ -140,9 +146,9 @@ sqlsmith: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin sqlsmith -- $(SMITH)
 
-bench: build
+bench: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
-	@ulimit -n "$$(ulimit -Hn)"; REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
+	@ulimit -n "$$(ulimit -Hn)"; REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
 	    $(if $(ONLY),--only $(ONLY),$(if $(QUICK),--tpch 0.01,--sustained 120 --io-methods 60 --kill-after-seconds 10,60,300 --tpch 0.1,1 --readers --repair 2048)) $(BENCH)
 
 MINUTES ?= 30
