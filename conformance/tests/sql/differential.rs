@@ -2,9 +2,7 @@
 //! runs more. Without a network, and with no suite fetched before, the test says SKIPPED and why.
 
 use redoubt_conformance::generators::{self, Servers};
-use redoubt_conformance::{
-    Suite, Target, readable_copy, redoubt_binary, say_skipped, scratch_dir, unused_port,
-};
+use redoubt_conformance::{Suite, Target, readable_copy, redoubt_binary, scratch_dir, unused_port};
 
 const SEED: u64 = 7;
 
@@ -43,11 +41,18 @@ fn schemas() {
     check("schemas");
 }
 
+#[test]
+fn a_slice_of_each_on_18() {
+    generators::ALL.iter().for_each(|generator| check_part(generator.name, 18, 5));
+}
+
 fn check(name: &str) {
-    let suite = match Suite::fetch() {
-        Ok(suite) => suite,
-        Err(reason) => return say_skipped(&format!("generator {name} beside PostgreSQL"), &reason),
-    };
+    check_part(name, 15, 1);
+}
+
+/// Runs one in `divisor` of the generator's usual cases.
+fn check_part(name: &str, major: u32, divisor: usize) {
+    let Some(suite) = Suite::or_skip(major, &format!("generator {name} beside PostgreSQL")) else { return };
     let home = scratch_dir("differential");
     let copy = readable_copy(&suite, &home).expect("a copy of the suite");
     let mut theirs = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
@@ -56,10 +61,10 @@ fn check(name: &str) {
     ours.start_fresh().expect("Redoubt starts");
     let generator = generators::named(name).expect("a generator");
     let servers = Servers { our_port: ours.port, their_port: theirs.port, suite: &suite };
-    let tally = (generator.run)(&servers, SEED, generator.cases)
+    let tally = (generator.run)(&servers, SEED, generator.cases / divisor)
         .unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
     assert!(tally.different.is_empty(), "{:#?}", tally.different);
-    assert!(tally.total() >= generator.cases, "{tally:?}");
+    assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
     // Statements that nobody answers would prove nothing.
     assert!(tally.same > tally.total() * 3 / 4, "{tally:?}");
 }

@@ -7,6 +7,7 @@ mod concurrent_ddl;
 mod concurrent_merge;
 mod databases;
 mod differential;
+mod dump_18;
 mod executors;
 mod extension_indexes;
 mod extensions;

@@ -2,15 +2,13 @@
 //! `conformance/passing/` lists are run again. Without a network, and with no suite fetched before,
 //! the test says SKIPPED and why.
 
-use redoubt_conformance::{
-    Contrib, FileRun, Run, Suite, Target, redoubt_binary, say_skipped, scratch_dir, unused_port,
-};
+use redoubt_conformance::{Contrib, FileRun, Run, Suite, Target, redoubt_binary, scratch_dir, unused_port};
 
 /// They make tables and types that listed files use, and are run whether they pass or not.
 const PREREQUISITES: [&str; 2] = ["create_index", "vacuum"];
 
-fn listed(name: &str) -> Vec<String> {
-    let path = redoubt_conformance::project_path("conformance/passing").join(name);
+fn listed(suite: &Suite, name: &str) -> Vec<String> {
+    let path = suite.results().join("passing").join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.lines().map(str::to_string).collect()
 }
@@ -34,16 +32,19 @@ fn fault(run: &FileRun) -> Option<String> {
 
 #[test]
 fn what_passed_passes() {
-    let suite = match Suite::fetch() {
-        Ok(suite) => suite,
-        Err(reason) => {
-            say_skipped("the ratchet of PostgreSQL's suites", &reason);
-            return;
-        }
-    };
+    check_suites(15);
+}
+
+#[test]
+fn what_passed_passes_on_18() {
+    check_suites(18);
+}
+
+fn check_suites(major: u32) {
+    let Some(suite) = Suite::or_skip(major, "the ratchet of PostgreSQL's suites") else { return };
     let mut faults = Vec::new();
     let mut regression = start(&suite, "regression");
-    let (scheduled, files) = (suite.files().expect("the schedule"), listed("files"));
+    let (scheduled, files) = (suite.files().expect("the schedule"), listed(&suite, "files"));
     for name in scheduled.iter().filter(|name| PREREQUISITES.contains(&name.as_str()) || files.contains(name))
     {
         let run = regression.file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -51,7 +52,7 @@ fn what_passed_passes() {
     }
     let mut differences = regression.differences();
     drop(regression);
-    let specs = listed("specs");
+    let specs = listed(&suite, "specs");
     if !specs.is_empty() {
         let mut isolation = start(&suite, "isolation_regression").direct();
         for name in &specs {
@@ -66,14 +67,17 @@ fn what_passed_passes() {
 
 #[test]
 fn what_passed_of_the_extensions_suites_passes() {
-    let suite = match Suite::fetch() {
-        Ok(suite) => suite,
-        Err(reason) => {
-            say_skipped("the ratchet of the extensions' suites", &reason);
-            return;
-        }
-    };
-    let mut listed = listed("contrib");
+    check_extensions(15);
+}
+
+#[test]
+fn what_passed_of_the_extensions_suites_passes_on_18() {
+    check_extensions(18);
+}
+
+fn check_extensions(major: u32) {
+    let Some(suite) = Suite::or_skip(major, "the ratchet of the extensions' suites") else { return };
+    let mut listed = listed(&suite, "contrib");
     for contrib in Contrib::all(&suite).expect("the suites") {
         if !listed.iter().any(|line| line.split('/').next() == Some(contrib.name)) {
             continue;
