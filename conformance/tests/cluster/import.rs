@@ -2,7 +2,7 @@
 
 use crate::replication::Postgres;
 use crate::{Client, local, wait};
-use redoubt_conformance::{Server, pgbench, project_path, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{Server, Suite, pgbench, project_path, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
@@ -34,8 +34,11 @@ impl Drop for Running {
 impl Servers {
     /// With a session on each.
     fn start() -> (Servers, Client, Client) {
-        let (postgres, settings) =
-            (Postgres::start(), ["-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"]);
+        Servers::of(Postgres::start(), "--postgres-version=15")
+    }
+
+    fn of(postgres: Postgres, version: &str) -> (Servers, Client, Client) {
+        let settings = [version, "-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"];
         let redoubt = Server::start_with(&scratch_dir("import").join("data"), unused_port(), &settings);
         let (old, new) = (postgres.client(), Client::connect(redoubt.port));
         let [source, target] = [postgres.target.port, redoubt.port].map(|port| uri(port, "postgres"));
@@ -65,7 +68,7 @@ impl Servers {
     #[track_caller]
     fn assert_equal_dumps(&self, database: &str) {
         let [old, new] = [uri(self.postgres.target.port, "postgres"), uri(self.redoubt.port, database)]
-            .map(|uri| dump(&uri));
+            .map(|uri| dump("pg_dump", &uri));
         assert_eq!(old.iter().zip(&new).find(|(old, new)| old != new), None);
         assert_eq!(old.len(), new.len());
         self.postgres.client().check(LEFT_ON_SOURCE, "");
@@ -112,8 +115,8 @@ fn printed(command: &mut Command, succeeds: bool, expected: &[&str]) -> String {
 }
 
 /// Without comments, and with each table's rows sorted.
-fn dump(uri: &str) -> Vec<String> {
-    let text = printed(Command::new("pg_dump").arg(uri).env("PGTZ", "UTC"), true, &[]);
+fn dump(program: &str, uri: &str) -> Vec<String> {
+    let text = printed(Command::new(program).arg(uri).env("PGTZ", "UTC"), true, &[]);
     let (mut lines, mut first_row) = (Vec::new(), 0);
     for line in text
         .lines()
@@ -361,4 +364,26 @@ fn a_cutover_notices_a_new_table_that_the_role_cannot_read() {
         old.run("CREATE TABLE hidden AS SELECT 1");
         new.run("SELECT pg_advisory_unlock(7)");
     });
+}
+
+#[test]
+fn a_cluster_of_18_keeps_what_a_source_of_18_has() {
+    let Some(suite) = Suite::or_skip(18, "an import") else { return };
+    let (mut servers, mut old, mut new) = Servers::of(Postgres::of(&suite), "--postgres-version=18");
+    old.run(
+        "CREATE DATABASE shop TEMPLATE template0 LOCALE_PROVIDER builtin BUILTIN_LOCALE 'PG_UNICODE_FAST'",
+    );
+    [servers.source, servers.target] =
+        [servers.postgres.target.port, servers.redoubt.port].map(|port| uri(port, "shop"));
+    let mut old = Client::connect_at(local(servers.postgres.target.port), "shop").expect("a session");
+    old.run(include_str!("import/later.sql"));
+    let program = suite.bin().join("pg_dump").display().to_string();
+    servers.succeeds(&["--pg-dump", &program], &[]);
+    old.run("UPDATE stays SET price = 3, room = 2 WHERE price = 2");
+    servers.succeeds(&["--pg-dump", &program, "--cutover"], &["Compared and equal: 1 tables with 2 rows"]);
+    assert_eq!(dump(&program, &servers.source), dump(&program, &servers.target));
+    let global = "SELECT datlocprovider, datlocale FROM pg_database WHERE datname = 'shop';
+        SELECT roleid::regrole::text, member::regrole::text, grantor::regrole::text, admin_option, inherit_option, set_option
+        FROM pg_auth_members ORDER BY 1, 2, 3";
+    new.check(global, &old.run(global));
 }

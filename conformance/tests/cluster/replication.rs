@@ -25,8 +25,12 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     pub(crate) fn start() -> Postgres {
+        Postgres::of(&Suite::fetch().expect("PostgreSQL"))
+    }
+
+    pub(crate) fn of(suite: &Suite) -> Postgres {
         let home = scratch_dir("postgresql");
-        let suite = readable_copy(&Suite::fetch().expect("PostgreSQL"), &home).expect("a copy");
+        let suite = readable_copy(suite, &home).expect("a copy");
         let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
         target.settings = SETTINGS;
         target.start_fresh().expect("PostgreSQL starts");
