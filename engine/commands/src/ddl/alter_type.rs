@@ -68,7 +68,8 @@ impl TypeChanges {
         let trees = roots
             .iter()
             .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
-            .collect::<PgResult<Vec<_>>>()?;
+            .collect::<PgResult<Vec<_>>>()
+            .map_err(|error| super::revised_position(error.at(Some(name.pos))))?;
         for (at, table) in trees.concat().into_iter().enumerate() {
             let change = prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref())?;
             match self.tables.get_mut(at) {

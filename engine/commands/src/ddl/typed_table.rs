@@ -138,7 +138,10 @@ pub(super) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
     refuse(match command {
         AlterTableCommand::AddColumn { .. } => "add column to",
         AlterTableCommand::DropColumn { .. } => "drop column from",
-        AlterTableCommand::AlterType { .. } => "alter column type of",
+        AlterTableCommand::AlterType { name, .. } => {
+            return refuse("alter column type of")
+                .map_err(|error| super::revised_position(error.at(Some(name.pos))));
+        }
         _ => return Ok(()),
     })
 }
