@@ -34,7 +34,7 @@ CREATE RULE noted AS ON DELETE TO t WHERE old.id > 0
     DO ALSO (INSERT INTO log SELECT relkind FROM pg_class WHERE relname = 't'; DELETE FROM log WHERE kind = 'x');
 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
 CREATE TRIGGER passes BEFORE INSERT ON t FOR EACH ROW WHEN (jsonb_strip_nulls(new."system_user") <> '3') EXECUTE FUNCTION pass();
-CREATE PUBLICATION changes FOR TABLE t;
+CREATE PUBLICATION changes FOR TABLE ONLY t;
 CREATE EXTENSION hstore;
 
 GRANT ALL ON t TO staff WITH GRANT OPTION; GRANT SELECT ON t TO ann; REVOKE UPDATE ON log FROM postgres;
