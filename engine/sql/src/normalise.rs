@@ -60,7 +60,9 @@ pub fn normalise(text: &str) -> Option<Normalised> {
         return None;
     }
     let mut shape = String::with_capacity(text.len() + 2 * tokens.len());
-    let (mut literals, mut last_minus) = (Vec::new(), None);
+    let is_literal = |token: &Token| matches!(token, Token::Number(..) | Token::SingleQuotedString(_));
+    let count = tokens.iter().filter(|token| is_literal(&token.token)).take(MAX_LITERALS).count();
+    let (mut literals, mut last_minus) = (Vec::with_capacity(count), None);
     for token in tokens {
         let range = byte_range(token.span);
         let minus_pos =

@@ -267,7 +267,7 @@ fn session() {
     check(
         "EXPLAIN (ANALYZE, COSTS off, FORMAT json) DELETE FROM t",
         expect![[
-            r#"EXPLAIN: Explain(Explain { options: [DefElem { name: analyze }, DefElem { name: costs, value: Some(String("off")) }, DefElem { name: format, value: Some(String("json")) }], statement: Statement { text_range: 42..55, kind: Delete(Delete { relation: RelationName { name: {[t] }, inherit: true } }) } })"#
+            r#"EXPLAIN: Explain(Explain { options: [DefElem { name: analyze }, DefElem { name: costs, value: Some(String("off")) }, DefElem { name: format, value: Some(String("json")) }], statement: Statement { text_range: 42..55, kind: Delete(Delete { relation: RelationName { name: {[t] }, inherit: true }, returning: Returning {} }) } })"#
         ]],
     );
     check(
