@@ -17,7 +17,7 @@ endif
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console advisories
+.PHONY: help run try campaigns durability test check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -26,6 +26,7 @@ help:
 	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
 	@echo "make campaigns      the long runs of which make test has a slice, one after the other: several hours"
 	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors)"
+	@echo "make ratchet        all that passed of those suites, on both versions; make test has a slice of 18"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
 	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
@@ -68,7 +69,7 @@ try:
 	@PORT=$(PORT) tools/try $(FILE)
 
 campaigns:
-	$(MAKE) --keep-going --jobs=1 conformance differential durability sqlsmith fuzz sim groups soak faults failover moments MINUTES=$(MINUTES)
+	$(MAKE) --keep-going --jobs=1 conformance ratchet differential durability sqlsmith fuzz sim groups soak faults failover moments MINUTES=$(MINUTES)
 
 docs: $(if $(REDOUBT_BIN),,build)
 	$(or $(REDOUBT_BIN),$(BIN)) generate docs docs
@@ -106,6 +107,10 @@ conformance: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin conformance -- \
 	    $(if $(ACCEPT),--accept) $(if $(CONTRIB),--contrib) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
+
+ratchet: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) WHOLE_RATCHET=1 cargo test --release --workspace --test sql ratchet::
 
 differential: build
 	@tools/install-client

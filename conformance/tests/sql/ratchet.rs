@@ -4,12 +4,20 @@
 
 use redoubt_conformance::{Contrib, FileRun, Run, Suite, Target, redoubt_binary, scratch_dir, unused_port};
 
-/// They make tables and types that listed files use, and are run whether they pass or not.
-const PREREQUISITES: [&str; 2] = ["create_index", "vacuum"];
-
+/// What passes. A version that has a file `slice` runs only what that names, except in `make ratchet`.
 fn listed(suite: &Suite, name: &str) -> Vec<String> {
-    let path = suite.results().join("passing").join(name);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let mut passing = lines(&suite.results().join("passing").join(name));
+    let slice = suite.results().join("slice");
+    if slice.exists() && std::env::var_os("WHOLE_RATCHET").is_none() {
+        let slice = lines(&slice);
+        passing.retain(|name| slice.contains(name));
+    }
+    assert!(!passing.is_empty(), "no {name} are listed");
+    passing
+}
+
+fn lines(path: &std::path::Path) -> Vec<String> {
+    let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.lines().map(str::to_string).collect()
 }
 
@@ -45,8 +53,9 @@ fn check_suites(major: u32) {
     let mut faults = Vec::new();
     let mut regression = start(&suite, "regression");
     let (scheduled, files) = (suite.files().expect("the schedule"), listed(&suite, "files"));
-    for name in scheduled.iter().filter(|name| PREREQUISITES.contains(&name.as_str()) || files.contains(name))
-    {
+    // They make tables and types that listed files use, and are run whether they pass or not.
+    let prerequisites = lines(&suite.results().join("prerequisites"));
+    for name in scheduled.iter().filter(|name| prerequisites.contains(name) || files.contains(name)) {
         let run = regression.file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
         faults.extend(fault(&run).filter(|_| files.contains(name)));
     }
