@@ -1,4 +1,5 @@
 -- What must be the same in an upgraded cluster and in a new one, after versions.sql.
+ALTER ROLE ann RESET debug_parallel_query;
 SELECT format('SELECT %L, count(*), md5(string_agg(r, %L ORDER BY r)) FROM (SELECT ROW(%s)::text r FROM %s WHERE %s) s',
               relname, '', string_agg(attname, ', ' ORDER BY attnum), c.oid::regclass,
               CASE WHEN relname = 'pg_depend' THEN 'objid < 16384' WHEN relname ~ '^sql' THEN 'true'

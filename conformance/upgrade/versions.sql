@@ -1,6 +1,7 @@
 -- Objects that a major upgrade has to convert. Valid on every version.
 CREATE ROLE staff; CREATE ROLE ann NOINHERIT IN ROLE staff; CREATE ROLE bob;
 GRANT staff TO bob WITH INHERIT FALSE, SET FALSE;
+ALTER ROLE ann SET force_parallel_mode = on;
 CREATE DOMAIN doc AS jsonb NOT NULL DEFAULT jsonb_strip_nulls('{"a": null}') CHECK (jsonb_strip_nulls(VALUE) = VALUE);
 CREATE TABLE t (
     id int PRIMARY KEY, gone int, "system_user" jsonb NOT NULL CHECK (jsonb_strip_nulls("system_user") <> '1'),

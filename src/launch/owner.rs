@@ -70,7 +70,7 @@ pub(crate) fn run(start: &Start, serve: impl FnOnce(&Start) -> Result<()>) -> Re
     if let Ok(file) = File::open(start.directory.join(MAINTENANCE_FILE))
         && file.try_lock_shared().is_err()
     {
-        tracing::info!("waiting for a backtrack to end");
+        tracing::info!("waiting for a backtrack or an upgrade to end");
         file.lock_shared()?;
     }
     // The volume is not new the second time.

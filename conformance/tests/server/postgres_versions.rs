@@ -76,15 +76,31 @@ fn blockers_are_listed_and_nothing_changes() {
          CREATE VIEW s.shifted AS SELECT a FROM pg_auth_members m (a);
          CREATE VIEW s.leaders AS SELECT leader_pid FROM pg_stat_get_activity(NULL);
          CREATE FUNCTION s.bytes(int) RETURNS bytea RETURN int4send($1); CREATE CAST (int AS bytea) WITH FUNCTION s.bytes;
+         CREATE TABLE s.parent (nullable int NOT NULL, computed int, span interval);
+         CREATE TABLE s.child (computed int GENERATED ALWAYS AS (1) STORED) INHERITS (s.parent);
+         ALTER TABLE s.child ALTER nullable DROP NOT NULL; CREATE INDEX quarters ON s.child (extract(quarter FROM span));
+         CREATE TABLE s.cubes (counted int NOT NULL, n numeric) PARTITION BY LIST ((n ^ 3));
+         CREATE TABLE s.rest PARTITION OF s.cubes DEFAULT; ALTER TABLE s.rest ALTER counted ADD GENERATED ALWAYS AS IDENTITY;
+         CREATE TABLE harmless (span interval); CREATE INDEX ON harmless (extract(epoch FROM span));
          DROP SCHEMA information_schema CASCADE",
     );
     let is_blocked = |arguments| {
         let output = command(&dir, arguments).output().expect("it starts");
         let listed = String::from_utf8_lossy(&output.stdout);
         assert!(!output.status.success());
-        for object in
-            ["s.gone", "s.narrow", "s.stored", "s.shifted", "s.leaders", "cast from integer to bytea"]
-        {
+        for object in [
+            "s.gone",
+            "s.narrow",
+            "s.stored",
+            "s.shifted",
+            "s.leaders",
+            "nullable",
+            "computed",
+            "counted",
+            "s.quarters",
+            "s.cubes",
+            "cast from integer to bytea",
+        ] {
             assert!(listed.contains(object), "{object}: {output:?}");
         }
     };

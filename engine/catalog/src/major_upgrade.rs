@@ -9,6 +9,7 @@ mod built_in;
 mod changes;
 mod conversion;
 mod copy;
+mod inheritance;
 
 pub use copy::{export_catalogs, import_catalogs};
 
@@ -66,7 +67,7 @@ impl MajorUpgrade {
         if self.gains(Behavior::MaintainPrivilege) {
             conversion::add_maintain(store)?;
         }
-        self.changes.blockers(store)
+        Ok([self.changes.blockers(store)?, self.inheritance_blockers(store)?].concat())
     }
 
     /// The second step for a database. Returns what is in the way.
@@ -92,7 +93,8 @@ impl MajorUpgrade {
         engine.space().set_register(Register::CatalogFacts, crate::facts::checksum())
     }
 
-    fn gains(&self, behavior: Behavior) -> bool {
+    /// Whether the new version has it and the old one does not.
+    pub fn gains(&self, behavior: Behavior) -> bool {
         self.from < behavior.since() && behavior.since() <= self.to
     }
 }

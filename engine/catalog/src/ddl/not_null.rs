@@ -123,12 +123,6 @@ impl Ddl<'_> {
     fn name_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<()> {
         let mut new = self.implied_not_null(table, column)?;
         new.is_local |= column.attislocal;
-        // A descendant was free to drop NOT NULL, and may hold NULLs.
-        for (oid, _) in &self.view().tree_of(table.oid)?[1..] {
-            let below = self.existing_table(*oid)?;
-            new.no_inherit |=
-                below.attributes.iter().any(|own| own.attname == column.attname && !own.attnotnull);
-        }
         self.create_constraint(&new).map(drop)
     }
 

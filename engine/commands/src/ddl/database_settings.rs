@@ -133,7 +133,10 @@ pub(crate) fn changed_settings_list(
     }
     let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);
     let is_it = |assignment: &Arc<str>| {
-        assignment.split_once('=').is_some_and(|(known, _)| known.eq_ignore_ascii_case(name))
+        // It may be stored under the name that it had before an upgrade.
+        assignment.split_once('=').is_some_and(|(stored, _)| {
+            stored.eq_ignore_ascii_case(name) || known.is_some() && Parameter::by_name(stored) == known
+        })
     };
     let at = list.iter().position(is_it);
     match (at, value) {

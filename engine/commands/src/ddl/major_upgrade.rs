@@ -3,6 +3,8 @@
 //! A stored tree names columns by number and functions by OID. One that names something that changes is printed before the
 //! change and bound again after it, as a dump and a restore would. It blocks the upgrade if it then means something else.
 
+mod results;
+
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
     DeparseContext, RoutineBody, Rule, deparse_over_rows, deparse_query, domain_shape, references_of_policy,
@@ -50,6 +52,7 @@ const HOLDERS: &[(Oid, Oid, Option<&str>)] = &[
 pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
     let scope = StatementScope::current(tx)?;
     let mut blockers = upgrade.convert_rows(scope.store())?;
+    blockers.extend(results::blockers(&scope, upgrade)?);
     let mut before = BTreeMap::new();
     for holder in holders(&scope, |holder| holder.is_affected(upgrade))? {
         match holder.read(&scope, upgrade) {

@@ -1,0 +1,62 @@
+//! Immutable functions whose results differ between versions. A search would miss the rows that were filed under the old ones.
+
+use super::{Holder, holders};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{stored, visit};
+use redoubt_catalog::ddl::class;
+use redoubt_catalog::{MajorUpgrade, split_expressions};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{read_over, shape_of};
+use redoubt_version::Behavior;
+
+/// `date_part` and `extract` of an interval. Only the quarter differs.
+const INTERVAL_FIELD: &[Oid] = &[1172, 6204];
+
+const REVISED: &[(Behavior, &[Oid])] = &[
+    // `width_bucket` with bounds, and powers of `numeric`.
+    (Behavior::RevisedArithmetic, &[320, 2170, 1738, 1739, 2169]),
+    // `normalize` and `is_normalized`.
+    (Behavior::NewerUnicode, &[4350, 4351]),
+    // `ts_headline`.
+    (Behavior::MinimalCovers, &[3743, 3744, 4201, 4202, 4205, 4206]),
+    (Behavior::RevisedInput, INTERVAL_FIELD),
+];
+
+/// The indexes and partition keys that call one.
+pub(super) fn blockers(scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
+    let is_revised =
+        |oid: Oid| REVISED.iter().any(|(behavior, oids)| oids.contains(&oid) && upgrade.gains(*behavior));
+    let is_suspect = |holder: &Holder| {
+        holder.object.class == class::RELATION
+            && holder.texts().any(|(_, text)| stored::objects_in(text).any(|used| is_revised(used.object)))
+    };
+    let mut blockers = Vec::new();
+    for holder in holders(scope, is_suspect)? {
+        let table = scope.relation(holder.table)?;
+        let (shape, mut function) = (shape_of(&table), None);
+        for text in holder.texts().flat_map(|(_, text)| split_expressions(text)) {
+            visit::visit(&read_over(scope, &text, Some(&shape))?, 0, &mut |node, _| {
+                if let Expr::Call(call) = node
+                    && is_revised(call.proc_oid)
+                    && (!INTERVAL_FIELD.contains(&call.proc_oid) || may_be_quarter(&call.args[0]))
+                {
+                    function = Some(call.name.clone());
+                }
+                true
+            });
+        }
+        if let Some(name) = function {
+            blockers.push(holder.blocker(scope, &format!("some results of function {name} change"))?);
+        }
+    }
+    Ok(blockers)
+}
+
+fn may_be_quarter(unit: &Expr) -> bool {
+    match unit {
+        Expr::Const { value: Datum::Text(name), .. } => name.starts_with(['q', 'Q']),
+        _ => true,
+    }
+}
