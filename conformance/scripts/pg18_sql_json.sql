@@ -77,3 +77,6 @@ select p, jsonb_path_query_array_tz(d::jsonb, p::jsonpath, silent => true) from 
 select jsonb_path_query('"2024-07-01"', '$.timestamp_tz()');
 select jsonb_strip_nulls('[null, {"a": [null]}]', true), json_strip_nulls('[null, 1]', true), 'null'::jsonb::int is null,
   jsonb_populate_record_valid(null::item, '{"n": "x"}');
+-- Only objects of jsonb take JSON's null for absent.
+select json_object('a': 1, 'a': 'null'::jsonb, 'b': 'null'::json absent on null), json_object('a': 'null'::json absent on null),
+  json_objectagg('a': 'null'::jsonb absent on null), json_array('null'::jsonb);

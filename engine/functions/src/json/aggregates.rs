@@ -156,7 +156,7 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
     if UNIQUE {
         members.1.add(&key, false)?;
     }
-    if !(STRICT && args[1].is_null()) {
+    if !(STRICT && value == Jsonb::Null) {
         members.0.push((key.into(), value));
     }
     Ok(())

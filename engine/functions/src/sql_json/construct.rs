@@ -51,7 +51,10 @@ fn object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let is_jsonb = ctx.result_type == types::JSONB;
     let (mut seen, mut kept) = (SeenKeys::default(), Vec::new());
     for (at, pair) in typed(ctx, args, 2).chunks_exact(2).enumerate() {
-        let ((key, key_type), is_left_out) = (&pair[0], absent && pair[1].0.is_null());
+        let ((key, key_type), (value, value_type)) = (&pair[0], &pair[1]);
+        // An object of `jsonb` leaves JSON's nulls out too.
+        let is_left_out = absent
+            && (value.is_null() || is_jsonb && make_jsonb(value, *value_type, ctx.env)? == Jsonb::Null);
         if key.is_null() && (is_jsonb || unique || !is_left_out) {
             return Err(null_key(at, is_jsonb));
         }

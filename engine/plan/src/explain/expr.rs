@@ -265,10 +265,9 @@ fn on_one_line(text: &str) -> String {
         if joined.matches('\'').count() % 2 == 1 {
             joined.extend(["\n", line]);
         } else {
-            joined.extend([
-                if joined.is_empty() || joined.ends_with('(') { "" } else { " " },
-                line.trim_start(),
-            ]);
+            let line = line.trim_start();
+            let is_tight = joined.is_empty() || joined.ends_with('(') || line.starts_with(')');
+            joined.extend([if is_tight { "" } else { " " }, line]);
         }
     }
     joined
