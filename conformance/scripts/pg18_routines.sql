@@ -29,3 +29,8 @@ INSERT INTO t SELECT sign(g % 1000) FROM generate_series(0, 1000) g;
 RESET ROLE;
 INSERT INTO t VALUES (0);
 COMMIT;
+-- OPEN and CALL assign too.
+DO $$ DECLARE c CONSTANT refcursor; BEGIN OPEN c FOR SELECT 1; END $$;
+DO $$ DECLARE c CONSTANT refcursor := 'named'; BEGIN OPEN c FOR SELECT 1; END $$;
+CREATE PROCEDURE doubled(INOUT n int) LANGUAGE sql AS 'SELECT 2 * n';
+DO $$ DECLARE n CONSTANT int := 1; BEGIN CALL doubled(n); END $$;

@@ -5,7 +5,7 @@ use crate::routine::Shape;
 use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::Dependencies;
 use redoubt_catalog::rows::PgProc;
-use redoubt_error::SqlState;
+use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Oid, TupleDesc};
 use redoubt_sql::plpgsql::tree::{DiagnosticsItem, Level, RaiseOption};
 use std::sync::Arc;
@@ -49,6 +49,18 @@ pub(super) struct Variable {
     pub not_null: bool,
     /// A cursor that was declared with its query.
     pub cursor: Option<usize>,
+}
+
+impl Variable {
+    pub fn check_assignable(&self) -> PgResult<()> {
+        if !self.constant {
+            return Ok(());
+        }
+        Err(PgError::new(
+            code::ERROR_IN_ASSIGNMENT,
+            format!("variable \"{}\" is declared CONSTANT", self.name),
+        ))
+    }
 }
 
 /// What a variable holds.

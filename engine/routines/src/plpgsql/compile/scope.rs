@@ -55,11 +55,7 @@ impl Compiler<'_> {
             let message = format!("\"{}\" is not a known variable", reference.dotted());
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         };
-        let variable = &self.variables[slot];
-        if variable.constant {
-            let message = format!("variable \"{}\" is declared CONSTANT", variable.name);
-            return Err(PgError::new(code::ERROR_IN_ASSIGNMENT, message).at(Some(reference.pos())));
-        }
+        self.variables[slot].check_assignable().map_err(|error| error.at(Some(reference.pos())))?;
         let fields = reference.parts[taken..].iter().map(|part| Step::Field(part.name.clone()));
         Ok(Target { slot, path: fields.chain(rest).collect() })
     }
