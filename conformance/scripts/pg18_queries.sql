@@ -18,3 +18,11 @@ CREATE VIEW united AS SELECT a FROM t UNION SELECT b FROM t ORDER BY 1;
 SELECT viewname, definition FROM pg_views WHERE schemaname = 'public' ORDER BY 1;
 CREATE FUNCTION f(b int) RETURNS int BEGIN ATOMIC SELECT a FROM t WHERE t.b = f.b; END;
 SELECT pg_get_function_sqlbody('f'::regproc);
+-- A view's text sorts as the view does, though an output has the name of a merged column.
+CREATE VIEW merged AS SELECT -a AS a FROM t FULL JOIN t u USING (a) ORDER BY coalesce(t.a, u.a) LIMIT 1;
+SELECT pg_get_viewdef('merged') AS printed \gset
+:printed
+-- FOR UPDATE cannot name a subquery that has no alias.
+SELECT * FROM (SELECT count(*) FROM t), t unnamed_subquery ORDER BY a FOR UPDATE OF unnamed_subquery;
+-- No rule makes a view of a table.
+CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS a, 2 AS b;

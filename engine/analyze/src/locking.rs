@@ -20,7 +20,12 @@ impl Analyzer<'_> {
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(position));
             }
             let alias = &name.last().name;
-            let found = query.rtable.iter().position(|entry| entry.in_from_clause && entry.alias == *alias);
+            let found = query.rtable.iter().enumerate().position(|(rt, entry)| {
+                let is_unnamed = matches!(entry.kind, RteKind::Subquery(_))
+                    && &**alias == "unnamed_subquery"
+                    && self.level_up(0).scope.items.iter().any(|item| item.rt == rt && !item.rel_visible);
+                entry.in_from_clause && entry.alias == *alias && !is_unnamed
+            });
             let Some(rt) = found else {
                 let message = format!("relation \"{alias}\" in {words} clause not found in FROM clause");
                 return Err(PgError::new(code::UNDEFINED_TABLE, message).at(position));

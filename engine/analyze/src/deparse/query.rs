@@ -179,18 +179,28 @@ impl Printer<'_> {
 
     /// A key of ORDER BY or DISTINCT ON, where a bare name means an output column if there is one.
     fn output_key(&mut self, query: &Query, key: &SortGroup, columns: Option<&[Arc<str>]>) -> PgResult<()> {
-        let prefix = self.prefix;
-        if let (false, Expr::Var(var)) = (prefix, &query.target_list[key.target].expr) {
-            let start = self.out.len();
-            let own = self.variable(var, false)?;
-            self.out.truncate(start);
-            self.prefix = query.outputs().iter().enumerate().any(|(index, target)| {
+        let (prefix, expr) = (self.prefix, &query.target_list[key.target].expr);
+        let is_taken = |own: &str| {
+            query.outputs().iter().enumerate().any(|(index, target)| {
                 let name = columns.and_then(|columns| columns.get(index)).unwrap_or(&target.name);
-                own.as_deref() == Some(&**name)
-                    && !matches!(&target.expr, Expr::Var(other) if other.attno == var.attno)
-            });
+                own == &**name && !target.junk && target.expr != *expr
+            })
+        };
+        if let (false, Expr::Var(var)) = (prefix, expr) {
+            let start = self.out.len();
+            self.prefix = self.variable(var, false)?.is_some_and(|own| is_taken(&own));
+            self.out.truncate(start);
         }
+        // No table's name can qualify a column that a full join has merged, so it is spelled as its COALESCE.
+        let merged =
+            self.join_column(expr).filter(|column| column.relation.is_none() && is_taken(&column.name));
+        let hidden = merged.zip(self.scopes.last_mut()).map(|(merged, scope)| {
+            let all = scope.join_columns.clone();
+            scope.join_columns.retain(|column| column.relation.is_some() || column.name != merged.name);
+            all
+        });
         let printed = self.sort_key(query, key);
+        self.leave_join(hidden);
         self.prefix = prefix;
         printed
     }

@@ -190,6 +190,10 @@ fn define_view(
     table: &Relation,
     rule: &Rule,
 ) -> PgResult<()> {
+    if table.kind != 'v' && redoubt_version::Behavior::RevisedChecks.is_on() {
+        let message = format!("relation \"{}\" cannot have ON SELECT rules", table.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(table.kind)));
+    }
     let query = match rule.actions.len() {
         0 => {
             return Err(
