@@ -48,3 +48,8 @@ select * from pg_timezone_abbrevs_zone() order by 1;
 select text, try(format('timestamp %L', text)), try(format('time %L', text)), try(format('interval %L', text))
   from unnest('{+infinity,2024-01-01 epoch,y2024m1d1,2024-01-01 j,t10:20,day 3 h,1 h ago 2 min,1 h ago}'::text[]) text;
 select date_trunc('fortnight', timestamp 'infinity');
+-- Fields whose sums leave 32 bits.
+\set VERBOSITY sqlstate
+SELECT to_date('2020 400000000', 'IYYY IW');
+SELECT to_date('2020 2147483647', 'IYYY IDDD');
+SELECT to_date('-2147483648 BC', 'YYYY BC');

@@ -6,7 +6,7 @@ mod typed;
 mod zone;
 
 use crate::args::{DateArg, TimestampTzArg, builtins};
-use crate::datetime::calendar::{CivilTime, days_in_month, iso_week_to_julian};
+use crate::datetime::calendar::{CivilTime, days_in_month};
 use crate::datetime::zone::{NamedZone, west_of};
 use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS};
 use crate::format::picture::{Field, FieldPiece, Piece, cached_datetime_pieces, is_separator};
@@ -16,7 +16,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 pub(crate) use typed::{has_zone, parse_datetime};
 
-use civil::{set_clock, set_day_of_year, set_year};
+use civil::{iso_day, set_clock, set_day_of_year, set_year};
 use redoubt_error::{PgError, PgResult, code};
 
 /// What the text said, field by field; 0 is unsaid.
@@ -479,7 +479,7 @@ fn moment(text: &str, picture: &str, strict: bool, session_zone: &Arc<Zone>) -> 
         } else {
             0
         };
-        civil.set_date(iso_week_to_julian(civil.year, read.week) + weekday);
+        civil.set_date(iso_day(civil.year, read.week, weekday + 1).ok_or_else(out_of_range)?);
         said = true;
     } else if read.week != 0 {
         day_of_year =
@@ -505,7 +505,7 @@ fn moment(text: &str, picture: &str, strict: bool, session_zone: &Arc<Zone>) -> 
             return Err(bad_format("cannot calculate day of year without year information"));
         }
         if iso {
-            civil.set_date(iso_week_to_julian(civil.year, 1) - 1 + day_of_year);
+            civil.set_date(iso_day(civil.year, 1, day_of_year).ok_or_else(out_of_range)?);
         } else {
             set_day_of_year(&mut civil, day_of_year);
         }

@@ -1,9 +1,8 @@
 //! Fields that were read, as parts of a calendar day and its time.
 
 use super::{Read, bad_format};
-use crate::datetime::calendar::{CivilTime, days_in_month};
+use crate::datetime::calendar::{CivilTime, days_in_month, iso_week_to_julian};
 use redoubt_error::PgResult;
-use redoubt_version::Behavior;
 
 pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
     if read.seconds_of_day != 0 {
@@ -35,30 +34,30 @@ pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
 /// The year; with a century before it, two digits are a year of that century (the 21st is 2001 to 2100).
 /// `None` for a century that no year fits.
 pub(super) fn set_year(read: &Read, civil: &mut CivilTime) -> Option<()> {
-    if (read.year == 0 || read.year_digits <= 2) && Behavior::RevisedInput.is_on() {
-        read.century.checked_mul(100)?;
-    }
-    let century = if read.bc { -read.century } else { read.century };
-    if read.year != 0 {
-        if read.century != 0 && read.year_digits <= 2 {
-            let year = read.year % 100;
-            civil.year = match (year, century >= 0) {
-                (0, true) => century * 100,
-                (0, false) => century * 100 + 1,
-                (year, true) => year + (century - 1) * 100,
-                (year, false) => (century + 1) * 100 - year + 1,
-            };
-        } else {
-            civil.year = if read.bc { -read.year } else { read.year };
-            // There is no year 0.
-            if civil.year < 0 {
-                civil.year += 1;
-            }
-        }
-    } else if read.century != 0 {
-        civil.year = if century >= 0 { (century - 1) * 100 + 1 } else { century * 100 + 1 };
-    }
+    let signed = |value: i32| if read.bc { -i64::from(value) } else { i64::from(value) };
+    let century = signed(read.century);
+    let year = match read.year {
+        0 if century == 0 => return Some(()),
+        0 if century > 0 => (century - 1) * 100 + 1,
+        0 => century * 100 + 1,
+        year if century != 0 && read.year_digits <= 2 => match (i64::from(year % 100), century > 0) {
+            (0, true) => century * 100,
+            (0, false) => century * 100 + 1,
+            (year, true) => year + (century - 1) * 100,
+            (year, false) => (century + 1) * 100 - year + 1,
+        },
+        // There is no year 0.
+        year => signed(year) + i64::from(signed(year) < 0),
+    };
+    civil.year = year.try_into().ok()?;
     Some(())
+}
+
+/// The Julian day of an ISO week's day, which counts from 1. `None` far outside the calendar.
+pub(super) fn iso_day(year: i32, week: i32, day: i32) -> Option<i32> {
+    const LAST_YEAR: u32 = 5_874_898;
+    let first = (year.unsigned_abs() <= LAST_YEAR).then(|| iso_week_to_julian(year, 1))?;
+    (i64::from(first) + (i64::from(week) - 1) * 7 + i64::from(day) - 1).try_into().ok()
 }
 
 pub(super) fn set_day_of_year(civil: &mut CivilTime, day_of_year: i32) {
