@@ -51,6 +51,13 @@ analyze tagged;
 create function plan_of(query text) returns setof text language plpgsql as $$ begin return query execute 'explain ' || query; end $$;
 select bool_or(line like '%hashed SubPlan%') from plan_of(
   'select * from tagged t where id < 0 or exists (select from tagged u where u.id = t.id and u.tag::int > 5)') line;
+-- Only the keys have to fit in memory, not the table.
+create table padded as select id, repeat('x', 900) as pad from tagged;
+analyze padded;
+set work_mem = '64kB';
+select bool_or(line like '%hashed SubPlan%') from plan_of(
+  'select * from tagged t where id < 0 or exists (select from padded p where p.id = t.id)') line;
+reset work_mem;
 -- Each partition has its own rows in ON CONFLICT.
 create table parted (id int primary key, n int) partition by list (id);
 create table parted_1 partition of parted for values in (1);

@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type, types};
 
 /// Bytes of a page, and of its header, line pointer and tuple header as PostgreSQL counts them.
-const PAGE_BYTES: f64 = 8192.0;
+pub(super) const PAGE_BYTES: f64 = 8192.0;
 const PAGE_HEADER_BYTES: f64 = 24.0;
 const TUPLE_OVERHEAD_BYTES: i32 = 24 + 4;
 

@@ -3,17 +3,18 @@
 
 use super::clause::{conjuncts, operator_of};
 use super::equivalence::strip_relabel;
-use super::inspect;
 use super::sublink::{outer_ranges, simplify_exists};
+use super::{cost, inspect};
 use crate::builder::Builder;
 use crate::facts::operator_call;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
+use redoubt_functions::Oid;
 
-/// Kilobytes of a page.
-const PAGE_KB: f64 = 8.0;
+/// What a hashed row takes besides its keys.
+const ENTRY_BYTES: f64 = 32.0;
 /// For so many outer rows a scan each is bearable. For more, PostgreSQL hashes too, whatever the conditions are.
 const FEW_ROWS: f64 = 20.0;
 
@@ -64,8 +65,8 @@ impl Builder<'_> {
             return Ok(None);
         }
         query.jointree.quals = Some(Expr::And(rest));
-        let fits = f64::from(catalog.relation_size(relid)?.pages) * PAGE_KB
-            <= settings.work_mem_kb as f64 * settings.hash_mem_multiplier;
+        let fits = self.hashed_bytes(range, relid, &query.target_list)?
+            <= settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
         if !fits
             || !outer_ranges(&query).is_empty()
             || !self.hashable_tests(&tests)?
@@ -82,6 +83,20 @@ impl Builder<'_> {
             assignment: None,
         }));
         Ok(Some(Expr::BooleanTest { arg: Box::new(any), value: Some(true), negated: false }))
+    }
+
+    /// The estimated size of a hash table of these columns, which is at most that of the table.
+    fn hashed_bytes(&self, range: usize, relid: Oid, keys: &[TargetEntry]) -> PgResult<f64> {
+        let mut row_bytes = ENTRY_BYTES;
+        for key in keys {
+            let Expr::Var(var) = strip_relabel(&key.expr) else { continue };
+            let stats = self.ctx.catalog.column_stats(relid, var.attno)?;
+            row_bytes += f64::from(stats.map_or(cost::type_width(key.expr.ty()), |stats| stats.width));
+        }
+        let size = self.ctx.catalog.relation_size(relid)?;
+        let columns = self.ranges[range].columns.iter().filter(|ty| ty.type_oid != 0);
+        let (_, rows) = cost::table_size(&size, columns.map(|ty| cost::type_width(*ty)).sum());
+        Ok((rows * row_bytes).min(f64::from(size.pages) * cost::PAGE_BYTES))
     }
 
     /// A comparison of an outer column with something of `range`: as a test of IN, and that something.
