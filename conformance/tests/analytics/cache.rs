@@ -44,7 +44,11 @@ fn only_changed_blocks_are_read_again() {
     check("SELECT redoubt_prewarm('t')", "20000|20000", 0);
     check("DELETE FROM t WHERE id IN (1, 20000)", "19998|19999", 2);
     check("SELECT redoubt_prewarm('t')", "19998|19999", 0);
-    check("TRUNCATE t; INSERT INTO t VALUES (5)", "1|5", 1);
+    server.psql("TRUNCATE t; INSERT INTO t VALUES (5)");
+    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(*), max(id) FROM t")), "1|5");
+    // The old storage has a row with its own counters until it is freed, which may be at any moment.
+    let of_new_storage = "SELECT blks_hit, blks_read FROM redoubt_column_cache() WHERE relid = 't'::regclass AND blks_cached = 1";
+    assert_eq!(server.psql(of_new_storage), "0|1");
     let error = server.try_psql("CREATE ROLE plain; SET ROLE plain; SELECT redoubt_prewarm('t')");
     assert!(error.is_err_and(|error| error.contains("permission denied for table t")));
 }
