@@ -9,4 +9,4 @@ VACUUM t;
 UPDATE t SET kind = 1 WHERE id % 7 = 0;
 CREATE MATERIALIZED VIEW m AS TABLE t;
 SQL
-/usr/lib/postgresql/15/bin/pg_amcheck --install-missing --heapallindexed --rootdescend --jobs 2
+PATH=$PATH:/usr/lib/postgresql/15/bin pg_amcheck --install-missing --heapallindexed --rootdescend --jobs 2

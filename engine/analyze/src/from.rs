@@ -4,7 +4,7 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{FromItem, Perms};
 use crate::scope::NsItem;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::PgResult;
 use redoubt_sql::tree as ast;
 
 /// One item of FROM, analyzed.
