@@ -1,6 +1,6 @@
 //! Settings and authentication files in a cluster of PostgreSQL 18.
 
-use super::{ask, gist, start};
+use super::{ask, gist, start, wait_until};
 use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::{RawClient, startup};
 use std::fs;
@@ -44,6 +44,22 @@ fn settings_of_both_versions_start_a_server() {
     ask(client, "CREATE USER plain; CREATE USER preferred IN ROLE pg_use_reserved_connections");
     assert_eq!(log_in(&server, "plain").err().as_deref(), Some("53300"));
     assert!(log_in(&server, "preferred").is_ok());
+}
+
+#[test]
+fn a_login_trigger_shows_its_wait_and_can_be_terminated() {
+    let server = start_18("login-18", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(
+        client,
+        "CREATE FUNCTION hang() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'",
+    );
+    ask(client, "CREATE EVENT TRIGGER hang ON login EXECUTE FUNCTION hang()");
+    let mut held = RawClient::connect(server.port);
+    held.send_bytes(&startup(b"user\0postgres\0\0"));
+    let terminate = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    wait_until("the trigger sleeps", || ask(client, terminate) == "t");
+    assert_eq!(gist(&held.until_closed()), "57P01");
 }
 
 #[test]

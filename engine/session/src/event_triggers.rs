@@ -18,7 +18,7 @@ impl Session {
             return Ok(());
         }
         self.begin_message();
-        let result = on_login(self.tx()).and_then(|()| self.commit());
+        let result = self.lifeline().attend(|| on_login(self.tx()).and_then(|()| self.commit()));
         if result.is_err() {
             self.abort();
         }
