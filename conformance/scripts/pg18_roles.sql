@@ -68,6 +68,40 @@ INSERT INTO kept VALUES (outer_one(1));
 CREATE INDEX ON kept (outer_one(a));
 \set VERBOSITY default
 CREATE INDEX ON kept (inner_one(a));
+-- A definition needs USAGE on the types in it. Copies of what is stored do not.
+CREATE SCHEMA own AUTHORIZATION g_ann;
+CREATE TYPE mood AS ENUM ('ok');
+SET ROLE g_ann;
+CREATE TABLE own.t (a int CHECK ('ok'::mood IS NOT NULL), b text DEFAULT 'ok'::mood, c int) PARTITION BY LIST (c);
+RESET ROLE;
+REVOKE USAGE ON TYPE mood FROM PUBLIC;
+SET ROLE g_ann;
+CREATE VIEW own.v AS SELECT 'ok'::mood IS NULL;
+CREATE FUNCTION own.f() RETURNS bool RETURN 'ok'::mood IS NULL;
+CREATE DOMAIN own.d AS int CHECK ('ok'::mood IS NULL);
+\set VERBOSITY sqlstate
+CREATE INDEX ON own.t (a) WHERE 'ok'::mood IS NULL;
+\set VERBOSITY default
+CREATE POLICY p ON own.t USING ('ok'::mood IS NULL);
+ALTER TABLE own.t ADD CHECK ('ok'::mood IS NULL);
+ALTER TABLE own.t ALTER b SET DEFAULT 'ok'::mood;
+CREATE TABLE own.part PARTITION OF own.t DEFAULT;
+RESET ROLE;
+-- A parent's owner does not alter another's child.
+ALTER TABLE own.part OWNER TO g_bob;
+SET ROLE g_ann;
+ALTER TABLE own.t ADD d int;
+ALTER TABLE own.t DROP a;
+ALTER TABLE own.t RENAME a TO d;
+ALTER TABLE own.t ALTER a TYPE bigint;
+ALTER TABLE own.t ALTER a SET NOT NULL;
+ALTER TABLE own.t ALTER a SET DEFAULT 1;
+ALTER TABLE own.t ADD CHECK (a > 0);
+ALTER TABLE ONLY own.t ALTER a SET DEFAULT 1;
+RESET ROLE;
+DROP TABLE own.t;
+ALTER ROLE g_stranger USER g_ann;
+SELECT * FROM grants WHERE roleid = 'g_stranger';
 -- Large objects
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON LARGE OBJECTS TO g_ann;
 ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON LARGE OBJECTS TO g_ann;

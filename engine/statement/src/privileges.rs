@@ -11,6 +11,7 @@ use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Expr, Query};
 use redoubt_analyze::visit;
 use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgLanguage;
 use redoubt_catalog::{CatalogView, Relation};
@@ -220,6 +221,30 @@ impl StatementScope<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The same for the types that a new definition depends on, in clusters that ask for that.
+    ///
+    /// # Errors
+    /// `42501`.
+    pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
+        if !Behavior::RevisedChecks.is_on() {
+            return Ok(());
+        }
+        let types =
+            references.iter().filter(|one| one.class == class::TYPE && one.object >= FIRST_NORMAL_OID);
+        self.check_type_usage(types.map(|one| one.object))
+    }
+
+    /// The same for an expression, unless it is the copy of a stored one, as a new partition gets.
+    ///
+    /// # Errors
+    /// `42501`.
+    pub fn check_expression_types(&self, raw: &redoubt_sql::tree::Expr, expr: &Expr) -> PgResult<()> {
+        if matches!(raw, redoubt_sql::tree::Expr::Stored(_)) {
+            return Ok(());
+        }
+        self.check_referenced_types(&redoubt_analyze::references_of_policy(expr, 0))
     }
 
     /// Whether the current role may write code in a language. One that is not trusted is for superusers.

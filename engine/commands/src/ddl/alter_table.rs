@@ -217,7 +217,10 @@ fn in_tree(
     only: bool,
     change: impl Fn(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
-    locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| change(*oid))
+    locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| {
+        super::lookup::check_child_owner(tx, *oid)?;
+        change(*oid)
+    })
 }
 
 /// SET NOT NULL. With ONLY, a table's partitions must have it already.

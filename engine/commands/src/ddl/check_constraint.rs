@@ -66,6 +66,7 @@ fn add_check(
     }
     let shape = shape_of(&relation);
     let expr = with_analysis(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
+    scope.check_expression_types(&spec.expr, &expr)?;
     let references = references_of(&expr);
     let name = match &spec.name {
         Some(name) => name.to_string(),

@@ -257,6 +257,7 @@ fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult
         let referenced: Vec<_> =
             body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
         if !super::view::lock_referenced(scope, &referenced)? {
+            scope.check_referenced_types(&referenced)?;
             return Ok(Body { sql: Some(store_body(scope, &body)?), referenced, ..Body::default() });
         }
     }

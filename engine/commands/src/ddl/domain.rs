@@ -137,6 +137,7 @@ fn domain_default(
     if matches!(&expr, Expr::Const { value, .. } if value.is_null()) {
         return Ok(None);
     }
+    scope.check_expression_types(raw, &expr)?;
     objects.extend(references_of(&expr).objects);
     let env = scope.env();
     let context = redoubt_analyze::DeparseContext {
@@ -161,6 +162,7 @@ fn add_domain_check(
     let shape = domain_shape(&row.row, &catalog)?;
     let expr =
         with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)?;
+    scope.check_expression_types(check.expr, &expr)?;
     let references = references_of(&expr);
     let ddl = Ddl::new(scope.store(), &scope.path);
     let name: Arc<str> = match &check.name {

@@ -171,6 +171,7 @@ impl Parameters {
         {
             (ty.type_oid, ty.collation) = (types::UNKNOWN, 0);
         }
+        scope.check_expression_types(raw, &expr)?;
         self.referenced.extend(references_of(&expr).objects);
         store_expression(scope, &expr)
     }

@@ -54,6 +54,7 @@ impl IndexColumns {
         if let Some(condition) = &create.where_clause {
             let shape = shape_of(table);
             let expr = with_analysis(scope, |context| analyze_index_predicate(condition, &shape, context))?;
+            scope.check_expression_types(condition, &expr)?;
             index.references.add(references_of(&expr));
             index.predicate = Some(store_expression(scope, &expr)?);
         }
@@ -163,6 +164,7 @@ impl IndexColumns {
             let name = table.desc.attrs[var.attno as usize - 1].name.clone();
             return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
         }
+        scope.check_expression_types(&element.expr, &expr)?;
         self.references.add(references_of(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
         let expression = Some(store_expression(scope, &expr)?);

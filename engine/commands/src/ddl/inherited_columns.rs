@@ -3,6 +3,7 @@
 use super::alter_column::{add_table_column, column_number, fill_column};
 use super::alter_table::current;
 use super::identity::{shares_identities, update_identities};
+use super::lookup::check_child_owner;
 use super::not_null::{NotNullSpec, pass_not_null_on};
 use redoubt_statement::stored_text::copied;
 use redoubt_version::Behavior;
@@ -98,6 +99,7 @@ fn inherit_column(
     definition: &ColumnDef,
 ) -> PgResult<()> {
     let relation = current(tx, table)?;
+    check_child_owner(tx, table)?;
     let known = relation.attributes.iter().find(|own| !own.attisdropped && own.attname == row.attname);
     let name = &row.attname;
     if let Some(own) = known {
@@ -216,6 +218,7 @@ fn columns_to_drop(
     for child in locked_children(tx, table)? {
         let own = &child.attributes[column_number(&child, name)? as usize - 1];
         if !only && own.attinhcount == 1 && !own.attislocal {
+            check_child_owner(tx, child.oid)?;
             columns_to_drop(tx, child.oid, name, only, found)?;
             continue;
         }
@@ -249,6 +252,7 @@ pub(super) fn tree_to_retype(
     let tree = locked_tree(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     for (oid, parents) in &tree {
+        check_child_owner(tx, *oid)?;
         let relation = current(tx, *oid)?;
         let attnum = column_number(&relation, name)?;
         check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "alter")?;
@@ -281,6 +285,7 @@ pub(super) fn rename_column_in_tree(
         return refuse(format!("inherited column \"{}\" must be renamed in child tables too", name.name));
     }
     for (oid, parents) in tree.iter().rev() {
+        check_child_owner(tx, *oid)?;
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(*oid)?;
         let attnum = column_number(&relation, name)?;

@@ -6,6 +6,7 @@ use super::alter_table::current;
 use super::check_constraint::{CheckSpec, add_checks};
 use super::drop::behavior_of;
 use super::inheritance::{locked_children, locked_tree, tree_locked_in};
+use super::lookup::check_child_owner;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
@@ -71,6 +72,7 @@ pub(super) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool
         inherited_count: 1,
     };
     for child in locked_children(tx, row.conrelid)? {
+        check_child_owner(tx, child.oid)?;
         let known = child.checks().any(|own| own.conname == row.conname);
         add_checks(tx, child.oid, std::slice::from_ref(&spec), check)?;
         let child = current(tx, child.oid)?;
@@ -136,9 +138,7 @@ fn constraints_to_drop(
             PgError::new(code::UNDEFINED_OBJECT, message)
         })?;
         if !only && own.coninhcount == 1 && !own.conislocal {
-            if Behavior::RevisedChecks.is_on() {
-                super::lookup::check_owner(&StatementScope::current(tx)?, &child)?;
-            }
+            check_child_owner(tx, child.oid)?;
             constraints_to_drop(tx, own, only, found)?;
             continue;
         }

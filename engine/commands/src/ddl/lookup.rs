@@ -5,6 +5,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::ObjectAddress;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -50,6 +51,14 @@ pub(crate) fn lock_existing(
 pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
     check_object_owner(scope, ObjectAddress::relation(relation.oid), false)?;
     check_not_system(relation)
+}
+
+/// The same for a table that ALTER TABLE reaches through its parent, in clusters that ask for that.
+pub(super) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if !Behavior::RevisedChecks.is_on() {
+        return Ok(());
+    }
+    check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
 }
 
 /// System catalogs are changed by nobody.

@@ -52,6 +52,7 @@ pub(super) fn create_materialized_view(
     };
     let scope = StatementScope::current(tx)?;
     let references = references_of_query(&query);
+    scope.check_referenced_types(&references)?;
     if uses_temporary(&scope, &references)? {
         let message = "materialized views must not use temporary tables or views";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));

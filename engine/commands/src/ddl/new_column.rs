@@ -101,6 +101,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
             // DEFAULT NULL is no default.
             continue;
         }
+        scope.check_expression_types(raw, &expr)?;
         let references = references_of(&expr);
         let mut objects = references.objects;
         let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);

@@ -7,6 +7,7 @@ use super::alter_column::column_number;
 use super::alter_table::current;
 use super::inheritance::locked_children;
 use super::inherited_constraints::validate_in_tree;
+use super::lookup::check_child_owner;
 use super::new_column::Constraints;
 use super::row_check::check_no_nulls;
 use redoubt_catalog::Relation;
@@ -188,6 +189,7 @@ pub(super) fn add_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, 
 }
 
 fn add(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin) -> PgResult<()> {
+    check_child_owner(tx, table)?;
     let table = current(tx, table)?;
     let attnum = spec.column_in(&table)?.attnum;
     let Some(old) = table.not_null_constraint(&spec.column) else {
@@ -238,6 +240,7 @@ pub(super) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only
 
 /// Unlike [`add`], it validates a constraint that it finds.
 fn set(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin, only: bool) -> PgResult<()> {
+    check_child_owner(tx, table)?;
     let table = current(tx, table)?;
     if let Some(old) = table.not_null_constraint(&spec.column) {
         if old.connoinherit && !only {

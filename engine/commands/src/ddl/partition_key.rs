@@ -160,6 +160,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
         return Ok(KeyPart { attnum: var.attno, expression: None, ty, objects, columns });
     }
     let references = references_of(&expr);
+    scope.check_referenced_types(&references.objects)?;
     for attno in &references.columns {
         if *attno < 0 {
             return Err(refuse("partition key expressions cannot contain system column references".into()));

@@ -160,6 +160,7 @@ fn take_clauses(
             })
             .map_err(redoubt_analyze::without_position)?;
             if !super::view::lock_referenced(scope, &references_of_policy(&condition, table.oid))? {
+                scope.check_expression_types(raw, &condition)?;
                 break Some(store_expression(scope, &condition)?);
             }
         };

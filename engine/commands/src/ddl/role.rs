@@ -90,6 +90,11 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
         ));
     }
     Ddl::new(scope.store(), &scope.path).change_role(oid, |row| *row = new)?;
+    for option in options {
+        if let Kind::RoleMembers(members) = &option.kind {
+            super::membership::alter_group(tx, role, true, members)?;
+        }
+    }
     tx.refresh_role()
 }
 

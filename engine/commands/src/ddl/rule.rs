@@ -29,6 +29,7 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
         let rule = with_analysis(&scope, |context| Rule::analyze(create, &table, context))?;
         let references = rule.references(table.oid);
         if !lock_referenced(&scope, &references)? {
+            scope.check_referenced_types(&references)?;
             break (scope, rule, references);
         }
     };

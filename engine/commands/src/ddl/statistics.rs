@@ -52,6 +52,7 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
     let (mut stxkeys, mut texts, mut goes_with) = (Vec::new(), Vec::new(), Vec::new());
     for raw in &create.keys {
         let key = analyzed_key(&scope, &table, raw, create.keys.len() > 1)?;
+        scope.check_expression_types(raw, &key)?;
         goes_with.extend(references_of_policy(&key, table.oid));
         match key {
             Expr::Var(var) => push_new(&mut stxkeys, var.attno, "column name")?,

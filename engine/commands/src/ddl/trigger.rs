@@ -426,7 +426,9 @@ fn condition(
         let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
         super::generated::check_before_condition(&expr, table).map_err(|error| error.at(written))?;
     }
-    Ok((store_expression(scope, &expr)?, condition_references(&expr, table.oid)))
+    let references = condition_references(&expr, table.oid);
+    scope.check_referenced_types(&references)?;
+    Ok((store_expression(scope, &expr)?, references))
 }
 
 /// A condition as canonical SQL.

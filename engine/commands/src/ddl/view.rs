@@ -49,6 +49,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     }
     let options = (!options.is_empty()).then_some(options);
     let references = references_of_query(&query);
+    scope.check_referenced_types(&references)?;
     let mut persistence = create.persistence;
     if persistence != Persistence::Temporary && uses_temporary(&scope, &references)? {
         tx.note(
