@@ -81,6 +81,7 @@ fn blockers_are_listed_and_nothing_changes() {
          ALTER TABLE s.child ALTER nullable DROP NOT NULL; CREATE INDEX quarters ON s.child (extract(quarter FROM span));
          CREATE TABLE s.cubes (counted int NOT NULL, n numeric) PARTITION BY LIST ((n ^ 3));
          CREATE TABLE s.rest PARTITION OF s.cubes DEFAULT; ALTER TABLE s.rest ALTER counted ADD GENERATED ALWAYS AS IDENTITY;
+         CREATE FUNCTION s.reading() RETURNS int SET transaction_read_only = on RETURN 1;
          CREATE TABLE harmless (span interval); CREATE INDEX ON harmless (extract(epoch FROM span));
          DROP SCHEMA information_schema CASCADE",
     );
@@ -99,6 +100,7 @@ fn blockers_are_listed_and_nothing_changes() {
             "counted",
             "s.quarters",
             "s.cubes",
+            "s.reading",
             "cast from integer to bytea",
         ] {
             assert!(listed.contains(object), "{object}: {output:?}");

@@ -21,7 +21,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::{is_stored_tree, parse_expression};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::settings::Parameter;
+use redoubt_statement::settings::{Flag, Parameter};
 use redoubt_statement::stored_text::{analysis_under, canonical, printing, read_over, read_query, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROWS, analyze_when};
@@ -85,15 +85,17 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
     Ok(blockers)
 }
 
-/// A function that sets a parameter which is gone could not be called.
+/// A function that sets a parameter which is gone, or cannot be set back, could not be called.
 fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
     let mut blockers = Vec::new();
     for row in scope.catalog().scan::<PgProc>()? {
         for (name, _) in row.proconfig.iter().flatten().filter_map(|setting| setting.split_once('=')) {
-            if !name.contains('.') && Parameter::by_name(name).is_none() {
+            if !name.contains('.') && Parameter::by_name(name).is_none_or(|found| found.is(Flag::NoReset)) {
                 let function =
                     scope.catalog().describe_object(ObjectAddress::new(class::PROC, row.oid), PATH)?;
-                blockers.push(format!("{function}: it sets \"{name}\", which the new version lacks"));
+                blockers.push(format!(
+                    "{function}: it sets \"{name}\", which no function can in the new version"
+                ));
             }
         }
     }
