@@ -4,7 +4,7 @@ use super::MajorUpgrade;
 use crate::ddl::{ObjectAddress, PG_CATALOG};
 use crate::pages::PageStore;
 use crate::rows::{PgAttribute, PgInherits};
-use crate::store::Store;
+use crate::store::WriteStore;
 use redoubt_error::PgResult;
 use redoubt_version::Behavior;
 
