@@ -284,7 +284,7 @@ impl Cluster for Following {
         }
     }
 
-    fn forward_cancel(&self, _: i32, _: i32) {}
+    fn forward_cancel(&self, _: i32, _: redoubt_session::CancelSecret) {}
 
     fn ask_writer(&self) -> Option<Goal> {
         None
