@@ -83,6 +83,7 @@ fn blockers_are_listed_and_nothing_changes() {
          CREATE TABLE s.rest PARTITION OF s.cubes DEFAULT; ALTER TABLE s.rest ALTER counted ADD GENERATED ALWAYS AS IDENTITY;
          CREATE FUNCTION s.reading() RETURNS int SET transaction_read_only = on RETURN 1;
          CREATE TABLE harmless (span interval); CREATE INDEX ON harmless (extract(epoch FROM span));
+         CREATE FUNCTION s.classes() RETURNS SETOF pg_class BEGIN ATOMIC SELECT * FROM pg_class; END;
          DROP SCHEMA information_schema CASCADE",
     );
     let is_blocked = |arguments| {
@@ -100,6 +101,7 @@ fn blockers_are_listed_and_nothing_changes() {
             "counted",
             "s.quarters",
             "s.cubes",
+            "s.classes",
             "s.reading",
             "cast from integer to bytea",
         ] {

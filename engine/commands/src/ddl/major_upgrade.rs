@@ -17,7 +17,7 @@ use redoubt_catalog::{
     MajorUpgrade, RowId, Store, SystemCatalog, WriteStore, join_expressions, split_expressions,
     system_catalog,
 };
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::{is_stored_tree, parse_expression};
 use redoubt_statement::scope::StatementScope;
@@ -177,6 +177,14 @@ impl Holder {
                     else {
                         continue;
                     };
+                    if upgrade.changes(ObjectAddress::type_(row.prorettype))
+                        && body.statements.last().is_some_and(|(query, _)| query.target_list.len() > 1)
+                    {
+                        return Err(PgError::new(
+                            code::DATATYPE_MISMATCH,
+                            "the columns of its result type change",
+                        ));
+                    }
                     meaning
                         .references
                         .extend(body.statements.iter().flat_map(|(query, _)| references_of_query(query)));
