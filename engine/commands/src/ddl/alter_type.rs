@@ -71,6 +71,7 @@ impl TypeChanges {
             .collect::<PgResult<Vec<_>>>()
             .map_err(|error| super::revised_position(error.at(Some(name.pos))))?;
         for (at, table) in trees.concat().into_iter().enumerate() {
+            super::lookup::check_child_owner(tx, table)?;
             let change = prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref())?;
             match self.tables.get_mut(at) {
                 Some((_, changes)) => changes.push(change),

@@ -252,7 +252,6 @@ pub(super) fn tree_to_retype(
     let tree = locked_tree(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     for (oid, parents) in &tree {
-        check_child_owner(tx, *oid)?;
         let relation = current(tx, *oid)?;
         let attnum = column_number(&relation, name)?;
         check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "alter")?;
