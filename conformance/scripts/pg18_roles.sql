@@ -72,7 +72,7 @@ CREATE INDEX ON kept (inner_one(a));
 CREATE SCHEMA own AUTHORIZATION g_ann;
 CREATE TYPE mood AS ENUM ('ok');
 SET ROLE g_ann;
-CREATE TABLE own.t (a int CHECK ('ok'::mood IS NOT NULL), b text DEFAULT 'ok'::mood, c int) PARTITION BY LIST (c);
+CREATE TABLE own.t (a int CHECK (a > 0 AND 'ok'::mood IS NOT NULL), b text DEFAULT 'ok'::mood, c int) PARTITION BY LIST (c);
 RESET ROLE;
 REVOKE USAGE ON TYPE mood FROM PUBLIC;
 SET ROLE g_ann;
@@ -85,6 +85,9 @@ CREATE INDEX ON own.t (a) WHERE 'ok'::mood IS NULL;
 CREATE POLICY p ON own.t USING ('ok'::mood IS NULL);
 ALTER TABLE own.t ADD CHECK ('ok'::mood IS NULL);
 ALTER TABLE own.t ALTER b SET DEFAULT 'ok'::mood;
+CREATE TABLE own.copy (LIKE own.t INCLUDING DEFAULTS);
+CREATE TABLE own.copy (LIKE own.t INCLUDING CONSTRAINTS);
+ALTER TABLE own.t ALTER a TYPE numeric;
 CREATE TABLE own.part PARTITION OF own.t DEFAULT;
 RESET ROLE;
 -- A parent's owner does not alter another's child.

@@ -228,7 +228,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501`.
     pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
-        if !Behavior::RevisedChecks.is_on() {
+        if !Behavior::RevisedChecks.is_on() || self.tx.state.is_recreating.get() {
             return Ok(());
         }
         let types =
@@ -440,6 +440,14 @@ fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<b
 }
 
 impl Transaction<'_> {
+    /// Makes a stored definition again, which needs no USAGE on the types in it.
+    pub fn recreating<T>(self, run: impl FnOnce() -> T) -> T {
+        let before = self.state.is_recreating.replace(true);
+        let result = run();
+        self.state.is_recreating.set(before);
+        result
+    }
+
     /// Whether the current role counts as a superuser when it sets this parameter.
     pub fn may_set_restricted(self, name: &str) -> PgResult<bool> {
         match Parameter::by_name(name).map(|parameter| parameter.definition().context) {

@@ -60,6 +60,8 @@ pub struct StatementState {
     pub(crate) definers: Cell<u32>,
     /// A security-restricted operation runs, on a table of another role than the one that has asked for it.
     pub(crate) acts_for_another: Cell<bool>,
+    /// A stored definition is being made again from its SQL.
+    pub(crate) is_recreating: Cell<bool>,
     /// The call depth at which plans are being made that will not run.
     pub(crate) only_plans_at: Cell<Option<u32>>,
     /// While a statement is planned on trial: whether a notice has been dropped.
@@ -96,6 +98,7 @@ impl StatementState {
             work_space: crate::work::space(settings, process_id),
             definers: Cell::new(0),
             acts_for_another: Cell::new(false),
+            is_recreating: Cell::new(false),
             only_plans_at: Cell::new(None),
             dropped_notice: Cell::new(None),
             call_depth: Cell::new(0),

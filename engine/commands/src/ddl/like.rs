@@ -68,6 +68,10 @@ pub(super) fn take_like(
         }
         let wanted = if row.attgenerated == '\0' { LikeOption::Defaults } else { LikeOption::Generated };
         if let Some(default) = source.default_of(row.attnum).filter(|_| including.contains(&wanted)) {
+            if redoubt_version::Behavior::RevisedChecks.is_on() {
+                let expr = read_expression(&scope, &default.expression, &source)?;
+                scope.check_referenced_types(&references_of(&expr).objects)?;
+            }
             new.generated = row.attgenerated;
             constraints.defaults.push((at, copied(&default.expression, source.oid)?));
         }
@@ -131,7 +135,9 @@ fn take_checks(
 ) -> PgResult<()> {
     for row in source.checks() {
         let text = row.conbin.as_deref().unwrap_or_default();
-        if references_of(&read_expression(scope, text, source)?).columns.contains(&0) {
+        let references = references_of(&read_expression(scope, text, source)?);
+        scope.check_referenced_types(&references.objects)?;
+        if references.columns.contains(&0) {
             let message = "cannot convert whole-row table reference";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
                 "Constraint \"{}\" contains a whole-row reference to table \"{}\".",

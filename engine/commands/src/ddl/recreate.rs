@@ -108,9 +108,9 @@ impl Recreated {
             _ => 1,
         });
         // A foreign key may rest on a unique index.
-        self.indexes.iter().try_for_each(|create| make_index(tx, create).map(drop))?;
+        self.indexes.iter().try_for_each(|create| tx.recreating(|| make_index(tx, create)).map(drop))?;
         for (row, constraint, comment) in &self.constraints {
-            add_constraint(tx, row.conrelid, constraint, false)?;
+            tx.recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
             let scope = StatementScope::current(tx)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
             if let Some(made) = ddl.find_constraint(row.conrelid, 0, &row.conname)?
