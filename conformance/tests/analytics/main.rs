@@ -131,10 +131,14 @@ fn a_million_rows_in_both_executors() {
     let line = plan.lines().next().unwrap_or_default();
     assert_eq!(line, "Custom Scan (DataFusion) (actual rows=1 loops=1)", "{plan}");
     assert!(plan.contains("Seq Scan on facts (actual rows=500000 loops=1)"), "{plan}");
-    let sql = "SET redoubt.executor = datafusion; SET statement_timeout = '200ms'; \
-        SELECT count(*) FROM facts a JOIN facts b ON a.grp = b.grp AND a.id + b.id < 0";
-    let error = server.try_psql(sql).expect_err("it cannot be done in that time");
-    assert!(error.contains("canceling statement due to statement timeout"), "{error}");
+    for condition in ["a.grp = b.grp AND a.id + b.id < 0", "a.id + b.id < 0"] {
+        let sql = format!(
+            "SET redoubt.executor = datafusion; SET statement_timeout = '200ms'; \
+             SELECT count(*) FROM facts a JOIN facts b ON {condition}"
+        );
+        let error = server.try_psql(&sql).expect_err("it cannot be done in that time");
+        assert!(error.contains("canceling statement due to statement timeout"), "{error}");
+    }
     check_memory_bound(&server);
 }
 

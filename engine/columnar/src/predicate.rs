@@ -3,6 +3,7 @@
 use crate::error::to_datafusion;
 use crate::evaluate::Surroundings;
 use crate::flow::Rows;
+use crate::heap_scan::check_pending;
 use crate::program_exec::load;
 use crate::repr::Repr;
 use arrow::array::RecordBatch;
@@ -12,6 +13,7 @@ use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr::PhysicalExpr;
 use redoubt_plan::Slot;
 use redoubt_plan::program::Program;
+use redoubt_txn::Backend;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -19,6 +21,8 @@ use std::sync::Arc;
 /// True for the pairs that pass a program.
 pub(crate) struct Predicate {
     pub around: Arc<Surroundings>,
+    /// Who may cancel: while no pair passes, no other node sees a batch.
+    pub backend: Option<Arc<Backend>>,
     pub program: Program,
     /// The slots of the batch's columns.
     pub columns: Vec<Option<(Slot, Repr)>>,
@@ -61,6 +65,7 @@ impl PhysicalExpr for Predicate {
     }
 
     fn evaluate(&self, input: &RecordBatch) -> Result<ColumnarValue> {
+        self.backend.as_deref().map_or(Ok(()), check_pending).map_err(to_datafusion)?;
         let mut batch = load(&self.around, &self.columns, input);
         let passing = batch.run(&self.program, Rows::All).map_err(to_datafusion)?;
         Ok(ColumnarValue::Array(Arc::new(passing.flags(input.num_rows()))))

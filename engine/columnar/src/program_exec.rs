@@ -21,7 +21,7 @@ use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, Oid, key};
@@ -32,11 +32,16 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
+/// DataFusion's nested loop is three times slower with outer batches of less than about 750 rows.
+const MIN_SLICE_ROWS: usize = 1024;
+
 /// What is done with each batch, in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Work {
     /// A condition without columns. Unless it holds, the input is not started.
     Once(Program),
+    /// Batches go on in slices, and other tasks run between them. That is how a reader hears of a cancel.
+    Slice,
     /// Only rows that pass go on.
     Filter(Program),
     /// Rows are dropped whose key a join above does not have.
@@ -220,6 +225,9 @@ impl ExecutionPlan for ProgramExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let input = match self.is_open() {
+            Ok(true) if matches!(self.work.first(), Some(Work::Slice)) => {
+                self.input.execute(partition, context)?.map_ok(slices).try_flatten().boxed()
+            }
             Ok(true) => self.input.execute(partition, context)?.boxed(),
             // Only who asks for a row meets the error.
             closed => futures_util::stream::iter(closed.err().map(|error| Err(to_datafusion(error)))).boxed(),
@@ -256,6 +264,19 @@ impl ExecutionPlan for ProgramExec {
     }
 }
 
+/// For [`Work::Slice`].
+fn slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> {
+    let count = (batch.num_rows() / MIN_SLICE_ROWS).max(1);
+    futures_util::stream::iter(0..count).then(move |at| {
+        let [start, end] = [at, at + 1].map(|at| batch.num_rows() * at / count);
+        let slice = batch.slice(start, end - start);
+        async move {
+            tokio::task::yield_now().await;
+            Ok(slice)
+        }
+    })
+}
+
 /// What a partition's stream needs of the node.
 #[derive(Clone)]
 pub(crate) struct Runner {
@@ -278,7 +299,7 @@ impl Runner {
                 Work::Probe(slot, filter) if filter.is_worthwhile() => {
                     rows = rows.those(&filter.passes(&wide(&batch, *slot, &rows)?))
                 }
-                Work::Probe(..) | Work::Once(_) => {}
+                Work::Probe(..) | Work::Once(_) | Work::Slice => {}
                 Work::Collect(slot, filter) => filter.add(&wide(&batch, *slot, &rows)?),
                 Work::Set(slot, value) => batch.set_same(*slot, value.clone()),
                 Work::Compute(program) => drop(batch.run(program, rows.clone())?),

@@ -334,7 +334,7 @@ impl PhysicalExtensionCodec for NodeCodec {
         _: &PhysicalExprDecodeCtx<'_>,
     ) -> Result<Arc<dyn PhysicalExpr>> {
         let (program, columns): (Program, Columns) = read(bytes)?;
-        Ok(Arc::new(Predicate { around: self.receiver()?.around.clone(), program, columns }))
+        Ok(Arc::new(Predicate { around: self.receiver()?.around.clone(), backend: None, program, columns }))
     }
 
     fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {

@@ -22,6 +22,9 @@ use redoubt_plan::program::{Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
+/// From so many inner rows on, a nested loop would keep its thread too long for a whole batch of outer rows.
+const MANY_INNER_ROWS: f64 = 256.0;
+
 /// One side of a join: its columns, the keys behind them.
 struct Side {
     built: Built,
@@ -122,7 +125,10 @@ impl Translator<'_> {
         if self.in_order && is_sorted(self.plan, join.outer) {
             return refuse("a nested loop that has to keep its rows sorted");
         }
-        let outer = self.node(join.outer)?;
+        let mut outer = self.node(join.outer)?;
+        if self.plan_node(join.inner).estimate.rows >= MANY_INNER_ROWS {
+            outer = self.with_keys(join.outer, outer, vec![Work::Slice], Vec::new()).built;
+        }
         let inner = one_partition(self.node(join.inner)?);
         let filter = self.join_filter(join.condition.as_ref(), &inner, &outer)?;
         let kind = join_type(join.join);
@@ -190,8 +196,8 @@ impl Translator<'_> {
             }
         }
         let schema = schema_of_types(columns.iter().flatten().map(|(_, repr)| repr.data_type()));
-        let predicate =
-            Predicate { around: self.around.clone(), program: condition.program.clone(), columns };
+        let (around, backend) = (self.around.clone(), self.backend.clone());
+        let predicate = Predicate { around, backend, program: condition.program.clone(), columns };
         Ok(Some(JoinFilter::new(Arc::new(predicate), indices, schema)))
     }
 }
