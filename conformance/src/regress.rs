@@ -50,6 +50,7 @@ pub struct Run {
     databases: usize,
     /// pg_regress's output directory.
     output: PathBuf,
+    differences: String,
     /// Set-up statements that the server refused.
     pub refused: Vec<String>,
 }
@@ -90,13 +91,17 @@ impl Run {
             first_database,
             databases: 0,
             output,
+            differences: String::new(),
             refused,
         })
     }
 
     /// Runs one file of the regression suite.
     pub fn file(&mut self, name: &str) -> Result<FileRun, String> {
-        let mut command = self.suite.program("pg_regress");
+        // PostgreSQL's server, which may be another user, overwrites files that psql has made.
+        let mut command = Command::new("sh");
+        self.suite.clean_environment(&mut command);
+        command.args(["-c", r#"umask 0; exec "$0" "$@""#]).arg(self.suite.bin().join("pg_regress"));
         command.arg(format!("--inputdir={}", shown(&self.suite.regress())));
         self.one(command, name)
     }
@@ -151,6 +156,10 @@ impl Run {
         let started = Instant::now();
         let passed = self.finish(command)?;
         let took = started.elapsed();
+        // pg_regress begins this file anew each time.
+        let diffs = self.output.join("regression.diffs");
+        self.differences += &String::from_utf8_lossy(&fs::read(&diffs).unwrap_or_default());
+        fs::write(&diffs, &self.differences).map_err(|error| format!("{}: {error}", diffs.display()))?;
         let mut exchanges = self.proxy.take();
         let names = self.path_names();
         for exchange in &mut exchanges {
@@ -249,8 +258,6 @@ impl Run {
 
     /// The differences pg_regress found since the run began.
     pub fn differences(&self) -> String {
-        fs::read(self.output.join("regression.diffs"))
-            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-            .unwrap_or_default()
+        self.differences.clone()
     }
 }
