@@ -26,3 +26,11 @@ SELECT pg_get_viewdef('merged') AS printed \gset
 SELECT * FROM (SELECT count(*) FROM t), t unnamed_subquery ORDER BY a FOR UPDATE OF unnamed_subquery;
 -- No rule makes a view of a table.
 CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS a, 2 AS b;
+-- A join without an alias has no name either.
+SELECT 1 AS one FROM t JOIN t u USING (a), t unnamed_join LIMIT 1 FOR SHARE OF unnamed_join;
+-- Two names of one column are two keys.
+SELECT p, -q AS minus FROM (SELECT a AS p, a AS q FROM t) GROUP BY CUBE (p, q) HAVING p IS NULL ORDER BY 2;
+-- A comparison of images must not take rows from a partition.
+CREATE TYPE price AS (amount numeric);
+CREATE TABLE prices AS SELECT ROW(round(5, a))::price AS p FROM t;
+SELECT * FROM (SELECT p, count(*) OVER (PARTITION BY p) FROM prices) WHERE p *= '(5.00)'::price;

@@ -21,9 +21,11 @@ impl Analyzer<'_> {
             }
             let alias = &name.last().name;
             let found = query.rtable.iter().enumerate().position(|(rt, entry)| {
-                let is_unnamed = matches!(entry.kind, RteKind::Subquery(_))
-                    && &**alias == "unnamed_subquery"
-                    && self.level_up(0).scope.items.iter().any(|item| item.rt == rt && !item.rel_visible);
+                let is_unnamed =
+                    matches!(
+                        (&entry.kind, &**alias),
+                        (RteKind::Subquery(_), "unnamed_subquery") | (RteKind::Join, "unnamed_join")
+                    ) && self.level_up(0).scope.items.iter().any(|item| item.rt == rt && !item.rel_visible);
                 entry.in_from_clause && entry.alias == *alias && !is_unnamed
             });
             let Some(rt) = found else {

@@ -126,7 +126,13 @@ pub(crate) fn collated_call(function: ScalarFn, name: &str, args: Vec<Expr>, ty:
     }))
 }
 
-/// Whether a condition may tell apart strings that a grouping by one of its columns takes for equal.
+/// Whether a condition may tell apart strings or records that a grouping by one of its columns takes for equal.
 pub(super) fn may_split_groups(condition: &Expr) -> bool {
-    visit::any(condition, &mut |node, _| collation::may_be_nondeterministic(node.ty().collation))
+    let compares_images = |call: &Call| match &call.form {
+        CallForm::Operator { symbol, .. } => matches!(&**symbol, "*=" | "*<>" | "*<" | "*<=" | "*>" | "*>="),
+        _ => false,
+    };
+    visit::any(condition, &mut |node, _| {
+        collation::may_be_nondeterministic(node.ty().collation) || visit::own_calls(node).any(compares_images)
+    })
 }

@@ -359,9 +359,17 @@ impl LevelPlanner<'_, '_> {
         let mut from = RelSet::new();
         query.jointree.items.iter().for_each(|item| item_ranges(item, &mut from));
         let visible = query.target_list.iter().filter(|entry| !entry.junk).enumerate();
+        let mut seen = Vec::new();
         for (index, target) in visible {
             if inspect::is_volatile(&target.expr) {
                 return false;
+            }
+            // Two names of one column are two keys of grouping sets.
+            if self.query.grouping_sets.is_some() && used.contains(&(index as i16 + 1)) {
+                if seen.contains(&&target.expr) {
+                    return false;
+                }
+                seen.push(&target.expr);
             }
             // A value that must become NULL with its side of an outer join, or where it is no key of a grouping set,
             // has to be a column.
