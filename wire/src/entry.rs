@@ -192,7 +192,8 @@ impl Threshold<'_> {
                 _ => self.scram(stream, input, user, found).await?,
             }
         }
-        let mut session = Session::start(self.instance, self.visitor.session_start(packet.parameters, system_user))?;
+        let mut session =
+            Session::start(self.instance, self.visitor.session_start(packet.parameters, system_user))?;
         if packet.minor >= LONG_SECRET_MINOR {
             session.lengthen_secret()?;
         }

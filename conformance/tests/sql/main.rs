@@ -4,6 +4,7 @@ mod administration;
 mod catalog_functions;
 mod concurrency;
 mod concurrent_ddl;
+mod concurrent_drops;
 mod concurrent_merge;
 mod databases;
 mod differential;

@@ -154,6 +154,9 @@ impl Ddl<'_> {
             if to.is_pinned() {
                 self.remove(id, &row)?;
             } else {
+                if to.class != class::RELATION {
+                    self.hold(to)?;
+                }
                 let new = PgDepend { refobjid: to.object, refobjsubid: to.sub, ..row.clone() };
                 self.update(id, &row, &new)?;
             }
@@ -211,9 +214,6 @@ impl Ddl<'_> {
             (ObjectAddress::relation(relation), ObjectAddress::new(class::TABLESPACE, tablespace));
         self.change_relation(relation, |row| row.reltablespace = tablespace)?;
         self.forget_roles(object, Some(TABLESPACE))?;
-        if !place.is_pinned() {
-            self.hold(place)?;
-        }
         self.record_shared(object, place, TABLESPACE)
     }
 
@@ -225,6 +225,7 @@ impl Ddl<'_> {
         if shared.is_pinned() {
             return Ok(());
         }
+        self.hold(shared)?;
         self.insert(&PgShdepend {
             dbid: self.database_of(object),
             classid: object.class,

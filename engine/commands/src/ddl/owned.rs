@@ -30,6 +30,7 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let roles = roles_to_act_for(&scope, roles, "reassign")?;
+    let scope = StatementScope::current(tx)?;
     let new_owner = role_oid(&scope, new_role)?;
     if !scope.catalog().has_privileges_of(tx.facts.user_oid(), new_owner)? {
         return Err(denied("reassign", &tx.role_name(&scope, new_owner)?, "to"));
@@ -49,6 +50,7 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let roles = roles_to_act_for(&scope, roles, "drop")?;
+    let scope = StatementScope::current(tx)?;
     let mut dropped = Vec::new();
     for role in roles {
         for policy in shared_dependents(&scope, role, POLICY)?.iter().map(object_of) {
@@ -73,6 +75,7 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
     Ok(())
 }
 
+/// Waits for others who act for the same roles, so `scope` may be out of date afterwards.
 fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) -> PgResult<Vec<Oid>> {
     let mut found = Vec::with_capacity(roles.len());
     for role in roles {
@@ -92,6 +95,7 @@ fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) 
             );
             return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
+        super::role_grants::lock_role(scope.tx, oid, redoubt_txn::LockMode::ShareUpdateExclusive)?;
         found.push(oid);
     }
     Ok(found)

@@ -257,11 +257,11 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
         if row.rolsuper && !tx.facts.superuser() {
             return Err(denied("must be superuser to drop superusers".into()));
         }
+        role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
+        let scope = StatementScope::current(tx)?;
         if !Behavior::MembershipsByGrantor.is_on() {
             Ddl::new(scope.store(), &scope.path).drop_role(row.oid)?;
         } else if !last.contains(&row.oid) {
-            role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
-            let scope = StatementScope::current(tx)?;
             Ddl::new(scope.store(), &scope.path).end_memberships(row.oid)?;
             last.push(row.oid);
         }

@@ -1,0 +1,33 @@
+//! A role or schema is never dropped while an open transaction makes something depend on it.
+
+use crate::isolation::Expect::{Blocks, Ends};
+use crate::isolation::check;
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+const SETUP: &str = "SET client_min_messages = error; DROP SCHEMA IF EXISTS a, b CASCADE; DROP ROLE IF EXISTS r; \
+    CREATE ROLE r; CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (); CREATE FUNCTION a.f() RETURNS int RETURN 1";
+
+#[test]
+fn the_second_of_a_drop_and_a_new_dependency_fails() {
+    const IN_USE: &str = "2BP01: role \"r\" cannot be dropped because some objects depend on it";
+    let server = Server::start(&scratch_dir("concurrent-drops").join("data"), unused_port());
+    for (first, second, outcome) in [
+        ("ALTER FUNCTION a.f() OWNER TO r", "DROP ROLE r", IN_USE),
+        ("GRANT SELECT ON a.t TO r", "DROP ROLE r", IN_USE),
+        ("DROP ROLE r", "ALTER TABLE a.t OWNER TO r", "42704: role r was concurrently dropped"),
+        ("DROP SCHEMA b", "ALTER FUNCTION a.f() SET SCHEMA b", "42704: schema b was concurrently dropped"),
+        (
+            "ALTER FUNCTION a.f() SET SCHEMA b",
+            "DROP SCHEMA b",
+            "2BP01: cannot drop schema b because other objects depend on it",
+        ),
+    ] {
+        let steps = [
+            (0, "BEGIN", Ends(""), None),
+            (0, first, Ends(""), None),
+            (1, second, Blocks, None),
+            (0, "COMMIT", Ends(""), Some((1, outcome))),
+        ];
+        check(first, &server, SETUP, &steps);
+    }
+}
