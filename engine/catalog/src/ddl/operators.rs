@@ -35,7 +35,11 @@ pub struct NewOperator {
 }
 
 impl Ddl<'_> {
-    fn find_operator(&self, key: &OperatorKey) -> PgResult<Option<Arc<PgOperator>>> {
+    /// The operator or shell with this name and these operands.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn find_operator(&self, key: &OperatorKey) -> PgResult<Option<Arc<PgOperator>>> {
         let found = self.view().operators_by_name(&key.name)?;
         Ok(found.iter().find(|row| &key_of(row) == key).cloned())
     }
@@ -94,8 +98,7 @@ impl Ddl<'_> {
                 self.create_object(&row, oid, &ties)?;
             }
         }
-        self.link(oid, row.oprcom, |other| &mut other.oprcom)?;
-        self.link(oid, row.oprnegate, |other| &mut other.oprnegate)?;
+        self.link_both(&row)?;
         Ok(oid)
     }
 
@@ -129,10 +132,30 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
+    fn link_both(&self, row: &PgOperator) -> PgResult<()> {
+        self.link(row.oid, row.oprcom, "commutator", |other| &mut other.oprcom)?;
+        self.link(row.oid, row.oprnegate, "negator", |other| &mut other.oprnegate)
+    }
+
     /// Lets another operator point back, unless it points elsewhere.
-    fn link(&self, oid: Oid, other: Oid, side: impl Fn(&mut PgOperator) -> &mut Oid) -> PgResult<()> {
+    fn link(
+        &self,
+        oid: Oid,
+        other: Oid,
+        what: &str,
+        side: impl Fn(&mut PgOperator) -> &mut Oid,
+    ) -> PgResult<()> {
         if other == 0 || other == oid {
             return Ok(());
+        }
+        let (_, mut row) = self.find_oid::<PgOperator>(index::OPERATOR_OID, other)?;
+        let third = *side(&mut row);
+        if ![0, oid].contains(&third) && redoubt_version::Behavior::RevisedChecks.is_on() {
+            let third =
+                self.view().operator_by_oid(third)?.map_or(third.to_string(), |row| row.oprname.to_string());
+            let message =
+                format!("{what} operator {} is already the {what} of operator {third}", row.oprname);
+            return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
         }
         self.change::<PgOperator>(index::OPERATOR_OID, other, |row| {
             let link = side(row);
@@ -142,17 +165,19 @@ impl Ddl<'_> {
         })
     }
 
-    /// Changes an operator's estimators, 0 being none.
+    /// Changes an operator's estimators and properties.
     ///
     /// # Errors
     /// `XX000` when there is no such operator; those of writing pages.
-    pub fn set_estimators(&self, oid: Oid, restrict: Oid, join: Oid) -> PgResult<()> {
+    pub fn alter_operator(&self, new: &PgOperator) -> PgResult<()> {
+        let (oid, restrict, join) = (new.oid, new.oprrest, new.oprjoin);
         let address = ObjectAddress::new(class::OPERATOR, oid);
         let function = |oid| ObjectAddress::new(class::PROC, oid);
         let (_, old) = self.find_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
-        self.change::<PgOperator>(index::OPERATOR_OID, oid, |row| {
-            (row.oprrest, row.oprjoin) = (restrict, join);
-        })?;
+        self.change::<PgOperator>(index::OPERATOR_OID, oid, |row| *row = new.clone())?;
+        if (old.oprcom, old.oprnegate) != (new.oprcom, new.oprnegate) {
+            self.link_both(new)?;
+        }
         self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::PROC))?;
         let needs = [function(old.oprcode), function(restrict), function(join)];
         self.record_dependencies(address, &needs, DependencyKind::Normal)

@@ -12,6 +12,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{CreateOperator, DefElem, DefValue, ObjectName, ObjectRef, OpName, Persistence};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 const ATTRIBUTES: &[(&str, &str)] = &[
@@ -116,6 +117,7 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
                 restrict = name()?.map(|name| estimator(&scope, &name, false)).transpose()?.unwrap_or(0);
             }
             "join" => join = name()?.map(|name| estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
+            "commutator" | "negator" | "hashes" | "merges" if Behavior::AddedOptions.is_on() => {}
             "leftarg" | "rightarg" | "function" | "procedure" | "commutator" | "negator" | "hashes"
             | "merges" => {
                 let message = format!("operator attribute \"{}\" cannot be changed", option.name.name);
@@ -127,9 +129,44 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
             }
         }
     }
-    let row = PgOperator { oprrest: restrict, oprjoin: join, ..(*found).clone() };
-    check_kind(&row, false, false)?;
-    Ddl::new(scope.store(), &scope.path).set_estimators(address.object, restrict, join)
+    let mut row = PgOperator { oprrest: restrict, oprjoin: join, ..(*found).clone() };
+    add_properties(&scope, &Definition::read(tx, options, "operator", ATTRIBUTES)?, &mut row)?;
+    check_kind(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
+    Ddl::new(scope.store(), &scope.path).alter_operator(&row)
+}
+
+/// Plans may rely on these properties, so each can be set only once.
+fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut PgOperator) -> PgResult<()> {
+    let fixed =
+        |name| invalid(format!("operator attribute \"{name}\" cannot be changed if it has already been set"));
+    for (name, link, left, right) in [
+        ("commutator", &mut row.oprcom, row.oprright, row.oprleft),
+        ("negator", &mut row.oprnegate, row.oprleft, row.oprright),
+    ] {
+        let Some(named) = said.operator(name)? else { continue };
+        let key = operator_key(scope, &named, left, right, row.oprnamespace)?;
+        let found = Ddl::new(scope.store(), &scope.path).find_operator(&key)?;
+        let Some(other) = found.filter(|other| other.oprcode != 0) else {
+            let operands: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
+            let shown = type_names(scope, &operands, &format!(" {} ", key.name))?;
+            return Err(PgError::new(code::UNDEFINED_FUNCTION, format!("operator does not exist: {shown}")));
+        };
+        check_object_owner(scope, ObjectAddress::new(class::OPERATOR, other.oid), false)?;
+        if name == "negator" && other.oid == row.oid {
+            return Err(invalid("operator cannot be its own negator"));
+        }
+        if ![0, other.oid].contains(link) {
+            return Err(fixed(name));
+        }
+        *link = other.oid;
+    }
+    for (name, flag) in [("merges", &mut row.oprcanmerge), ("hashes", &mut row.oprcanhash)] {
+        if *flag && said.get(name).is_some() && !said.boolean(name)? {
+            return Err(fixed(name));
+        }
+        *flag |= said.boolean(name)?;
+    }
+    Ok(())
 }
 
 /// Which properties go with which operators.

@@ -281,6 +281,13 @@ fn put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
 }
 
 fn open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
+    if mode & INV_WRITE != 0
+        && env.tx.settings.bool(Parameter::TransactionReadOnly)
+        && redoubt_version::Behavior::RevisedChecks.is_on()
+    {
+        let message = "cannot execute lo_open(INV_WRITE) in a read-only transaction";
+        return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
+    }
     let object = Open::new(env, oid, mode)?;
     let slots = &mut Session::of(env.tx).large_objects.borrow_mut().0;
     let number = slots.len() as i32;
