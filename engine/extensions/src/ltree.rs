@@ -1,6 +1,7 @@
 //! `ltree`: paths of labels in a tree, and patterns over them.
 //!
 //! All three types are stored as their text. A dot sorts before every character of a label, so paths sort by labels.
+//! A hyphen would not: the key has a slash for it, and the text follows the key.
 
 mod pattern;
 mod search;
@@ -183,11 +184,17 @@ fn check_levels(what: &str, count: usize) -> PgResult<()> {
 }
 
 fn stored(value: impl ToString) -> PgResult<Datum> {
-    Datum::extension(value.to_string().as_bytes(), &[])
+    let text = value.to_string();
+    Datum::extension(&sort_key(&text), if text.contains('-') { text.as_bytes() } else { &[] })
+}
+
+fn sort_key(text: &str) -> Vec<u8> {
+    text.replace('-', "/").into()
 }
 
 fn text_of(value: &Datum) -> PgResult<&str> {
-    stored_text(value.as_extension()?.0)
+    let (key, text) = value.as_extension()?;
+    stored_text(if text.is_empty() { key } else { text })
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

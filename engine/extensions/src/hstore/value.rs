@@ -120,14 +120,14 @@ impl Parser<'_> {
 
     /// The next character that is no space.
     fn skip_spaces(&mut self) -> Option<char> {
-        while self.take_if(|c| c.is_ascii_whitespace()).is_some() {}
+        while self.take_if(is_space).is_some() {}
         self.peek()
     }
 
     /// A string in quotes, or one that goes up to a space or to `stop`.
     fn string(&mut self, stop: char) -> PgResult<String> {
         let quoted = self.take_if(|c| c == '"').is_some();
-        let goes_on = |c: char| if quoted { c != '"' } else { c != stop && !c.is_ascii_whitespace() };
+        let goes_on = |c: char| if quoted { c != '"' } else { c != stop && !is_space(c) };
         let mut next =
             if quoted { self.take_if(goes_on) } else { Some(self.expect(|c| c != '=' || stop != '=')?) };
         let mut string = String::new();
@@ -202,4 +202,8 @@ fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         out.extend(bytes);
     }
     Ok(())
+}
+
+fn is_space(c: char) -> bool {
+    c.is_ascii_whitespace() || c == '\x0b' && redoubt_version::Behavior::RevisedInput.is_on()
 }

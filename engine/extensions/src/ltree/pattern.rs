@@ -6,9 +6,8 @@ use crate::calls::syntax_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{FromDatum, Letters};
 use redoubt_functions::{Datum, interrupts};
+use redoubt_version::Behavior;
 use std::fmt::{self, Display};
-
-const MAX_LABEL_CHARS: usize = 255;
 
 pub(super) type TextQuery<'a> = BooleanQuery<Word<'a>>;
 
@@ -49,12 +48,13 @@ impl<'a> Scanner<'a> {
 
     pub(super) fn label(&mut self) -> PgResult<&'a str> {
         let letters = self.letters;
-        let label = self.run(|c| c == '_' || letters.is_alphanumeric(c));
+        let (marks, max_chars) = Behavior::RevisedInput.choose(("_-", 1000), ("_", 255));
+        let label = self.run(|c| marks.contains(c) || letters.is_alphanumeric(c));
         match label.chars().count() {
             0 => Err(self.unexpected()),
-            1..=MAX_LABEL_CHARS => Ok(label),
+            len if len <= max_chars => Ok(label),
             len => Err(PgError::new(code::NAME_TOO_LONG, "label string is too long").detail(format!(
-                "Label length is {len}, must be at most {MAX_LABEL_CHARS}, at character {}.",
+                "Label length is {len}, must be at most {max_chars}, at character {}.",
                 self.position()
             ))),
         }

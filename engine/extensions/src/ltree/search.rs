@@ -1,7 +1,7 @@
 //! The operators that search paths and arrays of paths, and their GiST classes.
 
 use super::pattern::{Level, Lquery, TextQuery};
-use super::{Path, text_of};
+use super::{Path, sort_key, text_of};
 use crate::calls::{scalar, without_nulls};
 use crate::definition::{COMPARISONS, Definition};
 use crate::index::bounds::{Bounds, Search};
@@ -17,7 +17,7 @@ const WORDS: i16 = 14;
 const ANY_PATTERN: i16 = 16;
 
 static PATHS: Bounds = Bounds {
-    ordered: |path| text_of(path).map(Vec::from),
+    ordered: |path| text_of(path).map(sort_key),
     search,
     keeps_values: false,
     apart: None,
@@ -122,11 +122,11 @@ fn first<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'
 
 fn search(query: &Datum, strategy: i16) -> PgResult<(Search, Vec<u8>)> {
     Ok(match strategy {
-        ANCESTOR => (Search::PrefixOf, text_of(query)?.into()),
-        DESCENDANT => (Search::StartingWith, text_of(query)?.into()),
+        ANCESTOR => (Search::PrefixOf, sort_key(text_of(query)?)),
+        DESCENDANT => (Search::StartingWith, sort_key(text_of(query)?)),
         _ => {
             let leading: Vec<&str> = Lquery::from_datum(query)?.0.iter().map_while(Level::exact).collect();
-            (Search::StartingWith, leading.join(".").into())
+            (Search::StartingWith, sort_key(&leading.join(".")))
         }
     })
 }
