@@ -34,3 +34,20 @@ SELECT p, -q AS minus FROM (SELECT a AS p, a AS q FROM t) GROUP BY CUBE (p, q) H
 CREATE TYPE price AS (amount numeric);
 CREATE TABLE prices AS SELECT ROW(round(5, a))::price AS p FROM t;
 SELECT * FROM (SELECT p, count(*) OVER (PARTITION BY p) FROM prices) WHERE p *= '(5.00)'::price;
+-- A condition that is a key of grouping sets is NULL in the other sets, also inside a larger condition.
+select a = 1, not a = 1, count(*) from (values (1), (2)) v(a) group by rollup (a = 1) order by 1;
+select (a and b) and c from (values (true, true, true), (true, false, true)) v(a, b, c) group by c, rollup (a and b) order by 1;
+select a > 1 + 0, count(*) from (values (1), (2)) v(a) group by cube (a > 1 + 0) having not a > 1 + 0;
+-- Labels with hyphens sort and are searched label by label.
+create extension ltree;
+create extension hstore;
+create table paths as select unnest('{a,a.b,a-b,a-b.c,a0,a.-,a_,a-}'::ltree[]) as p;
+select array_agg(p order by p), nlevel(repeat('x', 1000)::ltree), E'k\013=>v'::hstore from paths;
+create index on paths using gist (p);
+set enable_seqscan = off;
+select array(select p from paths where p <@ 'a-b' order by 1), array(select p from paths where p @> 'a-b.c' order by 1),
+  array(select p from paths where p ~ 'a-b.*' order by 1), array(select p from paths where p < 'a-b' order by 1),
+  array(select p from paths where p @ 'a-b & c');
+create index on paths (p);
+select p from paths where p > 'a.b' order by 1;
+reset enable_seqscan;

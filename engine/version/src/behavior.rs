@@ -63,6 +63,8 @@ behaviors! {
         NewerUnicode,
         /// `ts_headline` starts from the shortest stretches that match, however long they are.
         MinimalCovers,
+        /// A key of grouping sets stays a key, whatever it is equal to or part of.
+        OpaqueGroupingKeys,
         /// The collation provider `builtin`, and more operations under nondeterministic collations.
         ExtendedCollations,
         /// B-tree scans skip over the values of columns that have no equality.

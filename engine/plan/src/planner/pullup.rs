@@ -366,7 +366,7 @@ impl LevelPlanner<'_, '_> {
             }
             // Two names of one column are two keys of grouping sets. PostgreSQL 15 takes them for one.
             if self.query.grouping_sets.is_some() && used.contains(&(index as i16 + 1)) {
-                if seen.contains(&&target.expr) && redoubt_version::Behavior::RevisedChecks.is_on() {
+                if seen.contains(&&target.expr) && redoubt_version::Behavior::OpaqueGroupingKeys.is_on() {
                     return false;
                 }
                 seen.push(&target.expr);
