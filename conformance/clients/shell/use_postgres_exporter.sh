@@ -3,6 +3,9 @@ set -eu
 exporter=$("$(dirname "$0")/../../../tools/fetch-postgresql" exporter)/usr/bin/prometheus-postgres-exporter
 psql -Xq -c 'CREATE TABLE counted AS SELECT generate_series(1, 5)' \
     -c 'DROP ROLE IF EXISTS redoubt_exporter' -c 'CREATE ROLE redoubt_exporter LOGIN IN ROLE pg_monitor'
+# The collector process_idle fails unless a session is idle.
+coproc psql -XAt
+echo 'SELECT 1;' >&"${COPROC[1]}" && read -r <&"${COPROC[0]}"
 DATA_SOURCE_NAME="postgresql://redoubt_exporter@$PGHOST:$PGPORT/$PGDATABASE?sslmode=disable" \
     "$exporter" --collector.{database_wraparound,long_running_transactions,postmaster,process_idle} \
     --collector.{stat_activity_autovacuum,stat_wal_receiver,statio_user_indexes} --web.listen-address="127.0.0.1:$FREE_PORT" 2>log &
