@@ -2,7 +2,7 @@
 
 use crate::isolation::Expect::{Blocks, Ends};
 use crate::isolation::check;
-use redoubt_conformance::{Server, scratch_dir, unused_port};
+use redoubt_conformance::{Server, scratch_dir};
 
 const SETUP: &str = "SET client_min_messages = error; DROP SCHEMA IF EXISTS a, b CASCADE; DROP ROLE IF EXISTS r; \
     CREATE ROLE r; CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (); CREATE FUNCTION a.f() RETURNS int RETURN 1";
@@ -10,7 +10,7 @@ const SETUP: &str = "SET client_min_messages = error; DROP SCHEMA IF EXISTS a, b
 #[test]
 fn the_second_of_a_drop_and_a_new_dependency_fails() {
     const IN_USE: &str = "2BP01: role \"r\" cannot be dropped because some objects depend on it";
-    let server = Server::start(&scratch_dir("concurrent-drops").join("data"), unused_port());
+    let server = Server::start(&scratch_dir("concurrent-drops").join("data"));
     for (first, second, outcome) in [
         ("ALTER FUNCTION a.f() OWNER TO r", "DROP ROLE r", IN_USE),
         ("GRANT SELECT ON a.t TO r", "DROP ROLE r", IN_USE),
