@@ -45,8 +45,8 @@ help:
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
 	@echo "make build          the binary alone: $(BIN)"
 	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
-	@echo "make optimize       the binary with profile-guided optimisation, as packages have it: $(BIN)-optimized"
-	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=; PGO=0 packs make build's binary; REDOUBT_BIN= packs that binary)"
+	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
+	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=; PGO=1 packs make optimize's binary; REDOUBT_BIN= packs that binary)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
@@ -78,9 +78,9 @@ optimize:
 	@tools/install-client
 	@packaging/optimize $(BIN)-optimized
 
-NO_PGO := $(filter 0,$(PGO))
-package: $(if $(REDOUBT_BIN),,$(if $(NO_PGO),build,optimize))
-	@packaging/build $(or $(REDOUBT_BIN),$(BIN)$(if $(NO_PGO),,-optimized)) $(DIST)
+WITH_PGO := $(filter 1,$(PGO))
+package: $(if $(REDOUBT_BIN),,$(if $(WITH_PGO),optimize,build))
+	@packaging/build $(or $(REDOUBT_BIN),$(BIN)$(if $(WITH_PGO),-optimized)) $(DIST)
 
 test-install:
 	@tools/install-client
