@@ -109,7 +109,9 @@ impl Mode {
             ("des", "cbc" | "ecb", "pkcs" | "none") => keyed::<des::Des>(&resized(key, 8)),
             ("3des" | "des3", "cbc" | "ecb", "pkcs" | "none") => triple_des(key),
             ("cast5", "cbc" | "ecb", "pkcs" | "none") => cast5(key),
-            ("bf" | "blowfish", "cfb", _) => return Err(PgError::unsupported(format!("cipher {name}"))),
+            ("aes" | "rijndael" | "bf" | "blowfish", "cfb", _) => {
+                return Err(PgError::unsupported(format!("cipher {name}")));
+            }
             _ => return Err(unknown()),
         };
         Ok(Mode { cipher, chained: mode == "cbc", padded: padding == "pkcs" })

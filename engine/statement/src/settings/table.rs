@@ -519,6 +519,7 @@ parameters! {
     NumOsSemaphores "num_os_semaphores" Kind::Int(0, MAX_INT, Unit::None), "0", Internal, [NotInSample RuntimeComputed Inert AddedIn18], "Preset Options", NO_SHARED_MEMORY;
     OauthValidatorLibraries "oauth_validator_libraries" Kind::Only(&Kind::Text, &[""]), "", Sighup, [AddedIn18], "Connections and Authentication / Authentication", "Libraries that check OAuth tokens; none can be loaded.";
     OutputPluginLibraries "output_plugin_libraries" Kind::Only(&Kind::Text, &["pgoutput, test_decoding"]), "pgoutput, test_decoding", Superuser, [AddedIn18], "Replication / Sending Servers", "Output plugins that slots may use.";
+    PgcryptoBuiltinCryptoEnabled "pgcrypto.builtin_crypto_enabled" Kind::Only(&Kind::Text, &["on"]), "on", Superuser, [AddedIn18], "Customized Options", "Whether crypt and gen_salt may be used.";
     ReservedConnections "reserved_connections" Kind::Int(0, 262_143, Unit::None), "0", Postmaster, [AddedIn18], "Connections and Authentication / Connection Settings", "Sessions kept free for members of pg_use_reserved_connections.";
     ScramIterations "scram_iterations" Kind::Int(1, MAX_INT, Unit::None), "4096", User, [Report AddedIn18], "Connections and Authentication / Authentication", "Iterations of new SCRAM verifiers.";
     SendAbortForCrash "send_abort_for_crash" Kind::Bool, "off", Sighup, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
