@@ -87,6 +87,9 @@ fn install_pgvector(run: &Run<'_>, port: u16) -> Result<(), String> {
     // The server may run as a user who cannot read the cache.
     let library = run.home.join("vector.so");
     std::fs::copy(format!("{root}/vector.so"), &library).map_err(explain)?;
+    // Parallel workers load it by its name, before they get the session's settings.
+    run.sql(port, &format!("ALTER SYSTEM SET dynamic_library_path = '$libdir:{}'", run.home.display()))?;
+    run.sql(port, "SELECT pg_reload_conf()")?;
     let script = std::fs::read_to_string(format!("{root}/vector.sql")).map_err(explain)?;
     println!("  pgvector {}", std::fs::read_to_string(format!("{root}/VERSION")).map_err(explain)?.trim());
     run.sql(port, &script.replace("MODULE_PATHNAME", &shown(&library))).map(drop)
