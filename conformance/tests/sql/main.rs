@@ -22,4 +22,5 @@ mod ratchet;
 mod scripts;
 mod sequences;
 mod temporary;
+mod unsupported_18;
 mod value_limits;

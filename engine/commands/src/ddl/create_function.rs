@@ -240,7 +240,27 @@ fn body(
         let message = format!("there is no built-in function named \"{first}\"");
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
     }
+    if language == INTERNAL_LANGUAGE && row.prorettype != types::VOID {
+        check_returns_a_value(scope, &first)?;
+    }
     Ok(Body { source: first, ..Body::default() })
+}
+
+/// PostgreSQL reads the result of a `void` function as a zero of whatever type is declared.
+fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<()> {
+    let is_void = |row: &PgProc| {
+        ObjectAddress::new(class::PROC, row.oid).is_pinned()
+            && &*row.prosrc == symbol
+            && row.prorettype == types::VOID
+    };
+    if redoubt_version::Behavior::RevisedChecks.is_on()
+        && scope.catalog().scan::<PgProc>()?.iter().any(is_void)
+    {
+        return Err(PgError::unsupported(format!(
+            "a result other than void for built-in function \"{symbol}\""
+        )));
+    }
+    Ok(())
 }
 
 /// A SQL-standard body: what its names mean is settled now.

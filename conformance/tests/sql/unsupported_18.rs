@@ -1,0 +1,20 @@
+//! What PostgreSQL 18 does and a cluster of 18 cannot is refused by name.
+
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+#[test]
+fn what_is_missing_names_itself() {
+    let dir = scratch_dir("unsupported").join("data");
+    let server = Server::start_with(&dir, unused_port(), &["--postgres-version", "18"]);
+    server.psql(
+        "CREATE EXTENSION pgcrypto; CREATE FUNCTION nap(float8) RETURNS void LANGUAGE internal AS 'pg_sleep'",
+    );
+    for (sql, name) in [
+        ("CREATE FUNCTION f(float8) RETURNS int LANGUAGE internal AS 'pg_sleep'", "pg_sleep"),
+        ("SELECT encrypt('a', 'b', 'aes-cfb')", "aes-cfb"),
+        ("SET pgcrypto.builtin_crypto_enabled = off", "builtin_crypto_enabled"),
+    ] {
+        let error = server.try_psql(sql).expect_err(sql);
+        assert!(error.contains(name) && error.contains("not supported"), "{sql}: {error}");
+    }
+}
