@@ -21,7 +21,7 @@ BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
-	@echo "make test           everything that must hold, in at most an hour on two cores"
+	@echo "make test           everything that must hold, in an hour or more on two slow cores"
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
 	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
 	@echo "make campaigns      the long runs of which make test has a slice, one after the other: several hours"
