@@ -118,7 +118,7 @@ pub fn run(
 }
 
 /// PostgreSQL's pass on one core, which is all that the row executor has.
-const NO_WORKERS: &str = "no workers";
+pub const NO_WORKERS: &str = "no workers";
 
 /// Passes over all queries.
 struct Passes<'a> {

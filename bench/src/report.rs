@@ -1,6 +1,6 @@
 //! The table at the end, and the line that shows how far a run is.
 
-use crate::analytics::Answered;
+use crate::analytics::{Answered, NO_WORKERS};
 use crate::cell::HEADLINE;
 use crate::figures::Spread;
 use crate::measurement::Measurement;
@@ -142,7 +142,13 @@ pub fn query_table(workload: &str, all: &[Answered]) -> String {
     for at in 0..passes.first().map_or(0, |pass| pass.len()) {
         out += &row(&format!("Q{}", at + 1), &|pass| shown(pass.get(at).and_then(median)));
     }
-    out += &row("all", &|pass| shown(pass.iter().map(median).sum()));
+    let total = |pass: &[Answered]| pass.iter().map(median).sum::<Option<f64>>();
+    out += &row("all", &|pass| shown(total(pass)));
+    if let Some(alone) = passes.iter().find(|pass| pass[0].executor.as_deref() == Some(NO_WORKERS)) {
+        out += &row(&format!("ratio to {}", name(&alone[0])), &|pass| {
+            shown(total(pass).zip(total(alone)).map(|(own, other)| own / other))
+        });
+    }
     for one in all {
         if let Some(remark) = one.trouble.as_ref().or(one.refused.as_ref()) {
             out += &format!("Q{} on {}: {remark}\n", one.query, name(one));
@@ -174,6 +180,9 @@ mod tests {
         assert_eq!(query_table("w", &all), expect);
         let in_turns = [0, 2, 1, 3].map(|at| all[at].clone());
         assert_eq!(query_table("w", &in_turns), expect);
+        let alone = Answered { executor: Some(NO_WORKERS.into()), ..one("a", 1, &[4.0]) };
+        let table = query_table("w", &[alone, one("b", 1, &[3.0])]);
+        assert!(table.ends_with("| ratio to a, no workers | 1.000 | 0.750 |\n"), "{table}");
     }
 
     #[test]
