@@ -35,6 +35,20 @@ pub(crate) fn equal_values(
     }
 }
 
+/// Whether no operator can tell two lists of keys apart. False also where that is not quickly seen.
+pub(crate) fn are_identical(left: &[Datum], right: &[Datum]) -> bool {
+    left.len() == right.len()
+        && left.iter().zip(right).all(|pair| match pair {
+            (Datum::Int4(left), Datum::Int4(right)) | (Datum::Date(left), Datum::Date(right)) => {
+                left == right
+            }
+            (Datum::Int8(left), Datum::Int8(right)) => left == right,
+            (Datum::Text(left), Datum::Text(right)) => left == right,
+            (Datum::Uuid(left), Datum::Uuid(right)) => left == right,
+            _ => false,
+        })
+}
+
 /// Compares two values by one key of a sort order.
 #[inline]
 pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Datum) -> PgResult<Ordering> {
@@ -77,7 +91,12 @@ pub(crate) fn hash_collated<'d>(
 ) -> PgResult<u64> {
     let mut hasher = FxHasher::default();
     for (order, value) in keys {
-        compare::hash(order.type_oid, &*order.hashed_in(x.ctx.env, value)?, &mut hasher);
+        match *value {
+            // What `compare::hash` does with the most frequent keys, without its call.
+            Datum::Int4(value) => hasher.write_i64(value.into()),
+            Datum::Int8(value) => hasher.write_i64(value),
+            _ => compare::hash(order.type_oid, &*order.hashed_in(x.ctx.env, value)?, &mut hasher),
+        }
     }
     Ok(spread(&hasher))
 }

@@ -8,7 +8,7 @@ mod table;
 
 use super::nested_loop::null_slots;
 use crate::exec::Exec;
-use crate::keys::{equal_values, hash_collated, hash_keys};
+use crate::keys::{are_identical, equal_values, hash_collated, hash_keys};
 use crate::node::{Node, PlanState};
 use batches::{Batches, Side};
 use redoubt_error::PgResult;
@@ -62,22 +62,29 @@ impl HashJoinState {
         let slots = &x.plan.nodes[self.inner.id().index()].live;
         let keeps_unmatched = matches!(node.join, JoinType::Right | JoinType::Full);
         self.table = Some(self.new_table(x));
-        let mut keys = Vec::with_capacity(node.keys.len());
+        let (mut row, mut last_keys) = (Vec::with_capacity(node.keys.len() + slots.len()), Vec::new());
         let mut rows = 0_u64;
         while self.inner.next(x)? {
             x.ctx.check_for_interrupts()?;
-            keys.clear();
+            row.clear();
             for key in &node.keys {
-                keys.push(x.value(&key.inner)?.clone());
+                row.push(x.value(&key.inner)?.clone());
+            }
+            // The table drops repeated keys too, but those of a later part would first go through its file.
+            if self.batches.is_some() && needs_only_keys(node) {
+                if are_identical(&row, &last_keys) {
+                    continue;
+                }
+                last_keys.clone_from(&row);
             }
             let mut hash = hash_collated(
                 x,
                 node.keys
                     .iter()
                     .map(|key| ValueOrder { type_oid: key.inner_type, ..key.equality.order() })
-                    .zip(&keys),
+                    .zip(&row),
             )?;
-            if keys.iter().any(Datum::is_null) {
+            if row.iter().any(Datum::is_null) {
                 // NULL equals nothing; the row only counts if it comes out unmatched, of whichever part.
                 if !keeps_unmatched {
                     continue;
@@ -85,29 +92,26 @@ impl HashJoinState {
                 hash = hash_keys(std::iter::once((20, &Datum::Int8(rows as i64))));
             }
             rows += 1;
-            let values = slots.iter().map(|slot| x.frame[slot.index()].clone());
-            self.keep_inner(x, hash, keys.drain(..), values)?;
+            row.extend(slots.iter().map(|slot| x.frame[slot.index()].clone()));
+            self.keep_inner(x, hash, &mut row)?;
         }
         self.note_table(x);
         Ok(())
     }
 
-    /// Keeps an inner row in the table or, if it is of a later part, in the file.
-    fn keep_inner(
-        &mut self,
-        x: &Exec<'_>,
-        hash: u64,
-        keys: impl IntoIterator<Item = Datum>,
-        values: impl IntoIterator<Item = Datum>,
-    ) -> PgResult<()> {
+    /// Keeps an inner row, its keys and then its values, in the table or, if it is of a later part, in the file.
+    fn keep_inner(&mut self, x: &Exec<'_>, hash: u64, row: &mut Vec<Datum>) -> PgResult<()> {
         let table = self.table.as_mut().expect("being built");
         if let Some(batches) = &mut self.batches
             && !batches.is_current(hash)
         {
-            let row: Vec<Datum> = keys.into_iter().chain(values).collect();
-            return batches.put(Side::Inner, hash, &row);
+            return batches.put(Side::Inner, hash, row.iter());
         }
-        table.insert(hash, keys, values)?;
+        let node = hash_join(x, self.id);
+        if needs_only_keys(node) && table.repeats(hash, &row[..node.keys.len()]) {
+            return Ok(());
+        }
+        table.insert(hash, row.drain(..))?;
         if table.bytes() > x.ctx.storage.work.hash_bytes { self.divide(x) } else { Ok(()) }
     }
 
@@ -128,7 +132,7 @@ impl HashJoinState {
         let full = std::mem::replace(table, fresh);
         full.each_row(|hash, keys, values| {
             if batches.is_current(hash) {
-                table.insert(hash, keys.iter().cloned(), values.iter().cloned())
+                table.insert(hash, keys.iter().chain(values).cloned())
             } else {
                 batches.put(Side::Inner, hash, keys.iter().chain(values))
             }
@@ -146,11 +150,13 @@ impl HashJoinState {
         }
         self.table = Some(fresh);
         let mut rows = batches.take_inner();
-        let (keys, width) =
-            (hash_join(x, self.id).keys.len(), x.plan.nodes[self.inner.id().index()].live.len());
-        while let Some(row) = self.batches.as_mut().expect("just used").next_inner(&mut rows, keys, width)? {
+        let width = hash_join(x, self.id).keys.len() + x.plan.nodes[self.inner.id().index()].live.len();
+        let mut row = Vec::with_capacity(width);
+        while let Some(hash) =
+            self.batches.as_mut().expect("just used").next_inner(&mut rows, width, &mut row)?
+        {
             x.ctx.check_for_interrupts()?;
-            self.keep_inner(x, row.hash, row.keys, row.values)?;
+            self.keep_inner(x, hash, &mut row)?;
         }
         (self.unmatched, self.open) = (None, false);
         self.note_table(x);
@@ -213,12 +219,11 @@ impl HashJoinState {
         let slots = &x.plan.nodes[self.outer.id().index()].live;
         let batches = self.batches.as_mut().expect("rows were kept");
         let keys = hash_join(x, self.id).keys.len();
-        let Some(row) = batches.next_outer(keys, slots.len())? else { return Ok(None) };
-        for (slot, value) in slots.iter().zip(row.values) {
+        let Some(hash) = batches.next_outer(keys + slots.len(), &mut self.keys)? else { return Ok(None) };
+        for (slot, value) in slots.iter().zip(self.keys.drain(keys..)) {
             x.frame[slot.index()] = value;
         }
-        self.keys = row.keys;
-        Ok(Some(Some(row.hash)))
+        Ok(Some(Some(hash)))
     }
 
     /// The next inner row that matches the outer row, loaded into its slots.
@@ -269,6 +274,11 @@ impl HashJoinState {
         let empty = self.table.as_ref().is_some_and(|table| table.len() == 0);
         empty && self.batches.is_none() && matches!(join, JoinType::Inner | JoinType::Semi | JoinType::Right)
     }
+}
+
+/// Whether the join only asks if an inner row with some keys exists, so that one such row is enough.
+fn needs_only_keys(node: &HashJoin) -> bool {
+    matches!(node.join, JoinType::Semi | JoinType::Anti) && node.condition.is_none()
 }
 
 fn hash_join<'a>(x: &Exec<'a>, id: NodeId) -> &'a HashJoin {

@@ -27,13 +27,6 @@ pub(super) struct Batches {
     scratch: Vec<u8>,
 }
 
-/// A row of either side: hash, keys, values.
-pub(super) struct BatchRow {
-    pub hash: u64,
-    pub keys: Vec<Datum>,
-    pub values: Vec<Datum>,
-}
-
 /// Which side a row is of.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Side {
@@ -128,34 +121,33 @@ impl Batches {
         (std::mem::take(&mut self.inner[self.current]), Cursor::default())
     }
 
-    /// The next inner row of a part.
+    /// Reads the next inner row of a part, `width` keys and values, over `row`; returns its hash.
     pub(super) fn next_inner(
         &mut self,
         (stream, cursor): &mut (Stream, Cursor),
-        keys: usize,
         width: usize,
-    ) -> PgResult<Option<BatchRow>> {
+        row: &mut Vec<Datum>,
+    ) -> PgResult<Option<u64>> {
         match cursor.next(&mut self.file, stream, true)? {
-            Some(bytes) => decode(&self.format, bytes, keys, width).map(Some),
+            Some(bytes) => decode(&self.format, bytes, width, row).map(Some),
             None => Ok(None),
         }
     }
 
-    /// The current part's next outer row.
-    pub(super) fn next_outer(&mut self, keys: usize, width: usize) -> PgResult<Option<BatchRow>> {
+    /// The same for the current part's next outer row.
+    pub(super) fn next_outer(&mut self, width: usize, row: &mut Vec<Datum>) -> PgResult<Option<u64>> {
         match self.cursor.next(&mut self.file, &self.outer[self.current], true)? {
-            Some(bytes) => decode(&self.format, bytes, keys, width).map(Some),
+            Some(bytes) => decode(&self.format, bytes, width, row).map(Some),
             None => Ok(None),
         }
     }
 }
 
-fn decode(format: &RowFormat, bytes: &[u8], keys: usize, width: usize) -> PgResult<BatchRow> {
+fn decode(format: &RowFormat, bytes: &[u8], width: usize, row: &mut Vec<Datum>) -> PgResult<u64> {
     let (hash, bytes) = bytes
         .split_first_chunk()
         .ok_or_else(|| PgError::new(code::DATA_CORRUPTED, "a row in a temporary file is damaged"))?;
-    let mut all = Vec::with_capacity(keys + width);
-    format.read(bytes, keys + width, &mut all)?;
-    let values = all.split_off(keys);
-    Ok(BatchRow { hash: u64::from_le_bytes(*hash), keys: all, values })
+    row.clear();
+    format.read(bytes, width, row)?;
+    Ok(u64::from_le_bytes(*hash))
 }

@@ -1,5 +1,6 @@
 //! The hash table of one batch of inner rows.
 
+use crate::keys::are_identical;
 use crate::rows::RowStore;
 use crate::spill::{Reservation, Work, row_bytes};
 use hashbrown::HashTable;
@@ -50,18 +51,14 @@ impl Table {
         self.len().next_power_of_two().max(1024)
     }
 
-    /// Takes a row in. NULL equals nothing: a row with such a key is found by nobody.
-    pub(super) fn insert(
-        &mut self,
-        hash: u64,
-        keys: impl IntoIterator<Item = Datum>,
-        values: impl IntoIterator<Item = Datum>,
-    ) -> PgResult<()> {
+    /// Takes a row in: its keys, then its values. NULL equals nothing: a row with such a key is found by nobody.
+    pub(super) fn insert(&mut self, hash: u64, mut values: impl Iterator<Item = Datum>) -> PgResult<()> {
         /// Besides the values: the chain's link, the hash, the mark, and a place in the table.
         const PER_ROW: usize = 4 + 8 + 1 + 18;
         let row = self.rows.len();
+        let width = self.keys.width();
+        self.keys.push_row(values.by_ref().take(width));
         self.rows.push_row(values);
-        self.keys.push_row(keys);
         self.hashes.push(hash);
         self.matched.push(false);
         self.older.push(NONE);
@@ -80,6 +77,12 @@ impl Table {
     /// The newest row with this hash.
     pub(super) fn find(&self, hash: u64) -> u32 {
         self.heads.find(hash, |(known, _)| *known == hash).map_or(NONE, |(_, row)| *row)
+    }
+
+    /// Whether the newest row with this hash has these very keys.
+    pub(super) fn repeats(&self, hash: u64, keys: &[Datum]) -> bool {
+        let row = self.find(hash);
+        row != NONE && are_identical(self.keys.row(row as usize), keys)
     }
 
     /// The next older row with the same hash.
