@@ -38,6 +38,16 @@ impl Rules {
         if self.fold_case { byte.to_ascii_lowercase() } else { byte }
     }
 
+    /// Where a byte first occurs.
+    #[inline]
+    fn find(self, byte: u8, text: &[u8]) -> Option<usize> {
+        if self.fold_case {
+            memchr::memchr2(byte.to_ascii_lowercase(), byte.to_ascii_uppercase(), text)
+        } else {
+            memchr::memchr(byte, text)
+        }
+    }
+
     /// Bytes of the first character of a non-empty text.
     #[inline]
     fn char_len(self, text: &[u8]) -> usize {
@@ -92,15 +102,14 @@ impl Rules {
         }
         let Some(&first) = pattern.first() else { return Ok(Outcome::Match) };
         let literal = if first == b'\\' { *pattern.get(1).ok_or_else(dangling_escape)? } else { first };
-        while !text.is_empty() {
-            if self.fold(text[0]) == self.fold(literal) {
-                match self.matches(text, pattern)? {
-                    Outcome::Mismatch if pattern.len() > SHORT_PATTERN_BYTES => crate::interrupts::check()?,
-                    Outcome::Mismatch => {}
-                    decided => return Ok(decided),
-                }
+        // The first byte of a character is never found inside of another.
+        while let Some(at) = self.find(literal, text) {
+            match self.matches(&text[at..], pattern)? {
+                Outcome::Mismatch if pattern.len() > SHORT_PATTERN_BYTES => crate::interrupts::check()?,
+                Outcome::Mismatch => {}
+                decided => return Ok(decided),
             }
-            text = &text[self.char_len(text)..];
+            text = &text[at + 1..];
         }
         Ok(Outcome::TooShort)
     }
@@ -240,4 +249,25 @@ builtins! {
     "byteanlike" = bytea_not_like: 2;
     "like_escape" = like_escape: 2;
     "like_escape_bytea" = like_escape_bytea: 2;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::run;
+
+    #[test]
+    fn a_percent_tries_every_start() {
+        for (text, pattern, expected) in [
+            ("aaab", "%aab", [true, true]),
+            ("xAaB", "%Ab%", [false, true]),
+            ("èéè", "%é_", [true, true]),
+            ("èèé", "%é_", [false, false]),
+            ("a%b%c", "%\\%c", [true, true]),
+            ("{", "%[", [false, false]),
+        ] {
+            let found =
+                [false, true].map(|fold| run(text.as_bytes(), pattern.as_bytes(), fold, true).unwrap());
+            assert_eq!(found, expected, "{text} LIKE {pattern}");
+        }
+    }
 }
