@@ -35,17 +35,53 @@ pub(super) enum Direct {
     Cardinality(Slot),
 }
 
-/// `None` where SQL's operator may fail.
-type IntegerOp = fn(i64, i64) -> Option<i64>;
+#[derive(Clone, Copy)]
+pub(super) enum IntegerOp {
+    Add,
+    Sub,
+    Mul,
+    Div,
+    Rem,
+}
+
+impl IntegerOp {
+    /// Gives no value where SQL's operator may fail.
+    fn apply(
+        self,
+        is_bigint: bool,
+        sides: &[Direct; 2],
+        variables: &[Datum],
+        env: &dyn Env,
+    ) -> Result<i64, NoValue> {
+        let (left, right) = (sides[0].integer(variables, env)?, sides[1].integer(variables, env)?);
+        let value = match self {
+            IntegerOp::Add => left.checked_add(right),
+            IntegerOp::Sub => left.checked_sub(right),
+            IntegerOp::Mul => left.checked_mul(right),
+            IntegerOp::Div => left.checked_div(right),
+            IntegerOp::Rem => left.checked_rem(right),
+        };
+        value.filter(|value| is_bigint || i32::try_from(*value).is_ok()).ok_or(NoValue::LeftToEvaluator)
+    }
+}
+
+#[inline]
+fn word_of(value: &Datum) -> Result<i64, NoValue> {
+    match *value {
+        Datum::Int4(value) => Ok(value.into()),
+        Datum::Int8(value) => Ok(value),
+        _ => Err(NoValue::LeftToEvaluator),
+    }
+}
 
 /// By `pg_proc.oid`, of the operators on `integer` and `bigint`.
 fn integer_op(function: Oid) -> Option<IntegerOp> {
     Some(match (FastOp::of_function(function), function) {
-        (Some(FastOp::Int4Add | FastOp::Int8Add), _) => i64::checked_add,
-        (Some(FastOp::Int4Sub | FastOp::Int8Sub), _) => i64::checked_sub,
-        (Some(FastOp::Int4Mul | FastOp::Int8Mul), _) => i64::checked_mul,
-        (_, 154 | 466 | 1277 | 1281) => i64::checked_div,
-        (_, 156 | 945) => i64::checked_rem,
+        (Some(FastOp::Int4Add | FastOp::Int8Add), _) => IntegerOp::Add,
+        (Some(FastOp::Int4Sub | FastOp::Int8Sub), _) => IntegerOp::Sub,
+        (Some(FastOp::Int4Mul | FastOp::Int8Mul), _) => IntegerOp::Mul,
+        (_, 154 | 466 | 1277 | 1281) => IntegerOp::Div,
+        (_, 156 | 945) => IntegerOp::Rem,
         _ => return None,
     })
 }
@@ -129,22 +165,19 @@ impl Direct {
     }
 
     /// Intermediate results stay machine words.
-    fn integer(&self, variables: &[Datum], env: &dyn Env) -> Result<i64, NoValue> {
-        let of = |value: &Datum| match *value {
-            Datum::Int4(value) => Some(value.into()),
-            Datum::Int8(value) => Some(value),
-            _ => None,
-        };
-        let value = match self {
-            Direct::Constant(value) => of(value),
-            Direct::Variable(slot) => of(&variables[*slot]),
-            Direct::Integer(op, is_bigint, sides) => {
-                op(sides[0].integer(variables, env)?, sides[1].integer(variables, env)?)
-                    .filter(|value| *is_bigint || i32::try_from(*value).is_ok())
-            }
-            _ => of(&*self.compute(variables, env)?),
-        };
-        value.ok_or(NoValue::LeftToEvaluator)
+    #[inline(always)]
+    pub fn integer(&self, variables: &[Datum], env: &dyn Env) -> Result<i64, NoValue> {
+        match self {
+            Direct::Constant(value) => word_of(value),
+            Direct::Variable(slot) => word_of(&variables[*slot]),
+            Direct::Integer(op, is_bigint, sides) => op.apply(*is_bigint, sides, variables, env),
+            _ => self.compute_integer(variables, env),
+        }
+    }
+
+    #[inline(never)]
+    fn compute_integer(&self, variables: &[Datum], env: &dyn Env) -> Result<i64, NoValue> {
+        word_of(&*self.compute(variables, env)?)
     }
 
     fn compute<'v>(&'v self, variables: &'v [Datum], env: &dyn Env) -> Result<Cow<'v, Datum>, NoValue> {

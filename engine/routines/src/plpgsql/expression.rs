@@ -332,6 +332,25 @@ impl Expression {
         self.simple(machine)?.map(|simple| self.compute(&simple, machine)).transpose()
     }
 
+    /// The value, if it is of this integer type, not NULL, and can be computed directly.
+    #[inline]
+    pub fn direct_integer(&self, type_oid: Oid, machine: &Machine<'_>) -> PgResult<Option<i64>> {
+        if let (Some(Ready { plan: Kept::Simple(simple), shapes }), Some(scope)) =
+            (&*self.ready.lock(), &machine.scope)
+            && let Some(direct) = &simple.direct
+            && simple.ty.type_oid == type_oid
+            && self.fits(machine, shapes)
+            && simple.made_under.hold(scope)
+        {
+            return match direct.integer(&machine.values, &scope.env()) {
+                Ok(value) => Ok(Some(value)),
+                Err(NoValue::Failed(error)) => Err(error),
+                Err(NoValue::LeftToEvaluator) => Ok(None),
+            };
+        }
+        Ok(None)
+    }
+
     /// If the expression appends an element to the array in this variable: the element.
     pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
         let Some(simple) = self.simple(machine)? else { return Ok(None) };

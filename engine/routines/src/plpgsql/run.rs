@@ -29,12 +29,40 @@ impl Machine<'_> {
             self.caller.tx.facts.backend.check_for_interrupts()?;
         }
         for statement in statements {
+            let is_done = self.assign_integer(&statement.kind).map_err(|error| {
+                (self.line, self.doing) = (statement.line, statement.name());
+                self.placed(error)
+            })?;
+            if is_done {
+                continue;
+            }
             match self.statement(statement)? {
                 Flow::Next => {}
                 other => return Ok(other),
             }
         }
         Ok(Flow::Next)
+    }
+
+    /// Overwrites an integer variable where it lies; false, with nothing done, for any other statement. No routine is
+    /// called, so the place need not be published.
+    #[inline]
+    fn assign_integer(&mut self, kind: &Kind) -> PgResult<bool> {
+        let Kind::Assign(target, value) = kind else { return Ok(false) };
+        let VariableType::Value(ty) = &self.function.variables[target.slot].ty else { return Ok(false) };
+        let type_oid = ty.type_oid;
+        if !matches!(type_oid, types::INT4 | types::INT8) || !target.path.is_empty() {
+            return Ok(false);
+        }
+        self.caller.tx.facts.backend.check_for_interrupts()?;
+        let Some(new) = value.direct_integer(type_oid, self)? else { return Ok(false) };
+        match (type_oid, &mut self.values[target.slot]) {
+            (types::INT4, Datum::Int4(old)) => *old = new as i32,
+            (types::INT4, old) => *old = Datum::Int4(new as i32),
+            (_, Datum::Int8(old)) => *old = new,
+            (_, old) => *old = Datum::Int8(new),
+        }
+        Ok(true)
     }
 
     fn statement(&mut self, statement: &Statement) -> PgResult<Flow> {
