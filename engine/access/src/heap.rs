@@ -5,6 +5,7 @@
 mod ahead;
 pub(crate) mod block_rows;
 mod check;
+mod dead_rows;
 mod delete;
 mod fetch;
 mod free_space;

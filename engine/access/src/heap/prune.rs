@@ -48,7 +48,7 @@ impl Pruning {
     /// Decides what goes. Never blocks.
     pub(super) fn plan(page: &Page, horizon: &Horizon) -> Result<Self, StatusMissing> {
         let mut plan = Self::default();
-        let mut reached = SlotSet::default();
+        let (mut reached, mut members) = (SlotSet::default(), Vec::new());
         for slot in 1..=page.slot_count() {
             let is_root = match item(page, slot) {
                 Item::Tuple(tuple) => !tuple.has(mask::HEAP_ONLY),
@@ -56,7 +56,7 @@ impl Pruning {
                 Item::Dead | Item::Unused => false,
             };
             if is_root {
-                plan.plan_chain(page, horizon, slot, &mut reached)?;
+                plan.plan_chain(page, horizon, slot, &mut reached, &mut members)?;
             }
         }
         for slot in 1..=page.slot_count() {
@@ -79,8 +79,9 @@ impl Pruning {
         horizon: &Horizon,
         root: u16,
         reached: &mut SlotSet,
+        members: &mut Vec<u16>,
     ) -> Result<(), StatusMissing> {
-        let mut members = Vec::new();
+        members.clear();
         let mut dead_front = 0;
         for (slot, tuple) in Chain::new(page, root) {
             members.push(slot);

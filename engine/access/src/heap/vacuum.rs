@@ -14,6 +14,7 @@ use redoubt_txn::{Backend, Horizon, StatusMissing};
 
 use crate::access_method::AccessMethod;
 use crate::heap::Heap;
+use crate::heap::dead_rows::DeadRows;
 use crate::heap::page::{Item, item};
 use crate::heap::prune::{PRUNING_BYTES, Pruning};
 use crate::heap::visibility_map::is_all_visible;
@@ -294,9 +295,10 @@ impl Vacuum<'_> {
         let large = self.indexes.iter().filter(|index| index.nblocks() >= WORKER_BLOCKS).count();
         self.report(Param::VACUUM_INDEXES_TOTAL, self.indexes.len());
         let (horizon, progress) = (&self.horizon, &self.backend.progress);
+        let lookup = DeadRows::new(&dead);
         let done = Workers(workers.0.min(large.saturating_sub(1))).map(self.indexes.iter(), |index| {
             index
-                .vacuum(horizon, &mut |tid| dead.binary_search(&tid).is_ok())
+                .vacuum(horizon, &mut |tid| lookup.contains(tid))
                 .inspect(|_| progress.add(Param::VACUUM_INDEXES_PROCESSED, 1))
         })?;
         self.report(Param::VACUUM_INDEXES_TOTAL, 0);

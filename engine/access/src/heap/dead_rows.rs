@@ -1,0 +1,57 @@
+//! Finding a place among vacuum's dead rows, which is done for every entry of every index.
+
+use crate::tuple::Tid;
+
+/// The directory has an entry for so many rows or more, which bounds its memory.
+const ROWS_PER_RANGE: usize = 16;
+
+/// Ascending places, with a directory of equally long ranges of blocks.
+pub(super) struct DeadRows<'a> {
+    rows: &'a [Tid],
+    first_block: u32,
+    range_blocks: u32,
+    /// Where in `rows` each range starts, and where the last one ends.
+    starts: Vec<usize>,
+}
+
+impl<'a> DeadRows<'a> {
+    pub(super) fn new(rows: &'a [Tid]) -> Self {
+        let [first_block, last_block] = [rows.first(), rows.last()].map(|row| row.map_or(0, |row| row.block));
+        let ranges = u32::try_from(rows.len() / ROWS_PER_RANGE + 2).unwrap_or(u32::MAX);
+        let range_blocks = (last_block - first_block) / ranges + 1;
+        let (mut starts, mut at) = (Vec::new(), 0);
+        for on_block in rows.chunk_by(|a, b| a.block == b.block) {
+            starts.resize(((on_block[0].block - first_block) / range_blocks) as usize + 1, at);
+            at += on_block.len();
+        }
+        starts.push(at);
+        Self { rows, first_block, range_blocks, starts }
+    }
+
+    pub(super) fn contains(&self, tid: Tid) -> bool {
+        let Some(offset) = tid.block.checked_sub(self.first_block) else { return false };
+        let range = (offset / self.range_blocks) as usize;
+        let Some(&[start, end, ..]) = self.starts.get(range..) else { return false };
+        let word = |tid: &Tid| u64::from(tid.block) << 16 | u64::from(tid.slot);
+        self.rows[start..end].binary_search_by_key(&word(&tid), word).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_its_rows_and_no_others() {
+        let blocks = [0, 1, 2, 5, 6, 1000, u32::MAX];
+        let places = |block: u32| (1..60).map(move |slot| Tid::new(block, slot));
+        for chosen in 0..1_u32 << blocks.len() {
+            let some = (0..blocks.len()).filter(|at| (chosen >> *at) & 1 == 1);
+            let rows: Vec<Tid> = some.flat_map(|at| places(blocks[at]).step_by(1 + at % 3)).collect();
+            let dead = DeadRows::new(&rows);
+            for tid in blocks.into_iter().flat_map(places) {
+                assert_eq!(dead.contains(tid), rows.binary_search(&tid).is_ok(), "{tid:?} of {chosen:b}");
+            }
+        }
+    }
+}
