@@ -422,15 +422,26 @@ impl Numeric {
         if !(0..=24).contains(&self.dscale) || self.digits.len() > 6 || self.weight > 5 || last_weight < -6 {
             return None;
         }
-        let whole = self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
+        let whole =
+            || self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
         let shift = last_weight * DEC_DIGITS + self.dscale;
-        let units = if let (-3..=0, Ok(word)) = (shift, u64::try_from(whole)) {
-            i128::from(word / [1, 10, 100, 1000][shift.unsigned_abs() as usize])
+        let units = if self.digits.len() <= 4 && (-3..=2).contains(&shift) {
+            // At most 18 decimal digits fit a word, and constant divisors need no division.
+            let word =
+                self.digits.iter().fold(0i64, |value, digit| value * i64::from(BASE) + i64::from(*digit));
+            i128::from(match shift {
+                -3 => word / 1000,
+                -2 => word / 100,
+                -1 => word / 10,
+                0 => word,
+                1 => word * 10,
+                _ => word * 100,
+            })
         } else if shift >= 0 {
-            whole.checked_mul(10i128.checked_pow(shift as u32)?)?
+            whole().checked_mul(10i128.checked_pow(shift as u32)?)?
         } else {
             // The digits below the scale are zeros.
-            whole / 10i128.pow(shift.unsigned_abs())
+            whole() / 10i128.pow(shift.unsigned_abs())
         };
         Some((if self.kind == Kind::Negative { -units } else { units }, self.dscale))
     }
@@ -459,9 +470,22 @@ mod tests {
 
     #[test]
     fn units_round_trip() {
-        for text in
-            ["0", "0.00", "1", "-1.5", "123456789.123456789", "10000", "0.0001", "-99999999.0000", "1e20"]
-        {
+        for text in [
+            "0",
+            "0.00",
+            "1",
+            "-1.5",
+            "123456789.123456789",
+            "10000",
+            "0.0001",
+            "-99999999.0000",
+            "1e20",
+            "0.25",
+            "0.125",
+            "7.0",
+            "9999999999999999.00",
+            "9999999999999999.000",
+        ] {
             let number = crate::numeric::io::parse(text).unwrap();
             let (units, scale) = number.to_units().unwrap();
             let back = Numeric::from_units(units, scale);

@@ -55,8 +55,11 @@ impl Sum {
         if let Some((units, scale)) = value.to_units()
             && self.align(scale)
         {
-            let factor = 10i128.pow((self.scale - scale) as u32);
-            let shifted = units.checked_mul(factor).map(|units| if negate { -units } else { units });
+            let shifted = match self.scale - scale {
+                0 => Some(units),
+                shift => units.checked_mul(10i128.pow(shift as u32)),
+            };
+            let shifted = shifted.map(|units| if negate { -units } else { units });
             if let Some(sum) = shifted.and_then(|units| self.units.checked_add(units)) {
                 self.units = sum;
                 return;
