@@ -38,6 +38,16 @@ SELECT * FROM (SELECT p, count(*) OVER (PARTITION BY p) FROM prices) WHERE p *= 
 select a = 1, not a = 1, count(*) from (values (1), (2)) v(a) group by rollup (a = 1) order by 1;
 select (a and b) and c from (values (true, true, true), (true, false, true)) v(a, b, c) group by c, rollup (a and b) order by 1;
 select a > 1 + 0, count(*) from (values (1), (2)) v(a) group by cube (a > 1 + 0) having not a > 1 + 0;
+select a = 1, case when false then 1 / 0 = 1 else a = 1 end from (values (1), (2)) v(a) group by rollup (a = 1) order by 1;
+-- Expressions that are alike only once they are folded are not one key.
+select -coalesce(a) as x, -a as y from (values (1), (2)) v(a) group by rollup (coalesce(a), a) order by 1, 2;
+select -(1 + 1) as x, count(*) from (values (1), (2)) v(a) group by rollup (1 + 1) order by 1;
+-- A user's finer equality must not take rows from a group.
+create function same_digits(numeric, numeric) returns bool immutable language plpgsql as 'begin return $1::text = $2::text; end';
+create operator === (leftarg = numeric, rightarg = numeric, function = same_digits);
+create operator class digits_ops for type numeric using btree as operator 3 ===;
+select * from (select n, count(*) over (partition by n) from (values (5.0), (5.00)) v(n)) where n === 5.00;
+select count(*) from (values (5.0), (5.00)) v(n) group by n having n === 5.0;
 -- Labels with hyphens sort and are searched label by label.
 create extension ltree;
 create extension hstore;

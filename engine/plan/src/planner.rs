@@ -25,6 +25,7 @@ mod finish;
 mod fold;
 mod grouped_subquery;
 mod grouping;
+mod grouping_keys;
 mod hashed_exists;
 pub(crate) mod implied;
 mod index_bounds;

@@ -60,7 +60,7 @@ impl LevelPlanner<'_, '_> {
                 let is_barrier = entry.security_barrier;
                 base.restrictions.retain(|clause| {
                     let may_leak = is_barrier && !self.builder.is_leakproof(&clause.expr);
-                    may_leak || !super::pushdown::push_down(&mut query, range, &clause.expr)
+                    may_leak || !super::pushdown::push_down(self.builder, &mut query, range, &clause.expr)
                 });
                 for clause in std::mem::take(&mut base.restrictions) {
                     if !self.builder.stop_window_by(&mut query, range, &clause.expr)? {

@@ -4,7 +4,6 @@ use crate::builder::Builder;
 use crate::facts::IndexColumn;
 use crate::node::KeyEquality;
 use redoubt_analyze::query::*;
-use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::{self, Collator, INDETERMINATE};
 use redoubt_functions::{Oid, ScalarFn, types};
@@ -124,15 +123,4 @@ pub(crate) fn collated_call(function: ScalarFn, name: &str, args: Vec<Expr>, ty:
         form: CallForm::Function,
         position: None,
     }))
-}
-
-/// Whether a condition may tell apart strings or records that a grouping by one of its columns takes for equal.
-pub(super) fn may_split_groups(condition: &Expr) -> bool {
-    let compares_images = |call: &Call| match &call.form {
-        CallForm::Operator { symbol, .. } => matches!(&**symbol, "*=" | "*<>" | "*<" | "*<=" | "*>" | "*>="),
-        _ => false,
-    };
-    visit::any(condition, &mut |node, _| {
-        collation::may_be_nondeterministic(node.ty().collation) || visit::own_calls(node).any(compares_images)
-    })
 }

@@ -176,7 +176,7 @@ pub(super) fn drop_unused_targets(query: &mut Query, used: &[i16]) {
     }
 }
 
-fn is_union_all(operation: &SetOperation) -> bool {
+pub(super) fn is_union_all(operation: &SetOperation) -> bool {
     match operation {
         SetOperation::Leaf(_) => true,
         SetOperation::Node { op, all, left, right, .. } => {

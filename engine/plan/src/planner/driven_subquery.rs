@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
             let moved = joins.iter().filter(|clause| {
                 clause.equality.is_some()
                     && clause.relids.contains(range)
-                    && push_down(&mut query, range, &clause.expr)
+                    && push_down(self.builder, &mut query, range, &clause.expr)
             });
             if moved.count() == 0 {
                 continue;

@@ -26,9 +26,8 @@ impl Builder<'_> {
                 _ => {}
             }
         }
-        let keys = conditions_in_grouping_sets(query);
         for entry in query.target_list.iter_mut().chain(&mut query.returning) {
-            self.fold_around(&mut entry.expr, &keys)?;
+            self.fold(&mut entry.expr)?;
         }
         for step in &mut query.merge {
             self.fold_option(&mut step.condition)?;
@@ -39,8 +38,7 @@ impl Builder<'_> {
             self.fold_from_item(item)?;
         }
         query.jointree.quals.iter_mut().try_for_each(|quals| self.fold_condition(quals))?;
-        query.having.iter_mut().try_for_each(|having| self.fold_around(having, &keys))?;
-        for expr in [&mut query.limit_offset, &mut query.limit_count] {
+        for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
             self.fold_option(expr)?;
         }
         for window in &mut query.windows {
@@ -55,26 +53,6 @@ impl Builder<'_> {
             self.fold_option(&mut conflict.where_clause)?;
         }
         Ok(())
-    }
-
-    /// Folds `keys` and what is beside them, but merges none with the NOT, AND or OR above it.
-    fn fold_around(&self, expr: &mut Expr, keys: &[Expr]) -> PgResult<()> {
-        if keys.is_empty() {
-            return self.fold(expr);
-        }
-        let is_key = |node: &Expr| keys.iter().any(|key| crate::equal::same(key, node));
-        let mut result = Ok(());
-        visit::rewrite(expr, 0, &mut |node, depth| {
-            if depth > 0 || result.is_err() {
-                return false;
-            }
-            let is_above_key = !is_key(node) && visit::any(node, &mut |part, _| is_key(part));
-            if !is_above_key {
-                result = self.fold(node);
-            }
-            is_above_key
-        });
-        result
     }
 
     fn fold_option(&self, expr: &mut Option<Expr>) -> PgResult<()> {
@@ -528,13 +506,4 @@ fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
 fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
     record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
-}
-
-/// The boolean keys, which must be found again above the grouping: each is NULL in the sets without it.
-fn conditions_in_grouping_sets(query: &Query) -> Vec<Expr> {
-    if query.grouping_sets.is_none() || !redoubt_version::Behavior::OpaqueGroupingKeys.is_on() {
-        return Vec::new();
-    }
-    let keys = query.group_by.iter().map(|key| &query.target_list[key.target].expr);
-    keys.filter(|key| key.ty().type_oid == types::BOOL && !matches!(key, Expr::Var(_))).cloned().collect()
 }

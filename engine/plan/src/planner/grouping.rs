@@ -1,6 +1,7 @@
 //! GROUP BY, aggregates and HAVING.
 
 use super::cost::{self, AggregateCosts, Cost, clamp_rows};
+use super::grouping_keys::referenced_key;
 use super::inspect;
 use super::level::LevelPlanner;
 use super::path::{self, AggregateSpec, Path, PathKey, PathKind, SortItem};
@@ -192,6 +193,7 @@ impl LevelPlanner<'_, '_> {
                     outputs.iter().position(|output| crate::equal::same(output, &own))
                 }
                 Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
+                Expr::Call(call) if depth == 0 && referenced_key(call).is_some() => referenced_key(call),
                 other => outputs.iter().position(|output| stands_for(output, other, depth)),
             };
             match found {

@@ -2,28 +2,42 @@
 //! and sorts. A condition moves only if dropping rows early cannot change the rows that stay.
 
 use super::clause::conjuncts;
-use super::collation::may_split_groups;
 use super::inspect;
+use crate::builder::Builder;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::collation;
 
 /// Moves a condition over `range` into the subquery that `range` stands for; false if it has to stay outside.
-pub(super) fn push_down(query: &mut Query, range: usize, condition: &Expr) -> bool {
+pub(super) fn push_down(builder: &Builder<'_>, query: &mut Query, range: usize, condition: &Expr) -> bool {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
-    let merges_rows = query.distinct.is_some() || query.set_operation.is_some() || !query.windows.is_empty();
     let moves = is_repeatable(condition)
         && !super::pullup::has_level_up(condition)
         && accepts(query, &columns)
-        && !(merges_rows && may_split_groups(condition));
+        && !(merges_rows(query) && may_split_groups(builder, condition));
     if moves {
         insert(query, range, condition);
     }
     moves
 }
 
+/// Whether it takes equal rows together other than by GROUP BY, for which [`having_to_where`] decides.
+fn merges_rows(query: &Query) -> bool {
+    let in_leaves = || {
+        query.rtable.iter().any(|entry| matches!(&entry.kind, RteKind::Subquery(leaf) if merges_rows(leaf)))
+    };
+    query.distinct.is_some()
+        || !query.windows.is_empty()
+        || query
+            .set_operation
+            .as_ref()
+            .is_some_and(|operation| !super::cte::is_union_all(operation) || in_leaves())
+}
+
 /// Moves what HAVING asks of the keys alone to WHERE.
-pub(super) fn having_to_where(query: &mut Query) {
+pub(super) fn having_to_where(builder: &Builder<'_>, query: &mut Query) {
     if query.group_by.is_empty() || query.grouping_sets.is_some() {
         return;
     }
@@ -33,9 +47,44 @@ pub(super) fn having_to_where(query: &mut Query) {
     for condition in conditions {
         let of_groups =
             visit::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
-        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(&condition);
+        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition);
         add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
+}
+
+/// Whether a condition may tell apart values that a grouping by one of its columns takes for equal.
+fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> bool {
+    visit::any(condition, &mut |node, _| {
+        collation::may_be_nondeterministic(node.ty().collation)
+            || visit::own_calls(node).any(|call| has_other_equality(builder, call).unwrap_or(true))
+    })
+}
+
+/// Whether a call compares by a B-tree operator family that is not the default of its operands, as `*=` does.
+fn has_other_equality(builder: &Builder<'_>, call: &Call) -> PgResult<bool> {
+    let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
+    let catalog = builder.ctx.catalog;
+    let mut members = catalog.btree_members(oid)?;
+    if members.is_empty()
+        && let Some(facts) = catalog.operator(oid)?.filter(|facts| facts.negator != 0)
+    {
+        members = catalog.btree_members(facts.negator)?;
+    }
+    if members.iter().all(|member| collation::is_pattern_family(member.family)) {
+        return Ok(false);
+    }
+    for mut operand in
+        call.args.iter().filter(|arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(_))))
+    {
+        while let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = operand {
+            operand = arg;
+        }
+        let family = catalog.default_btree_family(builder.base_type(operand.ty().type_oid)?)?;
+        if members.iter().all(|member| member.family != family) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether a copy of the expression has the same value, at little cost.

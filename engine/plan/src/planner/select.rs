@@ -36,9 +36,10 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
 
     /// Plans a level that is no set operation.
     pub(crate) fn plan_select(&mut self) -> PgResult<PlannedLevel> {
+        super::grouping_keys::refer_to_keys(&mut self.query);
         self.builder.fold_query(&mut self.query)?;
         super::prepare::empty_having(&mut self.query);
-        super::pushdown::having_to_where(&mut self.query);
+        super::pushdown::having_to_where(self.builder, &mut self.query);
         self.limit_fraction();
         let tree = self.prepare_tree()?;
         let paths = self.plan_from(tree)?;
