@@ -18,16 +18,28 @@ use crate::btree::node::{FIRST, Node};
 const HINTS_PER_BLOCK: usize = 32;
 /// 16 MiB for one tree.
 const MAX_HINTS: usize = 1 << 21;
+/// Cells that a key may have. With one, a quarter of the keys would push each other out.
+const WAYS: usize = 8;
 const TAG_MASK: u64 = 0xffff << 48;
 
 /// By the hash of a key: 16 further bits of that hash, a block and a slot. Zero is no hint.
 #[derive(Clone, Default)]
 pub(crate) struct Hints(Arc<[AtomicU64]>);
 
+impl Hints {
+    /// Of the cells that a key may have: its own, or else a free one, or else one to take over.
+    fn cell(&self, hash: u64) -> &AtomicU64 {
+        let at = hash as usize & (self.0.len() - 1);
+        let is_usable = |hint: u64| hint == 0 || hint & TAG_MASK == hash & TAG_MASK;
+        let mut cells = (0..WAYS).map(|way| &self.0[at ^ way]);
+        cells.find(|cell| is_usable(cell.load(Ordering::Relaxed))).unwrap_or(&self.0[at])
+    }
+}
+
 impl BTree {
     /// The hints that all its users share. They begin anew when the tree has doubled.
     pub(crate) fn hints(&self) -> Hints {
-        let wanted = (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().min(MAX_HINTS);
+        let wanted = (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().clamp(WAYS, MAX_HINTS);
         let mut hints = self.hints.lock();
         if hints.0.len() < wanted {
             *hints = Hints((0..wanted).map(|_| AtomicU64::new(0)).collect());
@@ -43,7 +55,7 @@ impl BTree {
         read: impl FnOnce(&[u8], &[u8]) -> T,
     ) -> PgResult<Option<T>> {
         let hash = FxBuildHasher.hash_one(prefix);
-        let cell = &hints.0[hash as usize & (hints.0.len() - 1)];
+        let cell = hints.cell(hash);
         let hint = cell.load(Ordering::Relaxed);
         let (block, slot) = ((hint >> 16) as BlockNo, hint as u16);
         if hint & TAG_MASK == hash & TAG_MASK && slot >= FIRST && block < self.nblocks() {
@@ -80,4 +92,19 @@ fn entry_at<'a>(node: Node<'a>, slot: u16, prefix: &[u8]) -> Option<LeafItem<'a>
         return None;
     }
     LeafItem::parse(node.item(slot)).filter(|item| item.key.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_hash_to_one_cell_keep_their_hints() {
+        let hints = Hints((0..64).map(|_| AtomicU64::new(0)).collect());
+        let hashes = [1, 2, 3, 4].map(|tag| tag << 48 | 63);
+        for hash in hashes {
+            hints.cell(hash).store(hash, Ordering::Relaxed);
+        }
+        assert_eq!(hashes.map(|hash| hints.cell(hash).load(Ordering::Relaxed)), hashes);
+    }
 }

@@ -109,7 +109,7 @@ impl Nearest {
         let mut levels = Vec::new();
         for (level, mut candidates) in (0..).zip(self.descend(vector, level_of(node, m), width)?) {
             candidates.retain(|candidate| candidate.1 != node);
-            let neighbours = self.spread(candidates, m)?;
+            let neighbours = self.spread(candidates, level, m)?;
             self.add_links(node, level, &neighbours, m, false)?;
             levels.push((level, neighbours));
         }

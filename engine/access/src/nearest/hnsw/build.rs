@@ -134,7 +134,7 @@ impl<'a> GraphBuilder<'a> {
             let own: Vec<Vec<Vec<u64>>> = workers.map(batch.clone(), |node| {
                 let mut graph = graph;
                 let levels = graph.descend(vectors[node], level_of(numbers[node], m), width)?;
-                levels.into_iter().map(|candidates| graph.spread(candidates, m)).collect()
+                (0..).zip(levels).map(|(level, candidates)| graph.spread(candidates, level, m)).collect()
             })?;
             let mut back: BTreeMap<(u64, u8), Vec<u64>> = BTreeMap::new();
             for (node, levels) in batch.zip(&own) {
@@ -154,5 +154,31 @@ impl<'a> GraphBuilder<'a> {
             links.extend(own);
         }
         Ok(links)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_functions::extension::VectorFormat;
+
+    static LINE: VectorClass = VectorClass {
+        format: &VectorFormat {
+            encode: |_| Ok(Vec::new()),
+            max_dimensions: 1,
+            check_size: |_| Ok(()),
+            coordinates: None,
+        },
+        distance: |a, b| Ok(a[0].abs_diff(b[0]).into()),
+        by_direction: false,
+    };
+
+    #[test]
+    fn links_go_in_all_directions_and_then_to_the_nearest() {
+        let vectors = Vec::from_iter([50, 51, 52, 53, 54, 55, 56, 57, 58, 0].chunks(1));
+        let mut graph = InMemory { class: &LINE, vectors: &vectors, links: &[] };
+        let mut kept = |level| graph.limited(0, level, (1..10).collect(), 4).expect("no error");
+        assert_eq!(kept(0), [1, 9, 2, 3, 4, 5]);
+        assert_eq!(kept(1), [1, 9, 2]);
     }
 }

@@ -80,13 +80,16 @@ pub(super) trait Graph {
     }
 
     /// The nearest candidates that lie in different directions: none is nearer to a chosen one than to the centre.
-    fn spread(&mut self, mut candidates: Vec<Candidate>, most: usize) -> PgResult<Vec<u64>> {
+    /// The nearest others fill three quarters of the places. That raises recall, and leaves room for links back.
+    fn spread(&mut self, mut candidates: Vec<Candidate>, level: u8, m: usize) -> PgResult<Vec<u64>> {
+        let most = max_links(level, m);
         candidates.sort_unstable();
-        let mut chosen: Vec<(u64, Self::Vector)> = Vec::new();
+        let (mut chosen, mut others) = (Vec::<(u64, Self::Vector)>::new(), Vec::new());
         'candidates: for (distance, node) in candidates {
             let Some(vector) = self.vector(node)? else { continue };
             for (_, other) in &chosen {
                 if Distance::between(self.class(), &vector, other)? < distance {
+                    others.push(node);
                     continue 'candidates;
                 }
             }
@@ -95,13 +98,13 @@ pub(super) trait Graph {
                 break;
             }
         }
-        Ok(chosen.into_iter().map(|(node, _)| node).collect())
+        others.truncate((most * 3 / 4).saturating_sub(chosen.len()));
+        Ok(chosen.into_iter().map(|(node, _)| node).chain(others).collect())
     }
 
-    /// Those of its links on a level that a node keeps: up to `m`, and twice as many on the lowest.
+    /// Those of its links on a level that a node keeps.
     fn limited(&mut self, node: u64, level: u8, links: Vec<u64>, m: usize) -> PgResult<Vec<u64>> {
-        let most = if level == 0 { 2 * m } else { m };
-        if links.len() <= most {
+        if links.len() <= max_links(level, m) {
             return Ok(links);
         }
         let own = self.vector(node)?.ok_or_else(crate::nearest::damaged)?;
@@ -109,6 +112,10 @@ pub(super) trait Graph {
             .iter()
             .filter_map(|link| self.candidate(*link, &own).transpose())
             .collect::<PgResult<_>>()?;
-        self.spread(candidates, most)
+        self.spread(candidates, level, m)
     }
+}
+
+fn max_links(level: u8, m: usize) -> usize {
+    if level == 0 { 2 * m } else { m }
 }

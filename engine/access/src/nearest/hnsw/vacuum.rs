@@ -127,7 +127,7 @@ impl Nearest {
                 }
             }
         }
-        let chosen = self.spread(candidates, m)?;
+        let chosen = self.spread(candidates, level, m)?;
         self.add_links(node, level, &chosen, m, true)?;
         chosen.iter().try_for_each(|from| self.add_links(*from, level, &[node], m, false))
     }
