@@ -49,12 +49,11 @@ struct Sample {
 }
 
 impl History {
-    fn add(&mut self, at_us: i64, pid: i32, seen: Activity) {
-        let (id, text) = redoubt_extensions::normalized_statement(&seen.query).unwrap_or_default();
+    fn add(&mut self, at_us: i64, pid: i32, seen: &Activity, id: i64, text: &str) {
         let statement = Statement { database: seen.database, user: seen.user, id };
         self.texts.entry(statement).or_insert_with(|| (text.into(), 0)).1 += 1;
         self.samples.push_back(Sample { at_us, pid, statement, wait: seen.wait });
-        if let Some(plan) = seen.plan {
+        if let Some(plan) = seen.plan.clone() {
             self.plans.retain(|(known, _)| *known != statement);
             self.plans.push_back((statement, plan));
         }
@@ -96,8 +95,13 @@ impl Instance {
         let (all, now_us) =
             (if most > 0 { self.running_activities() } else { Vec::new() }, timestamp::now_us());
         let mut history = self.history.lock();
-        for (pid, seen) in all {
-            history.add(now_us, pid, seen);
+        // Thousands of sessions may wait in the same few statements.
+        let mut normalized = FxHashMap::default();
+        for (pid, seen) in &all {
+            let (id, text) = normalized
+                .entry(&seen.query)
+                .or_insert_with(|| redoubt_extensions::normalized_statement(&seen.query).unwrap_or_default());
+            history.add(now_us, *pid, seen, *id, text);
         }
         history.cut_to(most);
     }
