@@ -1,6 +1,6 @@
 //! Running pgbench, and reading what it says.
 
-use crate::cell::{Cell, Load};
+use crate::cell::{CROWD, Cell, Load};
 use crate::figures::percentile;
 use crate::measurement::Run;
 use crate::peer::{Peer, output_of};
@@ -23,13 +23,17 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run,
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
         load => ["-b".into(), load.script().into()],
     };
-    // pgbench's time includes connecting, and every client should get to several transactions.
-    let seconds = seconds.max(cell.clients / 250);
+    // Every client should get to several transactions. A thread of pgbench polls all its sockets for each answer.
+    let (seconds, threads) = if cell.clients < CROWD {
+        (seconds.max(cell.clients / 250), 2)
+    } else {
+        (seconds.max(60), cell.clients / 20)
+    };
     let directory = redoubt_conformance::scratch_dir("pgbench");
     let prefix = directory.join("log");
     let mut command = suite.program("pgbench");
     command.args(script).args(["-n", "-M", cell.protocol.as_str()]);
-    command.args(["-c", &cell.clients.to_string(), "-j", "2", "-T", &seconds.to_string()]);
+    command.args(["-c", &cell.clients.to_string(), "-j", &threads.to_string(), "-T", &seconds.to_string()]);
     command.arg("-l").arg(format!("--log-prefix={}", prefix.display())).args(connection(peer));
     let said = output_of(&mut command);
     let latencies = read_logs(&directory);
