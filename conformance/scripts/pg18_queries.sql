@@ -42,6 +42,8 @@ select a = 1, case when false then 1 / 0 = 1 else a = 1 end from (values (1), (2
 -- Expressions that are alike only once they are folded are not one key.
 select -coalesce(a) as x, -a as y from (values (1), (2)) v(a) group by rollup (coalesce(a), a) order by 1, 2;
 select -(1 + 1) as x, count(*) from (values (1), (2)) v(a) group by rollup (1 + 1) order by 1;
+select rank(not a is null) within group (order by a = 1) from (values (1), (2)) v(a) group by rollup (a is null) order by 1;
+select not random() is null as x from (values (1), (2)) v(a) group by rollup (random() is null) order by 1;
 -- A user's finer equality must not take rows from a group.
 create function same_digits(numeric, numeric) returns bool immutable language plpgsql as 'begin return $1::text = $2::text; end';
 create operator === (leftarg = numeric, rightarg = numeric, function = same_digits);

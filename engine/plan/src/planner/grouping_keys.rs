@@ -5,6 +5,7 @@
 //! reference, which the grouping replaces by its output column.
 
 use super::collation::collated_call;
+use super::inspect::is_volatile;
 use redoubt_analyze::query::{Call, ColumnType, Expr, Query};
 use redoubt_analyze::visit;
 use redoubt_error::PgError;
@@ -13,7 +14,7 @@ use redoubt_version::Behavior;
 
 const NAME: &str = "grouping key";
 
-/// Replaces the keys in the target list and in HAVING. Those in subqueries, in aggregates and without a column stay.
+/// Replaces the keys in the target list and in HAVING. Those in subqueries stay expressions.
 pub(super) fn refer_to_keys(query: &mut Query) {
     if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_on() {
         return;
@@ -22,16 +23,20 @@ pub(super) fn refer_to_keys(query: &mut Query) {
     let keys = Vec::from_iter(targets.iter().map(|at| query.target_list[*at].expr.clone()));
     let others = query.target_list.iter_mut().enumerate().filter(|(at, _)| !targets.contains(at));
     for expr in others.map(|(_, entry)| &mut entry.expr).chain(&mut query.having) {
-        visit::rewrite(expr, 0, &mut |node, depth| {
-            if depth > 0 || matches!(node, Expr::Aggregate(_)) {
-                return false;
-            }
-            let Some(key) = keys.iter().position(|key| key == node) else { return true };
-            if visit::any(node, &mut |part, _| matches!(part, Expr::Var(_))) {
-                *node = reference(key, node.ty());
-            }
-            false
-        });
+        replace_keys(expr, &keys);
+    }
+}
+
+fn replace_keys(expr: &mut Expr, keys: &[Expr]) {
+    if let Expr::Aggregate(call) = expr {
+        call.args[..call.direct_args].iter_mut().for_each(|arg| replace_keys(arg, keys));
+    } else if let Some(key) = keys.iter().position(|key| key == expr) {
+        // PostgreSQL computes a key again that is the same for all rows.
+        if is_volatile(expr) || visit::any(expr, &mut |part, _| matches!(part, Expr::Var(_))) {
+            *expr = reference(key, expr.ty());
+        }
+    } else {
+        visit::children_mut(expr, &mut |child| replace_keys(child, keys));
     }
 }
 

@@ -56,12 +56,12 @@ pub(super) fn having_to_where(builder: &Builder<'_>, query: &mut Query) {
 fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> bool {
     visit::any(condition, &mut |node, _| {
         collation::may_be_nondeterministic(node.ty().collation)
-            || visit::own_calls(node).any(|call| has_other_equality(builder, call).unwrap_or(true))
+            || visit::own_calls(node).any(|call| has_other_equality(builder, node, call).unwrap_or(true))
     })
 }
 
-/// Whether a call compares by a B-tree operator family that is not the default of its operands, as `*=` does.
-fn has_other_equality(builder: &Builder<'_>, call: &Call) -> PgResult<bool> {
+/// Whether a node's call compares by a B-tree operator family that is not the default of its operands, as `*=` does.
+fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResult<bool> {
     let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
     let catalog = builder.ctx.catalog;
     let mut members = catalog.btree_members(oid)?;
@@ -73,13 +73,21 @@ fn has_other_equality(builder: &Builder<'_>, call: &Call) -> PgResult<bool> {
     if members.iter().all(|member| collation::is_pattern_family(member.family)) {
         return Ok(false);
     }
-    for mut operand in
-        call.args.iter().filter(|arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(_))))
-    {
+    for (at, mut operand) in call.args.iter().enumerate() {
+        if !visit::any(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
+            continue;
+        }
         while let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = operand {
             operand = arg;
         }
-        let family = catalog.default_btree_family(builder.base_type(operand.ty().type_oid)?)?;
+        let mut type_oid = builder.base_type(operand.ty().type_oid)?;
+        if at == 1
+            && matches!(node, Expr::ScalarArrayOp { .. })
+            && let Some(array) = builder.ctx.env.type_info(type_oid)?
+        {
+            type_oid = builder.base_type(array.elem)?;
+        }
+        let family = catalog.default_btree_family(type_oid)?;
         if members.iter().all(|member| member.family != family) {
             return Ok(true);
         }
