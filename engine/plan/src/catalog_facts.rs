@@ -439,6 +439,11 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         })
     }
 
+    fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>> {
+        let rows = self.view.families_of_operator(operator)?;
+        Ok(rows.iter().filter(|row| row.amopmethod == BTREE).map(|row| row.amopfamily).collect())
+    }
+
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>> {
         let rows = self.view.families_of_operator(operator)?;
         let btree = rows.iter().filter(|row| row.amopmethod == BTREE && row.amoppurpose == 's');

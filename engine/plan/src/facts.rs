@@ -497,6 +497,8 @@ pub trait PlanCatalog {
     fn operator(&self, oid: Oid) -> PgResult<Option<Arc<OperatorFacts>>>;
     /// The B-tree families that an operator belongs to.
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>>;
+    /// All B-tree families of an operator, also that of `*=`, which joins cannot use.
+    fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
     /// An operator's strategy in an index's operator family, whatever the access method; none if it is no member.
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let members = self.btree_members(operator)?;

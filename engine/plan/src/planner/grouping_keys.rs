@@ -31,7 +31,7 @@ fn replace_keys(expr: &mut Expr, keys: &[Expr]) {
     if let Expr::Aggregate(call) = expr {
         call.args[..call.direct_args].iter_mut().for_each(|arg| replace_keys(arg, keys));
     } else if let Some(key) = keys.iter().position(|key| key == expr) {
-        // PostgreSQL computes a key again that is the same for all rows.
+        // Constant keys are folded into what surrounds them, as in PostgreSQL.
         if is_volatile(expr) || visit::any(expr, &mut |part, _| matches!(part, Expr::Var(_))) {
             *expr = reference(key, expr.ty());
         }

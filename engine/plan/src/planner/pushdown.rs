@@ -64,13 +64,13 @@ fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> bool {
 fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResult<bool> {
     let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
     let catalog = builder.ctx.catalog;
-    let mut members = catalog.btree_members(oid)?;
-    if members.is_empty()
+    let mut families = catalog.btree_families(oid)?;
+    if families.is_empty()
         && let Some(facts) = catalog.operator(oid)?.filter(|facts| facts.negator != 0)
     {
-        members = catalog.btree_members(facts.negator)?;
+        families = catalog.btree_families(facts.negator)?;
     }
-    if members.iter().all(|member| collation::is_pattern_family(member.family)) {
+    if families.iter().copied().all(collation::is_pattern_family) {
         return Ok(false);
     }
     for (at, mut operand) in call.args.iter().enumerate() {
@@ -88,7 +88,7 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
             type_oid = builder.base_type(array.elem)?;
         }
         let family = catalog.default_btree_family(type_oid)?;
-        if members.iter().all(|member| member.family != family) {
+        if !families.contains(&family) {
             return Ok(true);
         }
     }
