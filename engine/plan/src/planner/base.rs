@@ -58,10 +58,13 @@ impl LevelPlanner<'_, '_> {
             RteKind::Subquery(query) => {
                 let mut query = std::mem::replace(&mut **query, empty_query());
                 let is_barrier = entry.security_barrier;
-                base.restrictions.retain(|clause| {
+                for clause in std::mem::take(&mut base.restrictions) {
                     let may_leak = is_barrier && !self.builder.is_leakproof(&clause.expr);
-                    may_leak || !super::pushdown::push_down(self.builder, &mut query, range, &clause.expr)
-                });
+                    if may_leak || !super::pushdown::push_down(self.builder, &mut query, range, &clause.expr)?
+                    {
+                        base.restrictions.push(clause);
+                    }
+                }
                 for clause in std::mem::take(&mut base.restrictions) {
                     if !self.builder.stop_window_by(&mut query, range, &clause.expr)? {
                         base.restrictions.push(clause);

@@ -62,12 +62,13 @@ impl LevelPlanner<'_, '_> {
         for outer in self.drivers(range)?.into_iter().take(MAX_DRIVERS) {
             let mut query = unplanned.query.clone();
             let joins = self.clauses_under(range, &outer)?;
-            let moved = joins.iter().filter(|clause| {
-                clause.equality.is_some()
-                    && clause.relids.contains(range)
-                    && push_down(self.builder, &mut query, range, &clause.expr)
-            });
-            if moved.count() == 0 {
+            let mut has_moved = false;
+            for clause in
+                joins.iter().filter(|clause| clause.equality.is_some() && clause.relids.contains(range))
+            {
+                has_moved |= push_down(self.builder, &mut query, range, &clause.expr)?;
+            }
+            if !has_moved {
                 continue;
             }
             self.builder.restore_places(&unplanned.places);

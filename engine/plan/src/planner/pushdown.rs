@@ -10,17 +10,22 @@ use redoubt_error::PgResult;
 use redoubt_functions::collation;
 
 /// Moves a condition over `range` into the subquery that `range` stands for; false if it has to stay outside.
-pub(super) fn push_down(builder: &Builder<'_>, query: &mut Query, range: usize, condition: &Expr) -> bool {
+pub(super) fn push_down(
+    builder: &Builder<'_>,
+    query: &mut Query,
+    range: usize,
+    condition: &Expr,
+) -> PgResult<bool> {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
     let moves = is_repeatable(condition)
         && !super::pullup::has_level_up(condition)
         && accepts(query, &columns)
-        && !(merges_rows(query) && may_split_groups(builder, condition));
+        && !(merges_rows(query) && may_split_groups(builder, condition)?);
     if moves {
         insert(query, range, condition);
     }
-    moves
+    Ok(moves)
 }
 
 /// Whether it takes equal rows together other than by GROUP BY, for which [`having_to_where`] decides.
@@ -37,27 +42,35 @@ fn merges_rows(query: &Query) -> bool {
 }
 
 /// Moves what HAVING asks of the keys alone to WHERE.
-pub(super) fn having_to_where(builder: &Builder<'_>, query: &mut Query) {
+pub(super) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgResult<()> {
     if query.group_by.is_empty() || query.grouping_sets.is_some() {
-        return;
+        return Ok(());
     }
-    let Some(having) = query.having.take() else { return };
+    let Some(having) = query.having.take() else { return Ok(()) };
     let mut conditions = Vec::new();
     conjuncts(having, &mut conditions);
     for condition in conditions {
         let of_groups =
             visit::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
-        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition);
+        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition)?;
         add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
+    Ok(())
 }
 
 /// Whether a condition may tell apart values that a grouping by one of its columns takes for equal.
-fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> bool {
-    visit::any(condition, &mut |node, _| {
+fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
+    let mut failure = None;
+    let found = visit::any(condition, &mut |node, _| {
         collation::may_be_nondeterministic(node.ty().collation)
-            || visit::own_calls(node).any(|call| has_other_equality(builder, node, call).unwrap_or(true))
-    })
+            || visit::own_calls(node).any(|call| {
+                has_other_equality(builder, node, call).unwrap_or_else(|error| {
+                    failure = Some(error);
+                    true
+                })
+            })
+    });
+    failure.map_or(Ok(found), Err)
 }
 
 /// Whether a node's call compares by a B-tree operator family that is not the default of its operands, as `*=` does.

@@ -39,7 +39,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         super::grouping_keys::refer_to_keys(&mut self.query);
         self.builder.fold_query(&mut self.query)?;
         super::prepare::empty_having(&mut self.query);
-        super::pushdown::having_to_where(self.builder, &mut self.query);
+        super::pushdown::having_to_where(self.builder, &mut self.query)?;
         self.limit_fraction();
         let tree = self.prepare_tree()?;
         let paths = self.plan_from(tree)?;
