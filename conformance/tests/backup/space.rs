@@ -23,6 +23,8 @@ fn wait_until_discarded(dir: &Path) {
 fn a_dropped_table_is_left_out_of_backups_and_can_be_had_back() {
     let home = Home::new("dropped");
     let server = start(&home.0, &[OFTEN, "--segment-pages=1024"]);
+    // `backup create` would join the first backup, which lacks the table.
+    server.psql("SELECT pg_switch_wal()");
     let refill = format!("{BIG}; {SUM}");
     let sum = server.psql(&refill);
     assert!(full_backup_bytes(&home.0) > 10 << 20);

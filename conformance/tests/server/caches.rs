@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 /// The table has more pages than this, and `shared_buffers` a quarter as many.
 const PAGES: f64 = 2000.0;
+/// In the 512-byte blocks that `stat` counts.
+const BLOCKS_PER_PATCH: u64 = 2;
 const TABLE: &str =
     "CREATE TABLE t AS SELECT g AS k, 1 AS n, repeat('x', 900) AS filler FROM generate_series(1, 20000) g";
 
@@ -30,7 +32,7 @@ fn start(dir: &Path, setting: &str) -> (Server, u16) {
     (Server::start_by(command, dir, sql_port), port)
 }
 
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+pub(crate) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_so() {
         assert!(Instant::now() < deadline, "never: {what}");
@@ -159,7 +161,11 @@ fn dropped_tables_leave_the_file_cache() {
         files.flat_map(|file| file.metadata()).map(|file| file.blocks()).sum()
     };
     server.psql(TABLE);
-    server.psql("DELETE FROM t WHERE k % 8 = 0");
+    // A page leaves memory only once it is durable and another comes in, so one pass may write few patches.
+    wait_until("most pages have a patch", || {
+        server.psql("SELECT max(prosrc) FROM pg_proc; BEGIN; DELETE FROM t WHERE k % 8 = 0; ROLLBACK");
+        blocks("patches") > PAGES as u64 * BLOCKS_PER_PATCH
+    });
     let before = ["pages", "patches"].map(|file| (file, blocks(file)));
     server.psql("DROP TABLE t");
     wait_until("the space is back", || before.iter().all(|(file, before)| blocks(file) <= before / 3));

@@ -18,6 +18,8 @@ const COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
 /// How often it is looked, within the run.
 const LOOKS: u64 = 12;
+/// A size is the least of so many looks in a row.
+const LOOKS_PER_SIZE: usize = 3;
 const CLIENTS: u64 = 8;
 /// Transactions between two looks when no time is given. A page store is at its size once it has replaced the images
 /// of all accounts in one switch, after some 80,000: that must lie well within the first half.
@@ -167,8 +169,16 @@ fn memory_and_directory_level_off() {
     assert!(written > 2 * plan.log_bytes, "only {} MiB of log were written", mib(written));
     let log = looks.iter().map(|look| look.log_bytes).max().expect("there were looks");
     assert!(log > 0 && log <= plan.log_bytes, "{} MiB of log, more than {}", mib(log), mib(plan.log_bytes));
-    let [half, end] = [LOOKS / 2, LOOKS - 1].map(|at| looks[at as usize].settled_bytes());
-    // Files of pages grow by an eighth at a time, whenever that is: one step is none too many, a second would be.
+    // Page files swell until the cleaner has swept them, whenever that is. A leak raises the size that they return to.
+    let [half, end] = [LOOKS / 2, LOOKS - 1].map(|last| {
+        looks[..=last as usize]
+            .iter()
+            .rev()
+            .take(LOOKS_PER_SIZE)
+            .map(Look::settled_bytes)
+            .min()
+            .expect("there were looks")
+    });
     assert!(
         end <= half + half / 8,
         "besides the log, the directory went from {} MiB to {}",
