@@ -3,6 +3,7 @@
 use crate::{Cluster, wait};
 use redoubt_conformance::{Server, members, redoubt_binary};
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 #[test]
@@ -16,10 +17,37 @@ fn one_window_reaches_across_changes_of_the_writer() {
     cluster.writer().run("INSERT INTO t VALUES (4)");
     let list = cluster.run("ctl backup list");
     assert!(list.matches("base backup").count() == 1 && list.contains("0 failed attempts"), "{list}");
-    let (new, mut restore) = (cluster.server.dir.with_file_name("new"), Command::new(redoubt_binary()));
-    restore.args(["restore", "--from"]).arg(&cluster.server.dir).arg("-D").arg(&new);
+    assert_eq!(restored_sum(&cluster.server.dir), "7");
+}
+
+#[test]
+fn the_next_writer_resumes_a_base_backup() {
+    let cluster = Cluster::start(1, &["archive_mode=on"]);
+    let dir = &cluster.server.dir;
+    cluster.writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 7 AS n");
+    // What stays is what a writer leaves that is killed after the first part.
+    let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
+    for kind in ["bases", "images"] {
+        let paths = fs::read_dir(folder.join(kind)).expect("a folder").flatten().map(|file| file.path());
+        for path in paths.filter(|path| !path.to_string_lossy().ends_with("-0-0")) {
+            fs::remove_file(path).expect("removed");
+        }
+    }
+    cluster.kill("writer");
+    cluster.writer().run("SELECT pg_switch_wal()");
+    assert!(
+        Server::log(dir).contains("resuming a base backup parts_done=1"),
+        "{}",
+        cluster.server.log_tail()
+    );
+    assert_eq!(restored_sum(dir), "7");
+}
+
+fn restored_sum(dir: &Path) -> String {
+    let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_binary()));
+    restore.args(["restore", "--from"]).arg(dir).arg("-D").arg(&new);
     assert!(restore.status().expect("the binary starts").success());
-    assert_eq!(Server::start(&new).psql("SELECT sum(n) FROM t"), "7");
+    Server::start(&new).psql("SELECT sum(n) FROM t")
 }
 
 /// The owner's object is a named pipe, so every attempt to read it hangs.
@@ -32,7 +60,7 @@ fn a_store_that_hangs_holds_up_no_switchover_and_no_pause() {
     let (new, hanging) = (dir.with_file_name("new"), dir.join("hanging"));
     fs::create_dir(&hanging).expect("made");
     assert!(Command::new("mkfifo").arg(hanging.join("owner")).status().expect("it runs").success());
-    let swap = |other: &std::path::Path| {
+    let swap = |other: &Path| {
         let (here, flags) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
         rustix::fs::renameat_with(here, &folder, here, other, flags).expect("exchanged");
     };
