@@ -24,4 +24,5 @@ mod soak;
 mod starting;
 mod survival;
 mod upgrade;
+mod upgrade_copies;
 mod wire;

@@ -69,16 +69,20 @@ fn format_3() {
     check("format-3-processes", &["--processes"]);
 }
 
+pub(crate) fn kill_while_starting(command: impl Fn() -> Command) {
+    // Page files are converted in the background, from the first second on.
+    for life_ms in [10, 20, 35, 60, 100, 170, 300, 550, 1050, 1200] {
+        let mut server = command().spawn().expect("the binary starts");
+        std::thread::park_timeout(std::time::Duration::from_millis(life_ms));
+        server.kill().and_then(|()| server.wait()).expect("it ends");
+    }
+}
+
 #[test]
 fn a_migration_that_is_killed_again_and_again_loses_nothing() {
     for name in ["format-2-embedded", "format-3-embedded"] {
         let dir = unpack(name);
-        // Page files are converted in the background, from the first second on.
-        for life_ms in [10, 20, 35, 60, 100, 170, 300, 550, 1050, 1200] {
-            let mut server = Server::command(&dir, unused_port(), &[]).spawn().expect("the binary starts");
-            std::thread::park_timeout(std::time::Duration::from_millis(life_ms));
-            server.kill().and_then(|()| server.wait()).expect("it ends");
-        }
+        kill_while_starting(|| Server::command(&dir, unused_port(), &[]));
         let expected = fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed");
         assert_eq!(dump(&Server::start(&dir)), expected);
     }

@@ -1,0 +1,101 @@
+//! Snapshots, clones and standbys that an earlier release made (`upgrade/make-copies`) open whole.
+
+use crate::caches::wait_until;
+use crate::upgrade::{kill_while_starting, unpack};
+use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use std::path::PathBuf;
+use std::process::Command;
+
+const FIXTURES: [&str; 2] = ["format-3-copies", "format-3-encrypted-copies"];
+
+/// An unpacked fixture: the directories `data`, `clone` and `standby`, and their `key` if they are encrypted.
+struct Copies(PathBuf);
+
+impl Copies {
+    fn of(fixture: &str) -> Copies {
+        Copies(unpack(fixture).parent().expect("a scratch directory").into())
+    }
+
+    fn with_key(&self, mut command: Command) -> Command {
+        command.envs(Some(("REDOUBT_KEY_FILE", self.0.join("key"))).filter(|(_, key)| key.exists()));
+        command
+    }
+
+    fn start(&self, name: &str, arguments: &[&str]) -> Server {
+        let (dir, port) = (self.0.join(name), unused_port());
+        Server::start_by(self.with_key(Server::command(&dir, port, arguments)), &dir, port)
+    }
+
+    fn redoubt(&self, words: &str) {
+        let mut command = self.with_key(Command::new(redoubt_binary()));
+        let output = command.current_dir(&self.0).args(words.split(' ')).output().expect("the binary starts");
+        assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+/// Checks that all tables are as these steps have left them.
+#[track_caller]
+fn check(server: &Server, steps: &str) {
+    let all = "SELECT string_agg(name, ' ' ORDER BY name), (SELECT sum(n) FROM filler), (SELECT sum(n) FROM untouched)
+               FROM steps";
+    assert_eq!(server.psql(all), format!("{steps}|{}|50005000", 100 * steps.split(' ').count()));
+}
+
+fn step(server: &Server, name: &str) {
+    server.psql(&format!("INSERT INTO steps VALUES ('{name}'); UPDATE filler SET n = n + 1"));
+}
+
+#[test]
+fn snapshots_and_archives_are_restored_and_cloned() {
+    for copies in FIXTURES.map(Copies::of) {
+        copies.redoubt("ctl backup verify -D data/archive");
+        for (name, command, steps) in [
+            ("a", "restore --from data/archive --snapshot kept -D", "snapshot"),
+            ("b", "ctl clone -D data/archive --snapshot kept", "snapshot"),
+            ("c", "ctl clone -D data/archive", "parent snapshot standby"),
+        ] {
+            copies.redoubt(&format!("{command} {name}"));
+            check(&copies.start(name, &[]), steps);
+        }
+    }
+}
+
+#[test]
+fn a_parent_goes_on_with_its_archive_and_backtracks_to_its_snapshot() {
+    let copies = Copies::of(FIXTURES[0]);
+    let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
+    let server = copies.start("data", &settings);
+    step(&server, "upgraded");
+    copies.redoubt("ctl clone new -D data");
+    check(&copies.start("new", &[]), "parent snapshot standby upgraded");
+    copies.redoubt("backtrack --snapshot kept -D data");
+    check(&server, "snapshot");
+    copies.redoubt("ctl backup verify -D data");
+}
+
+#[test]
+fn a_clone_is_migrated_under_kills_and_detached() {
+    for copies in FIXTURES.map(Copies::of) {
+        let dir = copies.0.join("clone");
+        kill_while_starting(|| copies.with_key(Server::command(&dir, unused_port(), &[])));
+        let server = copies.start("clone", &[]);
+        check(&server, "clone1 clone2 clone3 parent snapshot");
+        step(&server, "upgraded");
+        copies.redoubt("ctl detach -D clone");
+        wait_until("the origin is gone", || !dir.join("origin").exists());
+        server.kill();
+        check(&copies.start("clone", &[]), "clone1 clone2 clone3 parent snapshot upgraded");
+    }
+}
+
+#[test]
+fn a_standby_answers_and_is_promoted() {
+    for copies in FIXTURES.map(Copies::of) {
+        let server = copies.start("standby", &[]);
+        check(&server, "parent snapshot standby");
+        copies.redoubt("ctl promote --allow-data-loss -D standby");
+        step(&server, "upgraded");
+        server.kill();
+        check(&copies.start("standby", &[]), "parent snapshot standby upgraded");
+    }
+}
