@@ -3,6 +3,7 @@
 use crate::caches::wait_until;
 use crate::upgrade::{kill_while_starting, unpack};
 use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -63,11 +64,21 @@ fn snapshots_and_archives_are_restored_and_cloned() {
 #[test]
 fn a_parent_goes_on_with_its_archive_and_backtracks_to_its_snapshot() {
     let copies = Copies::of(FIXTURES[0]);
+    // The recorded archive must not expire, whenever this runs.
     let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
     let server = copies.start("data", &settings);
     step(&server, "upgraded");
     copies.redoubt("ctl clone new -D data");
     check(&copies.start("new", &[]), "parent snapshot standby upgraded");
+    let folder = fs::read_to_string(server.dir.join("archive_location")).expect("it archives");
+    let moved = server.dir.join(folder.trim());
+    fs::write(copies.0.join("standby/primary_archive"), format!("{}\n", moved.display())).expect("written");
+    let standby = copies.start("standby", &[]);
+    wait_until("its standby follows", || {
+        standby.try_psql("SELECT count(*) FROM steps").as_deref() == Ok("4")
+    });
+    check(&standby, "parent snapshot standby upgraded");
+    standby.kill();
     copies.redoubt("backtrack --snapshot kept -D data");
     check(&server, "snapshot");
     copies.redoubt("ctl backup verify -D data");
@@ -92,7 +103,7 @@ fn a_clone_is_migrated_under_kills_and_detached() {
 fn a_standby_answers_and_is_promoted() {
     for copies in FIXTURES.map(Copies::of) {
         let server = copies.start("standby", &[]);
-        let version = std::fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");
+        let version = fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");
         assert_eq!(version, "4\nembedded\n");
         wait_until("its own log is replayed", || server.psql("SELECT count(*) FROM steps") == "3");
         check(&server, "parent snapshot standby");
