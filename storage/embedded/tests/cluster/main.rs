@@ -1,7 +1,9 @@
 //! An embedded cluster from the outside: what the engine may rely on.
 
+mod backlog;
 mod bad_blocks;
 mod basics;
+mod counting;
 mod failures;
 mod following;
 mod idle;

@@ -1,18 +1,17 @@
 //! What opening costs: bytes, counted, not time. Nothing is replayed, however much of the log has not been made into
 //! images.
 
-use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::forgetting::{ForgettingLog, ForgettingPages, ForgettingStorage};
-use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, block_on};
+use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;
 
+use crate::counting::Counting;
 use crate::model::{Model, small_options};
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -20,105 +19,13 @@ const CHUNK_BYTES: usize = 1 << 20;
 const SECTOR_BYTES: usize = 512;
 /// Every mini-transaction changes it.
 const BUSY_PAGE: PageId = PageId::new(0);
+/// So many chunks hold enough of its records for an image.
+const CHUNKS_PER_IMAGE: u64 = 6;
 /// After this long a test fails: indexing takes milliseconds.
 const INDEXED_WITHIN: Duration = Duration::from_secs(60);
 /// What is read of a full chunk: its beginning, its first block if that is longer, its footer, and its summary, of which
 /// the Bloom filter is most.
 const MOST_OF_A_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
-
-/// A storage that counts what is read of logs and of page files.
-#[derive(Clone, Default)]
-struct Counting {
-    storage: ForgettingStorage,
-    log_bytes: Arc<AtomicU64>,
-    page_bytes: Arc<AtomicU64>,
-}
-
-struct Counted<D> {
-    device: D,
-    bytes: Arc<AtomicU64>,
-}
-
-impl Storage for Counting {
-    type Log = Counted<ForgettingLog>;
-    type Pages = Counted<ForgettingPages>;
-
-    async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log> {
-        let device = self.storage.open_log(name, len_bytes).await?;
-        Ok(Counted { device, bytes: Arc::clone(&self.log_bytes) })
-    }
-
-    async fn open_pages(&self, name: &str) -> io::Result<Self::Pages> {
-        let device = self.storage.open_pages(name).await?;
-        Ok(Counted { device, bytes: Arc::clone(&self.page_bytes) })
-    }
-
-    async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.storage.write_control(name, bytes).await
-    }
-
-    async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        self.storage.read_control(name).await
-    }
-
-    async fn remove(&self, name: &str) -> io::Result<()> {
-        self.storage.remove(name).await
-    }
-
-    async fn names(&self) -> io::Result<Vec<String>> {
-        self.storage.names().await
-    }
-}
-
-impl LogDevice for Counted<ForgettingLog> {
-    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.device.write_at(offset, bytes).await
-    }
-
-    async fn flush(&self) -> io::Result<()> {
-        self.device.flush().await
-    }
-
-    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.bytes.fetch_add(len as u64, Ordering::Relaxed);
-        self.device.read_at(offset, len).await
-    }
-
-    fn len_bytes(&self) -> u64 {
-        self.device.len_bytes()
-    }
-}
-
-impl PageDevice for Counted<ForgettingPages> {
-    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.device.write_at(offset, bytes).await
-    }
-
-    async fn flush(&self) -> io::Result<()> {
-        self.device.flush().await
-    }
-
-    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.bytes.fetch_add(len as u64, Ordering::Relaxed);
-        self.device.read_at(offset, len).await
-    }
-
-    async fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        self.device.grow(len_bytes).await
-    }
-
-    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
-        self.device.punch_hole(offset, len).await
-    }
-
-    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.device.fill_hole(offset, len).await
-    }
-
-    fn len_bytes(&self) -> u64 {
-        self.device.len_bytes()
-    }
-}
 
 /// A ring in which so much may fill up before images are made of it.
 fn lazy_options(lazy_chunks: usize) -> EmbeddedOptions {
@@ -151,6 +58,22 @@ fn wait_until_indexed(storage: &ForgettingStorage, chunks: usize) {
     }
 }
 
+/// Waits until every page store has durably switched beyond this sequence number, and returns the lowest one.
+fn wait_for_switch(storage: &ForgettingStorage, beyond: Option<u64>) -> Option<u64> {
+    let deadline = Instant::now() + INDEXED_WITHIN;
+    let mut stores = block_on(storage.names()).expect("lists");
+    stores.retain(|name| name.starts_with("pages/"));
+    let sequence = |name: &String| number(&newer_superblock(&storage.durable(name).expect("there"))[24..32]);
+    loop {
+        let lowest = stores.iter().map(sequence).min();
+        if lowest > beyond {
+            return lowest;
+        }
+        assert!(Instant::now() < deadline, "the busy page gets no image");
+        thread::yield_now();
+    }
+}
+
 /// Bytes that were read.
 struct Cost {
     /// Of the log, to open it.
@@ -166,7 +89,8 @@ fn cost_of_opening(chunks: u64) -> Cost {
     let options = lazy_options(chunks as usize + 8);
     let (counting, mut model) = (Counting::default(), Model::default());
     let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
-    let mut step = 0;
+    let (mut step, mut image_due) = (0, CHUNKS_PER_IMAGE + 1);
+    let mut switched = wait_for_switch(&counting.storage, None);
     while cluster.counters().chunks_in_use < chunks {
         let pages = [BUSY_PAGE, PageId::new(1 + step % 45)];
         let last = model.put(&volume, &pages, &[b'a' + (step % 26) as u8; 700]);
@@ -174,6 +98,11 @@ fn cost_of_opening(chunks: u64) -> Cost {
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
             model.forget_below(last);
+        }
+        // Images are made in the background, which a writer to memory can outrun.
+        if cluster.counters().chunks_in_use >= image_due {
+            switched = wait_for_switch(&counting.storage, switched);
+            image_due += CHUNKS_PER_IMAGE;
         }
         step += 1;
     }
@@ -198,7 +127,7 @@ fn cost_of_opening(chunks: u64) -> Cost {
 
 #[test]
 fn opening_reads_the_tail_of_the_log_and_the_summaries_of_the_rest() {
-    for chunks in [24, 48] {
+    for chunks in [4, 8].map(|images| images * CHUNKS_PER_IMAGE + 2) {
         let Cost { log_bytes, page_bytes, busy_page_bytes } = cost_of_opening(chunks);
         // The chunk that was being written, one that may have been filled meanwhile, and of those that are kept free the
         // beginning.
@@ -243,10 +172,17 @@ fn opening_does_not_read_the_index_of_the_images() {
     assert_eq!(counting.page_bytes.load(Ordering::Relaxed), expected.sum::<u64>());
 }
 
+fn number(bytes: &[u8]) -> u64 {
+    bytes.iter().rev().fold(0, |high, byte| high << 8 | u64::from(*byte))
+}
+
+fn newer_superblock(file: &[u8]) -> &[u8] {
+    file.chunks(8192).take(2).max_by_key(|block| number(&block[24..32])).expect("two")
+}
+
 /// The bytes of a page file's superblocks, and of the table and journal that the newer one refers to.
 fn superblocks_and_lists(file: &[u8]) -> u64 {
-    let number = |bytes: &[u8]| bytes.iter().rev().fold(0, |high, byte| high << 8 | u64::from(*byte));
-    let newer = file.chunks(8192).take(2).max_by_key(|block| number(&block[24..32])).expect("two");
+    let newer = newer_superblock(file);
     assert!(number(&newer[12..16]) > 0, "there is a tree");
     2 * 8192 + newer[64..].chunks(16).map(|reference| number(&reference[12..14])).sum::<u64>()
 }

@@ -63,23 +63,23 @@ impl<S: Storage> Shard<S> {
             self.shed().await?;
             self.recycle_empty();
             self.reclaim_space().await?;
-            while !self.closed.get()
-                && let Some(urge) = self.take_urge()
-            {
-                self.reclaim.is_coalescing.set(true);
-                let is_recycled = self.coalesce_oldest(urge).await?;
-                self.reclaim.is_coalescing.set(false);
-                if !is_recycled {
-                    self.idle_work_left.set((self.handle.nudges(), 0));
-                    break;
-                }
-                self.shed().await?;
-                self.keep_house().await?;
-                self.take_images().await?;
-                self.reclaim_space().await?;
-            }
+            self.coalesce_if_due().await?;
             self.shorten_chains().await?;
             self.scrub_some().await?;
+        }
+        Ok(())
+    }
+
+    /// One chunk at a time: a backlog lasts as long as a bulk load, and repair must not wait for its end.
+    async fn coalesce_if_due(&self) -> Result<(), ShardError> {
+        let urge = self.take_urge().filter(|_| !self.closed.get());
+        self.reclaim.is_coalescing.set(urge.is_some());
+        let Some(urge) = urge else { return Ok(()) };
+        if self.coalesce_oldest(urge).await? {
+            self.background_wanted.set();
+        } else {
+            self.reclaim.is_coalescing.set(false);
+            self.idle_work_left.set((self.handle.nudges(), 0));
         }
         Ok(())
     }

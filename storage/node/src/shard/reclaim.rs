@@ -37,7 +37,7 @@ pub(super) struct Reclaim {
     pub(super) is_disk_low: Cell<bool>,
     /// The nudge at which a writer last said that records which free space are waiting.
     pub(super) reserve_asked_at: Cell<Option<u64>>,
-    /// A chunk is on its way into the stores.
+    /// A chunk is on its way into the stores, or the next one is about to be tried.
     pub(super) is_coalescing: Cell<bool>,
     /// Discard records in the log that the stores may not have yet.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,

@@ -1,0 +1,42 @@
+//! Under a long bulk load there is always another chunk to coalesce. The background's other work must not wait for the last one.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use redoubt_embedded::EmbeddedCluster;
+use redoubt_page::PageId;
+
+use crate::counting::Counting;
+use crate::model::{Model, small_options};
+
+const BACKLOG_CHUNKS: u64 = 12;
+
+#[test]
+fn scrubbing_goes_on_beside_a_backlog() {
+    let (counting, mut model, mut options) = (Counting::default(), Model::default(), small_options());
+    (options.segment_pages, options.shard.log_bytes, options.shard.scrub_nudges) = (4096, 32 << 20, 1);
+    let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
+    let mut put = |page| {
+        let last = model.put(&volume, &[PageId::new(page)], &[b'x'; 4000]);
+        volume.wait_durable_blocking(last).expect("durable");
+    };
+    // The read floor stays at zero, so nothing is coalesced yet.
+    (1..).take_while(|_| cluster.counters().chunks_in_use <= BACKLOG_CHUNKS).for_each(&mut put);
+    assert_eq!(cluster.counters().images_scrubbed, 0);
+
+    // To the shard, each flush now takes a second.
+    let (shard, (sender, at_flushes)) = (cluster.shards().remove(0), mpsc::channel());
+    counting.on_page_flush.get_or_init(|| {
+        Box::new(move || {
+            shard.nudge(Duration::ZERO);
+            sender.send(shard.counters()).ok();
+        })
+    });
+    volume.set_read_floor(volume.vdl());
+    put(0);
+    let halfway = std::iter::from_fn(|| at_flushes.recv_timeout(Duration::from_secs(60)).ok())
+        .find(|counters| counters.chunks_recycled >= BACKLOG_CHUNKS / 2)
+        .expect("the backlog shrinks");
+    assert!(halfway.images_scrubbed > 0, "{halfway:?}");
+    model.check_all(&volume, volume.vdl());
+}

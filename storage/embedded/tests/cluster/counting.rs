@@ -1,0 +1,109 @@
+//! A storage whose use a test can observe.
+
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use redoubt_io::forgetting::{ForgettingLog, ForgettingPages, ForgettingStorage};
+use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
+
+type Hook = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
+
+/// A storage that counts what is read of logs and of page files.
+#[derive(Clone, Default)]
+pub struct Counting {
+    pub storage: ForgettingStorage,
+    pub log_bytes: Arc<AtomicU64>,
+    pub page_bytes: Arc<AtomicU64>,
+    /// Called on the shard's thread before a page file is flushed.
+    pub on_page_flush: Hook,
+}
+
+pub struct Counted<D> {
+    device: D,
+    counting: Counting,
+}
+
+impl Storage for Counting {
+    type Log = Counted<ForgettingLog>;
+    type Pages = Counted<ForgettingPages>;
+
+    async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log> {
+        let device = self.storage.open_log(name, len_bytes).await?;
+        Ok(Counted { device, counting: self.clone() })
+    }
+
+    async fn open_pages(&self, name: &str) -> io::Result<Self::Pages> {
+        let device = self.storage.open_pages(name).await?;
+        Ok(Counted { device, counting: self.clone() })
+    }
+
+    async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.storage.write_control(name, bytes).await
+    }
+
+    async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        self.storage.read_control(name).await
+    }
+
+    async fn remove(&self, name: &str) -> io::Result<()> {
+        self.storage.remove(name).await
+    }
+
+    async fn names(&self) -> io::Result<Vec<String>> {
+        self.storage.names().await
+    }
+}
+
+impl LogDevice for Counted<ForgettingLog> {
+    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.device.write_at(offset, bytes).await
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        self.device.flush().await
+    }
+
+    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        self.counting.log_bytes.fetch_add(len as u64, Ordering::Relaxed);
+        self.device.read_at(offset, len).await
+    }
+
+    fn len_bytes(&self) -> u64 {
+        self.device.len_bytes()
+    }
+}
+
+impl PageDevice for Counted<ForgettingPages> {
+    async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.device.write_at(offset, bytes).await
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        if let Some(hook) = self.counting.on_page_flush.get() {
+            hook();
+        }
+        self.device.flush().await
+    }
+
+    async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        self.counting.page_bytes.fetch_add(len as u64, Ordering::Relaxed);
+        self.device.read_at(offset, len).await
+    }
+
+    async fn grow(&self, len_bytes: u64) -> io::Result<()> {
+        self.device.grow(len_bytes).await
+    }
+
+    async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
+        self.device.punch_hole(offset, len).await
+    }
+
+    async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.device.fill_hole(offset, len).await
+    }
+
+    fn len_bytes(&self) -> u64 {
+        self.device.len_bytes()
+    }
+}
