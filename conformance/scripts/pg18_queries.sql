@@ -34,6 +34,14 @@ SELECT p, -q AS minus FROM (SELECT a AS p, a AS q FROM t) GROUP BY CUBE (p, q) H
 CREATE TYPE price AS (amount numeric);
 CREATE TABLE prices AS SELECT ROW(round(5, a))::price AS p FROM t;
 SELECT * FROM (SELECT p, count(*) OVER (PARTITION BY p) FROM prices) WHERE p *= '(5.00)'::price;
+-- Nor must a comparison of citext as text.
+CREATE EXTENSION citext;
+CREATE DOMAIN login AS citext;
+CREATE TABLE names AS SELECT s::citext, s::login AS l FROM unnest('{a,A,b}'::text[]) s;
+SELECT s, count(*) FROM names GROUP BY s HAVING s::text = 'a';
+SELECT l, count(*) FROM names GROUP BY l HAVING l::varchar IN ('a', 'b') ORDER BY 1;
+SELECT * FROM (SELECT s, count(*) OVER (PARTITION BY s) FROM names) WHERE s = 'A'::text;
+SELECT * FROM (SELECT s FROM names EXCEPT SELECT 'A') WHERE s::text <> 'A';
 -- A condition that is a key of grouping sets is NULL in the other sets, also inside a larger condition.
 select a = 1, not a = 1, count(*) from (values (1), (2)) v(a) group by rollup (a = 1) order by 1;
 select (a and b) and c from (values (true, true, true), (true, false, true)) v(a, b, c) group by c, rollup (a and b) order by 1;

@@ -65,6 +65,8 @@ behaviors! {
         MinimalCovers,
         /// A key of grouping sets stays a key, whatever it is equal to or part of.
         OpaqueGroupingKeys,
+        /// A comparison of a `citext` key as `text` is tested after the grouping.
+        CastKeysKeepGroups,
         /// The collation provider `builtin`, and more operations under nondeterministic collations.
         ExtendedCollations,
         /// B-tree scans skip over the values of columns that have no equality.

@@ -7,7 +7,8 @@ use crate::builder::Builder;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
-use redoubt_functions::collation;
+use redoubt_functions::{Oid, builtin_type, collation};
+use redoubt_version::Behavior;
 
 /// Moves a condition over `range` into the subquery that `range` stands for; false if it has to stay outside.
 pub(super) fn push_down(
@@ -86,14 +87,11 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
     if families.iter().copied().all(collation::is_pattern_family) {
         return Ok(false);
     }
-    for (at, mut operand) in call.args.iter().enumerate() {
+    for (at, operand) in call.args.iter().enumerate() {
         if !visit::any(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
             continue;
         }
-        while let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = operand {
-            operand = arg;
-        }
-        let mut type_oid = builder.base_type(operand.ty().type_oid)?;
+        let mut type_oid = source_type(builder, operand)?;
         if at == 1
             && matches!(node, Expr::ScalarArrayOp { .. })
             && let Some(array) = builder.ctx.env.type_info(type_oid)?
@@ -106,6 +104,23 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
         }
     }
     Ok(false)
+}
+
+/// The base type of an operand before it was relabelled. PostgreSQL relabels `citext` as `text`, which here takes a call.
+fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
+    match operand {
+        Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return source_type(builder, arg),
+        Expr::Call(call) if Behavior::CastKeysKeepGroups.is_on() => {
+            if let (CallForm::ExplicitCast | CallForm::ImplicitCast, [arg]) = (&call.form, &call.args[..]) {
+                let source = source_type(builder, arg)?;
+                if builtin_type(source).is_none() {
+                    return Ok(source);
+                }
+            }
+        }
+        _ => {}
+    }
+    builder.base_type(operand.ty().type_oid)
 }
 
 /// Whether a copy of the expression has the same value, at little cost.
