@@ -17,6 +17,7 @@ use redoubt_protocol::ClusterHome;
 use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{ArchiverStatistics, Archiving, Instance};
 use std::fs;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
@@ -191,6 +192,11 @@ pub(crate) fn measure() {
             "Times that records were gone before they were archived.",
         ),
         (
+            "redoubt_archive_throttled_seconds_total",
+            status.throttled.as_secs(),
+            "Time that writers have waited because the archive was behind.",
+        ),
+        (
             "redoubt_archive_damaged_total",
             status.damaged_count,
             "Archived objects that were read back damaged.",
@@ -242,6 +248,10 @@ impl Host for Server {
             size_bytes: number(Parameter::ArchiveSize) << 20,
             head_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
         }
+    }
+
+    fn throttle_bytes_per_s(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new((self.settings)().int(Parameter::ArchiveThrottleRate) as u64 * 1024)
     }
 
     fn commit_time(&self) -> CommitTime {

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 /// A failover must not change these, so they are shared even from a command line.
-pub(crate) const ARCHIVE_SETTINGS: [Parameter; 8] = [
+pub(crate) const ARCHIVE_SETTINGS: [Parameter; 9] = [
     Parameter::ArchiveMode,
     Parameter::ArchiveLocation,
     Parameter::ArchiveBuffers,
@@ -36,6 +36,7 @@ pub(crate) const ARCHIVE_SETTINGS: [Parameter; 8] = [
     Parameter::ArchiveInterval,
     Parameter::ArchiveRetention,
     Parameter::ArchiveSize,
+    Parameter::ArchiveThrottleRate,
     Parameter::ArchiveTimeout,
 ];
 

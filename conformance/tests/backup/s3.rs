@@ -36,6 +36,7 @@ fn with_seaweedfs() {
             a_region_takes_over,
             outages::refused_deletes_stop_no_log,
             outages::a_base_backup_resumes,
+            outages::a_bulk_load_does_not_outrun_a_slow_store,
             outages::conditional_writes_may_be_missing,
             outages::a_late_conditional_write_fails,
         ] {

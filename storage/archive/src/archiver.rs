@@ -1,16 +1,17 @@
-//! The writer's thread that keeps the archive. Nothing on the way of a commit waits for it.
+//! The writer's thread that keeps the archive. It throttles writers that outrun it, and never stops them.
 
 mod pin;
 mod shift;
 
 use std::cell::Cell;
 use std::io;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use redoubt_client::{Follower, Volume};
+use redoubt_client::{Follower, Throttle, Volume};
 use redoubt_page::{Lsn, Page};
 use redoubt_protocol::{ArchiveWriter, ClusterHome};
 
@@ -38,6 +39,8 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(5);
 const SHORT_LIMIT: Duration = Duration::from_secs(2);
 /// Who waits for a base backup under way is not told of failures that end within this time.
 const BASE_PATIENCE: Duration = Duration::from_secs(120);
+/// A store that is silent for so long slows writers no more.
+const THROTTLE_LEASE: Duration = Duration::from_secs(10);
 /// So many conflicts in a row are tried again at once: a deposed writer causes some.
 const CONFLICTS: u32 = 4;
 
@@ -58,6 +61,8 @@ pub enum Stop {
 pub trait Host: Send + 'static {
     /// The settings as they are now.
     fn limits(&self) -> Limits;
+    /// The rate to which writers are slowed while the archive is behind, if they are.
+    fn throttle_bytes_per_s(&self) -> Option<NonZeroU64>;
     /// The configuration files as they are now.
     fn files(&self) -> Files;
     /// The format of the data directory.
@@ -119,6 +124,8 @@ pub struct Status {
     pub error: Option<String>,
     /// How often records were gone before they could be archived.
     pub gap_count: u64,
+    /// How long writers have waited for the archive, added up.
+    pub throttled: Duration,
     /// Objects that were found damaged when they were read back.
     pub damaged_count: u64,
     /// Why objects do not expire or are not read back, while the log is archived all the same.
@@ -298,7 +305,15 @@ impl Worker {
         }
     }
 
+    /// For whenever the store is seen to work.
+    fn renew_throttle(&self) {
+        let (rate, expires) = (self.host.throttle_bytes_per_s(), Instant::now() + THROTTLE_LEASE);
+        self.follower.set_throttle(rate.map(|bytes_per_s| Throttle { bytes_per_s, expires }));
+        self.status.lock().throttled = self.follower.throttled();
+    }
+
     fn note_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
+        self.follower.set_throttle(None);
         if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
             tracing::error!(%error, "archiving has failed and is tried again; writes go on");
             *logged = Some(Instant::now());

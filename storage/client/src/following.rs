@@ -16,6 +16,7 @@ use crate::error::VolumeError;
 use crate::metadata::MetadataStore;
 use crate::ranges;
 use crate::tail::Wants;
+use crate::throttle::Throttle;
 
 /// A stretch ends with the mini-transactions that bring it to about this size.
 pub const STRETCH_BYTES: usize = 4 << 20;
@@ -52,7 +53,7 @@ impl Follower {
             .lock()
             .tail
             .followers
-            .insert(id, Wants { after: Lsn::ZERO, limit_bytes, floor: Lsn::MAX, bell });
+            .insert(id, Wants { after: Lsn::ZERO, limit_bytes, floor: Lsn::MAX, throttle: None, bell });
         Self { core, id }
     }
 
@@ -82,6 +83,17 @@ impl Follower {
         let tail = &mut self.core.writing.lock().tail;
         tail.followers.entry(self.id).and_modify(|wants| wants.after = upto);
         tail.trim();
+    }
+
+    /// Replaces this follower's throttle, and has the writers that wait look again.
+    pub fn set_throttle(&self, throttle: Option<Throttle>) {
+        self.core.writing.lock().tail.followers.entry(self.id).and_modify(|wants| wants.throttle = throttle);
+        self.core.room.notify_all();
+    }
+
+    /// How long writers have waited for throttles, added up.
+    pub fn throttled(&self) -> Duration {
+        self.core.writing.lock().tail.throttled
     }
 
     /// About how much is kept for it.

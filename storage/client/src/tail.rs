@@ -1,10 +1,12 @@
 //! The records that were appended last, of all groups in one order, kept for those who follow the log.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
 use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
 
 use crate::following::{STRETCH_BYTES, Stretch};
+use crate::throttle::{self, RESUME_AT, Throttle};
 use crate::volume::PendingRecord;
 
 /// About so much is allocated, copied under the volume's lock, and freed at a time.
@@ -18,6 +20,8 @@ pub(crate) struct Wants {
     pub(crate) limit_bytes: usize,
     /// The read floor is to stay at or below this.
     pub(crate) floor: Lsn,
+    /// It applies from three quarters of the limit on.
+    pub(crate) throttle: Option<Throttle>,
     pub(crate) bell: Box<dyn Fn() + Send>,
 }
 
@@ -28,6 +32,10 @@ pub(crate) struct Tail {
     chunks: VecDeque<Chunk>,
     bytes: usize,
     unrung_bytes: usize,
+    /// Under a throttle, when all that was appended so far is paid for.
+    paid_at: Option<Instant>,
+    /// How long writers have waited for throttles, added up.
+    pub(crate) throttled: Duration,
 }
 
 /// Whole mini-transactions.
@@ -74,12 +82,32 @@ impl Tail {
             (last, lsn) = (lsn, lsn.next());
         }
         chunk.ends.push((last, chunk.records.len()));
-        self.bytes += chunk.records.len() - before_bytes;
-        self.unrung_bytes += chunk.records.len() - before_bytes;
+        let bytes = chunk.records.len() - before_bytes;
+        self.bytes += bytes;
+        self.unrung_bytes += bytes;
+        if let Some(portion_bytes) = throttle::take_portion(bytes) {
+            RESUME_AT.set(self.charge(portion_bytes, Instant::now()));
+        }
         if self.unrung_bytes >= STRETCH_BYTES {
             self.unrung_bytes = 0;
             self.followers.values().for_each(|wants| (wants.bell)());
         }
+    }
+
+    /// Until when the writer of so many bytes has to wait.
+    fn charge(&mut self, bytes: usize, now: Instant) -> Option<Instant> {
+        let from = self.paid_at.map_or(now, |paid_at| paid_at.max(now));
+        self.paid_at = self.throttle(now).map(|throttle| from + throttle.time_for(bytes));
+        self.paid_at
+    }
+
+    /// The throttle of a follower that is behind.
+    pub(crate) fn throttle(&self, now: Instant) -> Option<Throttle> {
+        self.followers.values().find_map(|wants| {
+            let most_bytes = wants.limit_bytes / 4 * 3;
+            let is_behind = || self.bytes > most_bytes && self.bytes_above(wants.after) > most_bytes;
+            wants.throttle.filter(|throttle| now < throttle.expires && is_behind())
+        })
     }
 
     /// Drops what nobody wants. The chunk that is being filled stays while anybody follows.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, ChangeStatus, Copies, NewRecord, NodeId, SegmentView};
@@ -13,6 +13,7 @@ use crate::following::Follower;
 use crate::ranges::{self, Filtering};
 use crate::reads::Source;
 use crate::stock::Reserved;
+use crate::throttle::RESUME_AT;
 
 pub use redoubt_protocol::AppendedMtr;
 
@@ -130,6 +131,9 @@ impl Volume {
     /// # Errors
     /// As `reserve`.
     pub fn reserve_while_moving(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
+        if !self.wait_for_throttle() {
+            return self.core.waiters.ended().map_or(Ok(None), Err);
+        }
         let mut writing = self.core.writing.lock();
         loop {
             if let Some(error) = self.core.waiters.ended() {
@@ -151,6 +155,23 @@ impl Volume {
         }
     }
 
+    /// Waits for a moment at most. Returns whether this thread may append again.
+    fn wait_for_throttle(&self) -> bool {
+        let Some(resume_at) = RESUME_AT.take() else { return true };
+        let (mut writing, begun) = (self.core.writing.lock(), Instant::now());
+        let mut now = begun;
+        while now < resume_at && writing.tail.throttle(now).is_some() {
+            if now >= begun + STANDSTILL {
+                RESUME_AT.set(Some(resume_at));
+                break;
+            }
+            self.core.room.wait_until(&mut writing, resume_at.min(begun + STANDSTILL));
+            now = Instant::now();
+        }
+        writing.tail.throttled += now - begun;
+        RESUME_AT.get().is_none()
+    }
+
     /// Sets how long reservations and commits wait while the nodes' disks are full.
     pub fn set_disk_full_patience(&self, patience: Duration) {
         self.core.writing.lock().disk_full.patience = patience;
@@ -163,6 +184,9 @@ impl Volume {
     pub fn try_reserve(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
+        }
+        if RESUME_AT.get().is_some() {
+            return Ok(None);
         }
         let (stock, bytes) = (&self.core.stock, self.room_bytes(records, bytes));
         let budget = match stock.claim(records, bytes) {
@@ -228,7 +252,7 @@ impl Volume {
     }
 
     /// Has up to `limit_bytes` of what is appended from now on kept in memory, until the follower forgets it. No append waits
-    /// for a follower. `bell` is rung under the volume's lock after every [`crate::STRETCH_BYTES`].
+    /// for a follower, unless it sets a throttle. `bell` is rung under the volume's lock after every [`crate::STRETCH_BYTES`].
     pub fn follow(&self, limit_bytes: usize, bell: impl Fn() + Send + 'static) -> Follower {
         Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(bell))
     }

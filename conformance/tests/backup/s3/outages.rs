@@ -21,6 +21,36 @@ pub(super) fn refused_deletes_stop_no_log(store: &Store) {
     wait_until("it expires", || !is_failing() && count(&url, "base_backups") == 1);
 }
 
+pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &Store) {
+    let (home, (url, link)) = (Home::new("outrun"), store.location("outrun"));
+    let settings = [
+        &archived_at(&url),
+        "redoubt.archive_buffers=8MB",
+        "redoubt.archive_throttle_rate=64kB",
+        "redoubt.archive_head_lag=0",
+        "redoubt.log_size=128MB",
+        "redoubt.log_lazy_size=16MB",
+        "statement_timeout=5min",
+    ];
+    let server = start(&home.0, &settings);
+    // A megabyte that cannot be packed.
+    server.psql(
+        "CREATE TABLE noise AS SELECT string_agg(sha512((n * 99 + m)::text::bytea), '')
+             FROM generate_series(1, 600) n, generate_series(1, 25) m GROUP BY n;
+         CREATE TABLE t (LIKE noise); SELECT pg_switch_wal()",
+    );
+    let load = "INSERT INTO t SELECT noise.* FROM generate_series(1, 50) g, LATERAL (SELECT * FROM noise OFFSET g * 0) noise";
+    link(Link::Slow);
+    server.psql(&format!("{load}; COMMIT; SELECT pg_switch_wal()"));
+    link(Link::Sound);
+    assert_eq!(count(&url, "windows"), 1, "{}", Server::log(&home.0));
+    assert_eq!(ask_restored(&url, &[], ROWS), "30000");
+    // At the throttle's rate this would time out.
+    link(Link::Silent);
+    server.psql(load);
+    server.kill();
+}
+
 pub(super) fn conditional_writes_may_be_missing(store: &Store) {
     let (home, (url, link)) = (Home::new("unconditional"), store.location("unconditional"));
     link(Link::Unconditional);

@@ -26,6 +26,8 @@ pub(super) enum Link {
     Sound,
     /// Each takes 50 ms longer.
     Far,
+    /// Each upload of log takes a second longer.
+    Slow,
     Away,
     /// They are never answered.
     Silent,
@@ -189,6 +191,7 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
     match link {
         Link::Far => thread::park_timeout(Duration::from_millis(50)),
+        Link::Slow if is_upload && request.contains("/log/") => thread::park_timeout(Duration::from_secs(1)),
         Link::Away => return Ok(0),
         Link::Silent => return io::copy(&mut client, &mut io::sink()),
         Link::Refusing(status) if is_upload => {

@@ -333,6 +333,7 @@ parameters! {
     ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
+    ArchiveThrottleRate "redoubt.archive_throttle_rate" Kind::Int(0, MAX_INT, Unit::KB), "4096", Sighup, [], "Write-Ahead Log / Archiving", "Redo per second to which writers are slowed while the archive is behind; 0 is off.";
     RedoubtColumnCache "redoubt.column_cache" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Memory", "Memory for decoded columns of tables; -1 is half of shared_buffers.";
     ColumnCacheFileSize "redoubt.column_cache_file_size" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Disk", "Size of the file for columns that redoubt.column_cache has no room for; -1 is a twentieth of the free space, 0 is off.";
     ConsoleAddress "redoubt.console_address" Kind::Text, "", Postmaster, [], "Redoubt", "Address and port of the web console; none if empty.";

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use redoubt_client::STRETCH_BYTES;
+use redoubt_client::{STRETCH_BYTES, Stretch};
 use redoubt_page::{Lsn, PageId};
 
 use super::{Asked, HEARTBEAT, LOOK, Request, Stop, Worker};
@@ -27,6 +27,12 @@ const REVIEWS_PER_LIMIT: u32 = 32;
 const CHECKED_PARTS: usize = 64;
 /// Objects of the log that are archived between two looks for some to merge.
 const MERGE_EVERY: u64 = 16;
+/// Each object costs several round trips, so those of a backlog grow up to so many stretches,
+const MAX_STRETCHES: usize = 4;
+/// for as long as the store takes one within this time.
+const QUICK_PUT: Duration = Duration::from_secs(1);
+/// Throttled writers seldom ring the bell, so a backlog is looked at this often.
+const BACKLOG_LOOK: Duration = Duration::from_millis(20);
 
 pub(super) struct Shift<'a> {
     worker: &'a Worker,
@@ -41,6 +47,8 @@ pub(super) struct Shift<'a> {
     /// The count of archived objects at which to look for some to merge, and those that could not be.
     merge_at: u64,
     unmergeable: BTreeSet<Name>,
+    /// How many stretches the next object of the log may have.
+    stretches: usize,
     /// Whether the catalog has the images that no manifest names.
     knows_orphans: bool,
     /// When the log was last looked at, and the catalog, which had this size then.
@@ -73,6 +81,7 @@ impl<'a> Shift<'a> {
             copying: None,
             merge_at: 0,
             unmergeable: BTreeSet::new(),
+            stretches: 1,
             knows_orphans: false,
             files,
             flushed: now,
@@ -97,7 +106,8 @@ impl<'a> Shift<'a> {
     /// Does what is due. Returns how long the next turn can wait.
     pub(super) fn turn(&mut self, asked: &mut Vec<Asked>) -> Result<Duration> {
         let (limits, begun) = (self.worker.host.limits(), Instant::now());
-        if self.flushed.elapsed() >= limits.interval || self.worker.follower.kept_bytes() >= STRETCH_BYTES {
+        self.worker.renew_throttle();
+        if self.flushed.elapsed() >= limits.interval || self.has_backlog() {
             self.flush_if_changed()?;
         }
         if self.heard.elapsed() >= HEARTBEAT {
@@ -121,6 +131,9 @@ impl<'a> Shift<'a> {
         }
         self.publish();
         self.answer(asked)?;
+        if self.has_backlog() {
+            return Ok(BACKLOG_LOOK.saturating_sub(begun.elapsed()));
+        }
         self.merge_log()?;
         Ok(match (&self.copying, self.from) {
             (_, None) => Duration::ZERO,
@@ -128,6 +141,10 @@ impl<'a> Shift<'a> {
             (Some(_), _) => begun.elapsed().min(LOOK),
             (None, _) => limits.interval.saturating_sub(self.flushed.elapsed()).min(LOOK),
         })
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.worker.follower.kept_bytes() >= STRETCH_BYTES
     }
 
     /// The last turn. Commits that were answered without waiting belong to it.
@@ -194,7 +211,8 @@ impl<'a> Shift<'a> {
         // The clock comes first: whatever was acknowledged before that time is at or below this VDL.
         let (time, vdl) = (Time::now(), self.worker.volume.vdl());
         loop {
-            let Some(stretch) = self.worker.follower.records(self.end.lsn, vdl)? else {
+            let begun = Instant::now();
+            let Some(stretch) = self.next_records(vdl)? else {
                 self.skip_to(vdl)?;
                 continue;
             };
@@ -205,6 +223,9 @@ impl<'a> Shift<'a> {
             self.worker.pin.on_archived(name.upto);
             self.head.on_log(stretch.records.len());
             self.worker.follower.forget(name.upto);
+            self.worker.renew_throttle();
+            let quick_bytes = if begun.elapsed() < QUICK_PUT { stretch.records.len() } else { 0 };
+            self.stretches = (quick_bytes / STRETCH_BYTES * 2).clamp(1, MAX_STRETCHES);
             let mut status = self.worker.status.lock();
             status.archived_count += 1;
             status.busy_since = Some(self.heard);
@@ -214,6 +235,19 @@ impl<'a> Shift<'a> {
             }
         }
         self.keep_files()
+    }
+
+    /// The content of the next object of the log; nothing if its first records are gone.
+    fn next_records(&self, vdl: Lsn) -> Result<Option<Stretch>> {
+        let Some(mut all) = self.worker.follower.records(self.end.lsn, vdl)? else { return Ok(None) };
+        while all.upto < vdl
+            && all.records.len() < self.stretches * STRETCH_BYTES
+            && let Some(more) = self.worker.follower.records(all.upto, vdl)?
+        {
+            all.records.extend(more.records);
+            all.upto = more.upto;
+        }
+        Ok(Some(all))
     }
 
     /// The records that would come next are nowhere any more.

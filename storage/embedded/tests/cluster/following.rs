@@ -1,8 +1,10 @@
 //! Followers get the log whole and in order, from memory and from the nodes.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::time::{Duration, Instant};
 
-use redoubt_client::{Follower, Volume};
+use redoubt_client::{Follower, Throttle, Volume};
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_page::{Lsn, Page, PageId, apply, records};
@@ -31,6 +33,36 @@ fn replay(follower: &Follower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
         assert_eq!(last, stretch.upto);
     }
     Some(pages)
+}
+
+/// Writes until a follower's throttle holds this thread back, which `release` must end.
+fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Throttle)) {
+    const LIMIT_BYTES: usize = 1 << 20;
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+    let (follower, mut model) = (volume.follow(LIMIT_BYTES, || {}), Model::default());
+    let throttle =
+        Throttle { bytes_per_s: NonZeroU64::MIN, expires: Instant::now() + Duration::from_secs(3600) };
+    follower.set_throttle(Some(throttle));
+    let may_write = || volume.reserve_while_moving(1, 100).expect("not fenced").is_some();
+    for round in (0..).take_while(|_| may_write()) {
+        assert!(round * 1800 < LIMIT_BYTES, "the follower loses records");
+        write(&mut model, &volume, 1);
+    }
+    assert!(follower.kept_bytes() > LIMIT_BYTES / 2 && follower.throttled() > Duration::ZERO);
+    assert!(volume.try_reserve(1, 100).expect("not fenced").is_none());
+    assert!(std::thread::scope(|scope| scope.spawn(may_write).join().expect("no panic")), "others go on");
+    release(&follower, volume.vdl(), throttle);
+    assert!(may_write());
+}
+
+#[test]
+fn a_throttle_ends_when_the_follower_catches_up_fails_or_hangs() {
+    check_throttle_ends(|follower, vdl, _| follower.forget(vdl));
+    check_throttle_ends(|follower, _, _| follower.set_throttle(None));
+    check_throttle_ends(|follower, _, old| {
+        follower.set_throttle(Some(Throttle { expires: Instant::now(), ..old }))
+    });
 }
 
 #[test]
