@@ -80,7 +80,7 @@ struct Cost {
     log_bytes: u64,
     /// Of images, to open the log.
     page_bytes: u64,
-    /// Of the log, for the first read of the page that everything changes.
+    /// Of the log, by one node, for the first read of the page that everything changes.
     busy_page_bytes: u64,
 }
 
@@ -119,7 +119,9 @@ fn cost_of_opening(chunks: u64) -> Cost {
     assert!(volume.vdl() >= acknowledged);
     assert_eq!(cluster.counters().images_written, 0, "nothing was replayed");
     volume.read_page(BUSY_PAGE, volume.vdl()).expect("readable");
-    let busy_page_bytes = read(&counting.log_bytes) - log_bytes;
+    // A slow answer is asked of the other nodes too, and each reads its own copies.
+    let nodes = if volume.status().hedged_reads == 0 { 1 } else { 6 };
+    let busy_page_bytes = (read(&counting.log_bytes) - log_bytes) / nodes;
     model.roll_back_to(volume.vdl());
     model.check_all(&volume, volume.vdl());
     Cost { log_bytes, page_bytes, busy_page_bytes }
