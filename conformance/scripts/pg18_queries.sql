@@ -39,6 +39,7 @@ CREATE EXTENSION citext;
 CREATE DOMAIN login AS citext;
 CREATE TABLE names AS SELECT s::citext, s::login AS l FROM unnest('{a,A,b}'::text[]) s;
 SELECT s, count(*) FROM names GROUP BY s HAVING s::text = 'a';
+SELECT s, count(*) FROM names GROUP BY s HAVING s::text ~>=~ 'a' ORDER BY 1;
 SELECT l, count(*) FROM names GROUP BY l HAVING l::varchar IN ('a', 'b') ORDER BY 1;
 SELECT * FROM (SELECT s, count(*) OVER (PARTITION BY s) FROM names) WHERE s = 'A'::text;
 SELECT * FROM (SELECT s FROM names EXCEPT SELECT 'A') WHERE s::text <> 'A';

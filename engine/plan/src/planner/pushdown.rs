@@ -84,9 +84,11 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
     {
         families = catalog.btree_families(facts.negator)?;
     }
-    if families.iter().copied().all(collation::is_pattern_family) {
+    if families.is_empty() {
         return Ok(false);
     }
+    // These have the equality of the built-in string types.
+    let is_pattern = families.iter().copied().all(collation::is_pattern_family);
     for (at, operand) in call.args.iter().enumerate() {
         if !visit::any(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
             continue;
@@ -99,7 +101,7 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
             type_oid = builder.base_type(array.elem)?;
         }
         let family = catalog.default_btree_family(type_oid)?;
-        if !families.contains(&family) {
+        if !(families.contains(&family) || is_pattern && builtin_type(type_oid).is_some()) {
             return Ok(true);
         }
     }
