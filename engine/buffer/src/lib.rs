@@ -48,5 +48,5 @@ pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume};
 pub use wait::{Wait, WaitSign};
 
-pub use redoubt_client::{Filtering, FreeingSpace};
+pub use redoubt_client::{DeferredThrottle, Filtering, FreeingSpace};
 pub use redoubt_page::{Lsn, PageId};

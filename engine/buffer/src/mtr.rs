@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::mem;
 
+use redoubt_client::{DeferredThrottle, throttled_until};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, finish};
 
@@ -58,6 +59,19 @@ thread_local! {
     static DELTA: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// Emptied vectors of the last MTR of this thread, so that the next one allocates nothing.
     static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
+}
+
+impl BufferPool {
+    /// Waits for the archive's throttle now, so as not to wait under a mutex that is taken next.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn defer_throttle(&self) -> PgResult<DeferredThrottle> {
+        if throttled_until().is_some() {
+            Wait::WalWrite.blocking(|| self.volume().reserve(1, 1))?;
+        }
+        Ok(DeferredThrottle::begin())
+    }
 }
 
 impl<'p> Mtr<'p> {

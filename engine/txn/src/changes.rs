@@ -131,6 +131,7 @@ impl TxnManager {
     /// What the volume says.
     pub fn advance_change_position(&self) -> PgResult<Lsn> {
         let log = &self.inner.changes;
+        let _deferred = log.space.pool().defer_throttle()?;
         let mut state = log.state.lock();
         log.make_room(&mut state)?;
         state.ring().piece(None, &[]).append(&log.space)
@@ -222,7 +223,9 @@ impl ChangeLog {
     pub(crate) fn spill(&self, xid: Xid, pending: &mut Pending) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
-            result = self.write_piece(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes);
+            result = self.space.pool().defer_throttle().and_then(|_deferred| {
+                self.write_piece(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes)
+            });
         }
         pending.buffer.drain(..done);
         pending.buffer.shrink_to(2 * BUFFER_BYTES);
@@ -253,6 +256,7 @@ impl ChangeLog {
         time_us: i64,
         append: impl FnOnce(&NewItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
     ) -> PgResult<Lsn> {
+        let _deferred = self.space.pool().defer_throttle()?;
         let (mut state, mut done) = (self.state.lock(), 0);
         // A failure here fails the transaction; a prepared one, which may be tried again, has no buffer.
         while self.make_room(&mut state)? < pending.buffer.len() - done {

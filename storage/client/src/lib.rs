@@ -39,6 +39,6 @@ pub use placement::Placement;
 pub use ranges::Filtering;
 pub use read_only::ReadOnlyVolume;
 pub use redoubt_protocol::{ChangeStatus, ChangeStep, ReaderCore, StreamError};
-pub use throttle::Throttle;
+pub use throttle::{DeferredThrottle, Throttle, throttled_until};
 pub use transport::{Load, Transport};
 pub use volume::{AppendedMtr, GroupStatus, PendingRecord, Reservation, SegmentStatus, Volume, VolumeStatus};

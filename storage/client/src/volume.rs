@@ -13,7 +13,7 @@ use crate::following::Follower;
 use crate::ranges::{self, Filtering};
 use crate::reads::Source;
 use crate::stock::Reserved;
-use crate::throttle::RESUME_AT;
+use crate::throttle::{RESUME_AT, throttled_until};
 
 pub use redoubt_protocol::AppendedMtr;
 
@@ -157,7 +157,8 @@ impl Volume {
 
     /// Waits for a moment at most. Returns whether this thread may append again.
     fn wait_for_throttle(&self) -> bool {
-        let Some(resume_at) = RESUME_AT.take() else { return true };
+        let Some(resume_at) = throttled_until() else { return true };
+        RESUME_AT.set(None);
         let (mut writing, begun) = (self.core.writing.lock(), Instant::now());
         let mut now = begun;
         while now < resume_at && writing.tail.throttle(now).is_some() {
@@ -185,7 +186,7 @@ impl Volume {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
         }
-        if RESUME_AT.get().is_some() {
+        if throttled_until().is_some() {
             return Ok(None);
         }
         let (stock, bytes) = (&self.core.stock, self.room_bytes(records, bytes));

@@ -118,6 +118,7 @@ impl BTree {
         {
             return Ok(false);
         }
+        let _deferred = redoubt_buffer::DeferredThrottle::begin();
         let leaf = self.find(key, 0)?;
         self.delete_rows(&leaf, &rows, cycle)?;
         let is_empty = Node::new(&leaf.pin.read())?.len() == 0;

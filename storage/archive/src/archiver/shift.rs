@@ -32,7 +32,7 @@ const MAX_STRETCHES: usize = 4;
 /// for as long as the store takes one within this time.
 const QUICK_PUT: Duration = Duration::from_secs(1);
 /// Throttled writers seldom ring the bell, so a backlog is looked at this often.
-const BACKLOG_LOOK: Duration = Duration::from_millis(20);
+const BACKLOG_LOOK: Duration = Duration::from_millis(100);
 
 pub(super) struct Shift<'a> {
     worker: &'a Worker,
@@ -131,15 +131,17 @@ impl<'a> Shift<'a> {
         }
         self.publish();
         self.answer(asked)?;
-        if self.has_backlog() {
-            return Ok(BACKLOG_LOOK.saturating_sub(begun.elapsed()));
-        }
-        self.merge_log()?;
+        let look = if self.has_backlog() {
+            BACKLOG_LOOK.saturating_sub(begun.elapsed())
+        } else {
+            self.merge_log()?;
+            LOOK
+        };
         Ok(match (&self.copying, self.from) {
             (_, None) => Duration::ZERO,
             // While an older base backup serves, the nodes have half of their time for others.
-            (Some(_), _) => begun.elapsed().min(LOOK),
-            (None, _) => limits.interval.saturating_sub(self.flushed.elapsed()).min(LOOK),
+            (Some(_), _) => begun.elapsed().min(look),
+            (None, _) => limits.interval.saturating_sub(self.flushed.elapsed()).min(look),
         })
     }
 

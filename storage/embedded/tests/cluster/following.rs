@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-use redoubt_client::{Follower, Throttle, Volume};
+use redoubt_client::{DeferredThrottle, Follower, Throttle, Volume};
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_page::{Lsn, Page, PageId, apply, records};
@@ -52,6 +52,10 @@ fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Throttle)) {
     assert!(follower.kept_bytes() > LIMIT_BYTES / 2 && follower.throttled() > Duration::ZERO);
     assert!(volume.try_reserve(1, 100).expect("not fenced").is_none());
     assert!(std::thread::scope(|scope| scope.spawn(may_write).join().expect("no panic")), "others go on");
+    let deferred = DeferredThrottle::begin();
+    assert!(may_write());
+    drop(deferred);
+    assert!(!may_write(), "it pays afterwards");
     release(&follower, volume.vdl(), throttle);
     assert!(may_write());
 }
