@@ -143,7 +143,7 @@ impl Connection {
 
     /// Whether the target's cluster has a behavior.
     pub(super) fn has(&self, behavior: Behavior) -> bool {
-        self.major_version() >= behavior.since().major()
+        self.major_version() >= behavior.since()
     }
 
     pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Remote) -> PgResult<T>) -> Result<T> {

@@ -56,7 +56,7 @@ impl Mapping {
     /// What the outside name puts in the place of `\1` is never a keyword, a group or a pattern.
     fn allows(&self, name: &str, claimed: &Claimed<'_>) -> PgResult<bool> {
         let Some(role) = self.role_of(name) else { return Ok(false) };
-        let has_sets = Behavior::AddedOptions.is_on();
+        let has_sets = Behavior::IdentMapRoleSets.is_on();
         match (&self.role_pattern, self.words[2].unquoted()) {
             (Some(pattern), _) if has_sets => Ok(pattern.is_match(claimed.name)),
             (_, Some("all")) if has_sets => Ok(true),

@@ -263,7 +263,9 @@ impl Analyzer<'_> {
                         "system column \"{name}\" reference in check constraint is invalid"
                     ));
                 }
-                Some(Place::MergeWhen) if up == 0 && redoubt_version::Behavior::RevisedChecks.is_on() => {
+                Some(Place::MergeWhen)
+                    if up == 0 && redoubt_version::Behavior::NoSystemColumnsInMergeWhen.is_on() =>
+                {
                     return refuse(format!("cannot use system column \"{name}\" in MERGE WHEN condition"));
                 }
                 Some(Place::GeneratedColumn) => {

@@ -75,7 +75,7 @@ impl Analyzer<'_> {
             "There is a column named \"{name}\" in table \"{}\", but it {REASON}",
             level.rtable[rt].alias
         );
-        if !Behavior::RevisedMessages.is_on() {
+        if !Behavior::UnreachableNameDetails.is_on() {
             return error.hint(text);
         }
         if entries.len() > 1 {
@@ -128,7 +128,7 @@ impl Analyzer<'_> {
             return Ok(error.hint(format!("Perhaps you meant to reference the table alias \"{alias}\".")));
         }
         let text = unreachable_hint(&alias);
-        Ok(match (Behavior::RevisedMessages.is_on(), self.needs_lateral(up, rt)) {
+        Ok(match (Behavior::UnreachableNameDetails.is_on(), self.needs_lateral(up, rt)) {
             (false, _) => error.hint(text),
             (true, false) => error.detail(text),
             (true, true) => {

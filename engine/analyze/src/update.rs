@@ -75,7 +75,7 @@ impl Analyzer<'_> {
             let mut column = self.target_column(relation, &target.column).map_err(|error| {
                 let is_qualified =
                     !target.path.is_empty() && target.column.name == self.level_up(0).rtable[rt].alias;
-                match is_qualified && Behavior::RevisedMessages.is_on() {
+                match is_qualified && Behavior::QualifiedSetTargetHint.is_on() {
                     true => error.hint("SET target columns cannot be qualified with the relation name."),
                     false => error,
                 }

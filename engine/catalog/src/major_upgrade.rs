@@ -95,7 +95,7 @@ impl MajorUpgrade {
 
     /// Whether the new version has it and the old one does not.
     pub fn gains(&self, behavior: Behavior) -> bool {
-        self.from < behavior.since() && behavior.since() <= self.to
+        self.from.major() < behavior.since() && behavior.since() <= self.to.major()
     }
 }
 

@@ -138,7 +138,7 @@ impl CatalogView<'_> {
         let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);
         let name = text.split_once('(').filter(|_| has_arguments).map_or(text, |(name, _)| name);
         let parts = split_name(name).unwrap_or_default();
-        if Behavior::RevisedInput.choose(kind == RegKind::Type, kind != RegKind::Operator)
+        if Behavior::SoftRegInput.choose(kind == RegKind::Type, kind != RegKind::Operator)
             && let [.., schema, _] = &parts[..]
             && let Ok(None) = self.namespace_by_name(schema)
         {

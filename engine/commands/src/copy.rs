@@ -153,8 +153,10 @@ impl Target {
         let what = match self.relation.kind {
             'r' => return Ok(()),
             'v' => "view",
-            'm' if Behavior::RevisedChecks.is_on() && self.relation.class.relispopulated => return Ok(()),
-            'm' if Behavior::RevisedChecks.is_on() => {
+            'm' if Behavior::CopyMaterializedViews.is_on() && self.relation.class.relispopulated => {
+                return Ok(());
+            }
+            'm' if Behavior::CopyMaterializedViews.is_on() => {
                 let message = format!("cannot copy from unpopulated materialized view \"{name}\"");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
                     .hint("Use the REFRESH MATERIALIZED VIEW command."));

@@ -224,7 +224,7 @@ pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<b
     Ok(scope.catalog().type_info_must(type_oid)?.typtype == 'd')
 }
 
-/// An error whose position only the revised messages show.
+/// An error whose position shows only with [`Behavior::DefinitionErrorPositions`].
 fn revised_position(error: PgError) -> PgError {
-    if Behavior::RevisedMessages.is_on() { error } else { redoubt_analyze::without_position(error) }
+    if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
 }

@@ -158,10 +158,12 @@ fn sufficient(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {
         // Who may take a lock may take the weaker ones.
-        LockMode::AccessShare if Behavior::RevisedChecks.is_on() => {
+        LockMode::AccessShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
             sufficient(LockMode::RowExclusive).union(Privileges::SELECT)
         }
-        LockMode::RowShare if Behavior::RevisedChecks.is_on() => sufficient(LockMode::RowExclusive),
+        LockMode::RowShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
+            sufficient(LockMode::RowExclusive)
+        }
         LockMode::AccessShare => Privileges::SELECT,
         LockMode::RowExclusive => changes.union(Privileges::INSERT),
         _ => changes,

@@ -178,7 +178,7 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
             );
         }
         // Children by inheritance are included where ONLY can exclude them.
-        if one.only || (relation.kind != 'p' && !Behavior::AddedOptions.is_on()) {
+        if one.only || (relation.kind != 'p' && !Behavior::VacuumInheritanceChildren.is_on()) {
             continue;
         }
         for (part, _) in catalog.tree_of(relation.oid)?.into_iter().skip(1) {
@@ -443,7 +443,7 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         full: false,
     };
     let command = if statement.is_vacuum { "VACUUM" } else { "ANALYZE" };
-    let (has_more, mut does_work) = (Behavior::AddedOptions.is_on(), false);
+    let (has_stats, mut does_work) = (Behavior::VacuumDatabaseStats.is_on(), false);
     for element in &statement.options {
         match (element.name.as_str(), statement.is_vacuum) {
             ("verbose", _) => options.verbose = option_boolean(element)?,
@@ -453,10 +453,12 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
             ("truncate", true) => options.truncate = Some(option_boolean(element)?),
             // Rows are never frozen.
             ("freeze", true) => does_work |= option_boolean(element)?,
-            ("skip_database_stats", true) if has_more => does_work |= option_boolean(element)?,
-            ("only_database_stats", true) if has_more => options.only_database = option_boolean(element)?,
-            ("process_main", true) if has_more => options.process_main = option_boolean(element)?,
-            ("buffer_usage_limit", _) if has_more => {
+            ("skip_database_stats", true) if has_stats => does_work |= option_boolean(element)?,
+            ("only_database_stats", true) if has_stats => options.only_database = option_boolean(element)?,
+            ("process_main", true) if Behavior::VacuumProcessMain.is_on() => {
+                options.process_main = option_boolean(element)?
+            }
+            ("buffer_usage_limit", _) if Behavior::VacuumBufferLimit.is_on() => {
                 options.buffer_limit_pages = Some(buffer_limit(element)?)
             }
             ("full", true) => options.full = option_boolean(element)?,
@@ -480,7 +482,9 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         true if options.buffer_limit_pages.is_some() && !options.analyze => {
             refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
         }
-        true if has_more && !options.process_toast => refuse("PROCESS_TOAST required with VACUUM FULL"),
+        true if Behavior::VacuumFullNeedsToast.is_on() && !options.process_toast => {
+            refuse("PROCESS_TOAST required with VACUUM FULL")
+        }
         _ if options.only_database && !statement.relations.is_empty() => {
             refuse("ONLY_DATABASE_STATS cannot be specified with a list of tables")
         }

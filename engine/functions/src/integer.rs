@@ -183,7 +183,7 @@ fn overflow_before_garbage(digits: &[u8], text: &str, type_name: &str) -> PgErro
 /// # Errors
 /// `22P02` for anything but an integer between blanks, `22003` when it does not fit in 32 bits.
 pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
-    if Behavior::RevisedInput.is_on() {
+    if Behavior::StrictUnsignedInput.is_on() {
         return parse_unsigned32(text, "oid");
     }
     let trimmed = text.trim_matches(is_c_space);
@@ -214,13 +214,13 @@ fn narrowed(wide: u64) -> Option<u32> {
 
 fn parse_unsigned32(text: &str, type_name: &str) -> PgResult<u32> {
     let wide = parse_unsigned(text, type_name)?;
-    Behavior::RevisedInput
+    Behavior::StrictUnsignedInput
         .choose(narrowed(wide), Some(wide as u32))
         .ok_or_else(|| value_out_of_range(text, type_name))
 }
 
 /// Parses an identifier as C's `strtoul` with base 0 does: leading blanks, a sign, decimal, `0x` or octal digits.
-/// Without [`Behavior::RevisedInput`] nothing is an error.
+/// Without [`Behavior::StrictUnsignedInput`] nothing is an error.
 fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     let trimmed = text.trim_start_matches(is_c_space);
     let (negative, body) = match trimmed.as_bytes() {
@@ -237,12 +237,14 @@ fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     for digit in digits.chars().map_while(|c| c.to_digit(radix)) {
         match value.checked_mul(u64::from(radix)).and_then(|v| v.checked_add(u64::from(digit))) {
             Some(next) => value = next,
-            None if Behavior::RevisedInput.is_on() => return Err(value_out_of_range(text, type_name)),
+            None if Behavior::StrictUnsignedInput.is_on() => return Err(value_out_of_range(text, type_name)),
             None => return Ok(u64::MAX),
         }
     }
     let digits = digits.trim_end_matches(is_c_space);
-    if Behavior::RevisedInput.is_on() && (digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix))) {
+    if Behavior::StrictUnsignedInput.is_on()
+        && (digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)))
+    {
         return Err(invalid_syntax(type_name, text));
     }
     Ok(if negative { value.wrapping_neg() } else { value })

@@ -67,7 +67,7 @@ fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
 }
 
 fn soft_input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
-    if !Behavior::RevisedInput.is_on() {
+    if !Behavior::SoftRegInput.is_on() {
         return env.reg_lookup(kind, text);
     }
     match input(kind, text, env) {

@@ -95,7 +95,7 @@ pub(crate) fn wait_names(wait: Wait) -> (&'static str, &'static str) {
         Wait::BufFileWrite => "BuffileWrite",
         _ => name,
     };
-    (kind, Behavior::RevisedMessages.choose(revised, name))
+    (kind, Behavior::CamelCaseWaitEvents.choose(revised, name))
 }
 
 impl Default for Activity {

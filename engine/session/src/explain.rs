@@ -221,16 +221,15 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
     let (mut analyze, mut settings, mut wal) = (false, false, false);
     let (mut timing, mut summary, mut buffers) = (None, None, None);
     let (mut generic, mut memory, mut serialization) = (false, false, None);
-    let has_more = Behavior::AddedOptions.is_on();
     for element in elements {
         match element.name.as_str() {
             "analyze" => analyze = option_boolean(element)?,
             "verbose" => shown.verbose = option_boolean(element)?,
             "costs" => shown.costs = option_boolean(element)?,
             "buffers" => buffers = Some(option_boolean(element)?),
-            "generic_plan" if has_more => generic = option_boolean(element)?,
-            "memory" if has_more => memory = option_boolean(element)?,
-            "serialize" if has_more => {
+            "generic_plan" if Behavior::ExplainGenericPlan.is_on() => generic = option_boolean(element)?,
+            "memory" if Behavior::ExplainMemory.is_on() => memory = option_boolean(element)?,
+            "serialize" if Behavior::ExplainSerialize.is_on() => {
                 serialization = match element.string().as_deref() {
                     Some("off" | "none") => None,
                     None | Some("text") => Some(Serialization::default()),

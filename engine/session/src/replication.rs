@@ -162,7 +162,7 @@ impl Session {
                     );
                     return Err(invalid(message));
                 }
-                ("failover", _) if Behavior::AddedOptions.is_on() => {
+                ("failover", _) if Behavior::FailoverSlots.is_on() => {
                     definition.failover = boolean(name, value)?
                 }
                 ("two_phase", _) => refuse_two_phase(boolean(name, value)?)?,

@@ -114,12 +114,12 @@ impl Session {
     fn create_origin(&self, name: &Datum) -> PgResult<Datum> {
         let name = name.as_str()?;
         let is_option = ["any", "none"].iter().any(|word| word.eq_ignore_ascii_case(name));
-        if name.starts_with("pg_") || is_option && Behavior::AddedOptions.is_on() {
+        if name.starts_with("pg_") || is_option && Behavior::OriginFilter.is_on() {
             return Err(PgError::new(
                 code::RESERVED_NAME,
                 format!("replication origin name \"{name}\" is reserved"),
             )
-            .detail(Behavior::AddedOptions.choose(
+            .detail(Behavior::OriginFilter.choose(
                 "Origin names \"any\", \"none\", and names starting with \"pg_\" are reserved.",
                 "Origin names starting with \"pg_\" are reserved.",
             )));

@@ -112,7 +112,7 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
 fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
     let privileges = Privileges::SELECT.union(Privileges::USAGE);
-    if Behavior::RevisedChecks.is_on() && !is_readable(env, &sequence, privileges)? {
+    if Behavior::UnreadableSequencesGiveNull.is_on() && !is_readable(env, &sequence, privileges)? {
         return Ok(Datum::Null);
     }
     allowed(env, &sequence, privileges)?;

@@ -73,7 +73,7 @@ impl Session {
                 && part.chars().all(|c| c.is_alphanumeric() || c == '_')
         };
         let is_custom = name.contains('.') && name.split('.').all(is_word);
-        if !(Behavior::RevisedChecks.is_on() && (is_custom || value.is_none())) {
+        if !(Behavior::AlterSystemUnknownParameters.is_on() && (is_custom || value.is_none())) {
             self.settings.show(name)?;
         }
         if Parameter::by_name(name).is_some_and(|parameter| {

@@ -32,7 +32,7 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
             return Err(physical());
         }
         Command::CreateSlot { name, temporary, plugin: label(&mut c)?, options: slot_options(&mut c)? }
-    } else if Behavior::AddedOptions.is_on() && c.eat("alter_replication_slot") {
+    } else if Behavior::FailoverSlots.is_on() && c.eat("alter_replication_slot") {
         Command::AlterSlot { name: label(&mut c)?, options: options(&mut c)? }
     } else if c.eat("drop_replication_slot") {
         Command::DropSlot { name: label(&mut c)?, wait: c.eat("wait") }

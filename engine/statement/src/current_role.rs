@@ -63,7 +63,8 @@ impl Transaction<'_> {
             // PostgreSQL 15 asks what the login's role was when it connected.
             let is_superuser = StatementScope::current(self)?.catalog().is_superuser(self.facts.login_oid)?;
             if chosen.oid != self.facts.login_oid
-                && !Behavior::RevisedChecks.choose(is_superuser, self.facts.login_superuser)
+                && !Behavior::SessionAuthorizationRechecksRole
+                    .choose(is_superuser, self.facts.login_superuser)
             {
                 return Err(PgError::new(
                     code::INSUFFICIENT_PRIVILEGE,

@@ -228,7 +228,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501`.
     pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
-        if !Behavior::RevisedChecks.is_on() || self.tx.state.is_recreating.get() {
+        if !Behavior::ReferencedTypesNeedUsage.is_on() || self.tx.state.is_recreating.get() {
             return Ok(());
         }
         let types =
@@ -473,7 +473,7 @@ impl Transaction<'_> {
 
 /// A refusal in PostgreSQL 15's words, or in the later ones: what was denied, and who may do it.
 pub fn refusal(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
-    Behavior::RevisedMessages
+    Behavior::DenialsSayWhoMay
         .choose(denied_to(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
 }
 

@@ -1,9 +1,13 @@
 //! What differs between the versions, by name.
+//!
+//! Each behavior is filed under the major version of PostgreSQL that brought it, whether or not a cluster can have that
+//! version. One that spans versions is under the version that completed it. A check that PostgreSQL 15 makes too, but
+//! clusters of 15 do not, is under 16.
 
 use crate::PostgresVersion;
 
 macro_rules! behaviors {
-    ($($version:ident { $($(#[$doc:meta])* $name:ident,)* })*) => {
+    ($($major:literal { $($(#[$doc:meta])* $name:ident,)* })*) => {
         /// Something that clusters do from a certain version on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Behavior {
@@ -11,10 +15,10 @@ macro_rules! behaviors {
         }
 
         impl Behavior {
-            /// The first version that has it.
-            pub const fn since(self) -> PostgresVersion {
+            /// The first major version that has it, such as 16.
+            pub const fn since(self) -> u32 {
                 match self {
-                    $($(Self::$name)|* => PostgresVersion::$version,)*
+                    $($(Self::$name)|* => $major,)*
                 }
             }
         }
@@ -22,19 +26,165 @@ macro_rules! behaviors {
 }
 
 behaviors! {
-    V18 {
+    16 {
+        /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
+        UnnamedCursors,
+        /// Memberships have grantors and options of their own, and CREATEROLE needs ADMIN on a role.
+        MembershipsByGrantor,
+        /// Subscriptions need no superuser, and apply changes as the tables' owners.
+        UnprivilegedSubscriptions,
+        /// Numbers may be hexadecimal, octal or binary, and have underscores.
+        ExtendedNumbers,
+        /// The scale of a whole power follows its size, and `width_bucket` never rounds beyond the last bucket.
+        RevisedArithmetic,
+        /// `ts_headline` starts from the shortest stretches that match, however long they are.
+        MinimalCovers,
+        /// Definitions are printed differently, such as without needless table names.
+        RevisedDeparsing,
+        /// The error about rule actions writes `INSERT ... SELECT` with spaces.
+        SpacedInsertSelect,
+        /// A WHEN condition of MERGE cannot read system columns.
+        NoSystemColumnsInMergeWhen,
+        /// A column or table out of reach is explained in the detail, and the hint says how to reach it.
+        UnreachableNameDetails,
+        /// `to_regclass` and its kin read what the types read, and a missing schema counts as a missing object.
+        SoftRegInput,
+        /// COPY and `file_fdw` take a text that stands for a column's default.
+        CopyDefault,
+        /// The hint to alter the parent's constraint has no comma.
+        DerivedConstraintHintWithoutComma,
+        /// Extensions use `@extschema:name@` and `no_relocate` for those they require.
+        RequiredExtensionSchemas,
+        /// A primary key cannot adopt an index with NULLS NOT DISTINCT.
+        PrimaryKeysNeedDistinctNulls,
+        /// ALTER TABLE needs ownership of each child that it reaches.
+        AlterChecksChildOwners,
+        /// A unique key must have the collations of the partition key.
+        UniqueKeysMatchPartitionCollation,
+        /// An ON SELECT rule cannot turn a table into a view.
+        SelectRulesOnlyOnViews,
+        /// Storage parameters of a partitioned table are refused with a hint at its partitions.
+        NoPartitionedStorageParameters,
+        /// The warning about `connect = false` lists the remaining steps in a hint.
+        UnconnectedSubscriptionHint,
+        /// `streaming` may be `parallel`, with version 4 of the logical replication protocol.
+        ParallelStreaming,
+        /// A privilege that allows a mode of LOCK allows the weaker ones.
+        LockPrivilegesCoverWeakerModes,
+        /// VACUUM takes SKIP_DATABASE_STATS and ONLY_DATABASE_STATS.
+        VacuumDatabaseStats,
+        /// VACUUM takes PROCESS_MAIN.
+        VacuumProcessMain,
+        /// VACUUM and ANALYZE take BUFFER_USAGE_LIMIT.
+        VacuumBufferLimit,
+        /// VACUUM FULL cannot turn PROCESS_TOAST off.
+        VacuumFullNeedsToast,
+        /// Labels of `ltree` may have hyphens and 1000 characters.
+        WiderLtreeLabels,
+        /// `epoch` and `infinity` do not combine with other fields of a date.
+        SpecialDatesStandAlone,
+        /// Only `J` and `T` label a field of a date or time, and the field must follow.
+        StrictDatetimeLabels,
+        /// Dates and timestamps read `+infinity`.
+        PlusInfinityDates,
+        /// `oid`, `xid`, `xid8` and `cid` read the same three bases, and refuse junk and overflow.
+        StrictUnsignedInput,
+        /// A NULL key for a `json` object fails with `22004`.
+        NullJsonKeyError,
+        /// Errors in `jsonpath` strings say "unterminated", "hexadecimal" and "Unicode escape".
+        JsonpathStringErrors,
+        /// `numeric` refuses white space after the `e`.
+        NoSpaceInExponent,
+        /// OPEN and CALL cannot assign to a CONSTANT variable of PL/pgSQL.
+        ConstantsRefuseOpenAndCall,
+        /// EXPLAIN takes GENERIC_PLAN.
+        ExplainGenericPlan,
+        /// A read-only transaction cannot open a large object for writing.
+        ReadOnlyLargeObjects,
+        /// `pg_size_bytes` lists `B` among its units.
+        SizeUnitB,
+        /// Subscriptions and `pgoutput` take `origin`, which reserves the names `any` and `none`.
+        OriginFilter,
+        /// A constraint trigger refuses attributes other than those of deferral.
+        CheckedTriggerAttributes,
+        /// REINDEX DATABASE and REINDEX SYSTEM need no name.
+        ReindexWithoutName,
+        /// "permission denied" has a detail that says which roles are allowed.
+        DenialsSayWhoMay,
+        /// The role in a user name map may be `all`, a `+group` or a regular expression.
+        IdentMapRoleSets,
+    }
+    17 {
         /// Constructors, predicates and query functions of SQL/JSON, JSON_TABLE, and more methods in `jsonpath`.
         SqlJson,
         /// MERGE has RETURNING and BY SOURCE, and works on views and in WITH.
         ExtendedMerge,
+        /// MAINTAIN is part of ALL, and maintenance runs with a safe search path.
+        MaintainPrivilege,
+        /// Intervals may be infinite.
+        InfiniteIntervals,
+        /// UPDATE gives a hint when a SET target starts with the table's name.
+        QualifiedSetTargetHint,
+        /// An operator cannot take the commutator or negator of another.
+        ExclusiveOperatorLinks,
+        /// A multirange type has the owner and privileges of its range type.
+        MultirangesFollowRanges,
+        /// COPY takes ON_ERROR.
+        CopyOnError,
+        /// COPY takes LOG_VERBOSITY, and the keyword DEFAULT as an option's value.
+        CopyLogVerbosity,
+        /// FORCE_NULL and FORCE_NOT_NULL of COPY take `*`.
+        CopyForceAllColumns,
+        /// Errors about COPY options that do not fit together share their wording and SQLSTATEs.
+        UniformCopyOptionErrors,
+        /// COPY TO refuses FREEZE.
+        NoFreezeInCopyTo,
+        /// REINDEX fires event triggers.
+        ReindexEventTriggers,
+        /// Event triggers can fire on `login`.
+        LoginEventTriggers,
+        /// ALTER OPERATOR sets COMMUTATOR, NEGATOR, HASHES and MERGES.
+        AlterOperatorLinks,
+        /// The transaction that created an enum can use the values that it adds.
+        NewEnumsUseAddedValues,
+        /// `hstore` reads a vertical tab as white space.
+        VerticalTabIsSpace,
+        /// Array input checks bounds and depth, takes nested empty arrays, and gives closer details.
+        StrictArrayInput,
+        /// In an interval, `ago` comes last and every unit has a number.
+        StrictIntervalWords,
+        /// `to_timestamp` reads `TZ` and `OF`.
+        ZonePatternInput,
+        /// A failed conversion in `jsonpath` shows the value, or says that it is not finite.
+        JsonpathErrorsShowArgument,
+        /// Errors about the options of `ts_headline` say "must", not "should".
+        HeadlineErrorsSayMust,
+        /// Wait events have one capital to a word, as in `WalWrite`.
+        CamelCaseWaitEvents,
+        /// EXPLAIN takes MEMORY.
+        ExplainMemory,
+        /// EXPLAIN takes SERIALIZE.
+        ExplainSerialize,
+        /// `pg_walfile_name` gives a boundary to the segment that starts there.
+        WalBoundaryStartsSegment,
+        /// Slots and subscriptions take `failover`, and ALTER_REPLICATION_SLOT changes it.
+        FailoverSlots,
+        /// ALTER SYSTEM takes custom parameters that the server does not know.
+        AlterSystemUnknownParameters,
+        /// The error about unsafe Unicode escapes quotes the parameter's name.
+        QuotedParameterInEscapeError,
+        /// SET SESSION AUTHORIZATION asks whether the login role is a superuser now.
+        SessionAuthorizationRechecksRole,
+        /// The error about a parameter's range gives the limits with their unit.
+        ParameterRangesShowUnits,
+    }
+    18 {
         /// RETURNING can name OLD and NEW.
         ReturningOldAndNew,
         /// Generated columns may be virtual, which is the default.
         VirtualColumns,
         /// AFTER triggers run as the role that queued them.
         TriggersKeepRole,
-        /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
-        UnnamedCursors,
         /// NOT NULL is a constraint with a name and a row in `pg_constraint`.
         NamedNotNull,
         /// Checks and foreign keys may be NOT ENFORCED.
@@ -43,26 +193,12 @@ behaviors! {
         TemporalKeys,
         /// Partitions share their table's identity columns, and partitioned tables take more kinds of constraints.
         ExtendedPartitioning,
-        /// Memberships have grantors and options of their own, and CREATEROLE needs ADMIN on a role.
-        MembershipsByGrantor,
-        /// MAINTAIN is part of ALL, and maintenance runs with a safe search path.
-        MaintainPrivilege,
-        /// Subscriptions need no superuser, and apply changes as the tables' owners.
-        UnprivilegedSubscriptions,
         /// Stored generated columns can be published, and must be if they are in a replica identity.
         PublishedGeneratedColumns,
         /// Statistics have the time of the last scan, and count the progress of VACUUM in bytes.
         DetailedStatistics,
-        /// Numbers may be hexadecimal, octal or binary, and have underscores.
-        ExtendedNumbers,
-        /// Intervals may be infinite.
-        InfiniteIntervals,
-        /// The scale of a whole power follows its size, and `width_bucket` never rounds beyond the last bucket.
-        RevisedArithmetic,
         /// Normal forms are those of Unicode 16.0, not 14.0.
         NewerUnicode,
-        /// `ts_headline` starts from the shortest stretches that match, however long they are.
-        MinimalCovers,
         /// A key of grouping sets stays a key, whatever it is equal to or part of.
         OpaqueGroupingKeys,
         /// A comparison of a `citext` key as `text` is tested after the grouping.
@@ -75,18 +211,82 @@ behaviors! {
         ExtendedHandshake,
         /// Smaller additions to the grammar, such as AT LOCAL and subqueries without an alias.
         AddedClauses,
-        /// More options of COPY, EXPLAIN, VACUUM, publications and the like.
-        AddedOptions,
-        /// Input and format functions accept and refuse other texts in corner cases.
-        RevisedInput,
-        /// Statements that used to be accepted are refused, or the reverse.
-        RevisedChecks,
-        /// Definitions are printed differently, such as without needless table names.
-        RevisedDeparsing,
         /// EXPLAIN prints subplans, row counts and disabled nodes differently.
         RevisedExplain,
-        /// Errors and notices have other words.
-        RevisedMessages,
+        /// COPY TO reads populated materialized views.
+        CopyMaterializedViews,
+        /// `file_fdw` takes `on_error`, `log_verbosity` and `reject_limit`.
+        FileFdwSkipsErrors,
+        /// The end-of-copy marker must be alone on its line, and is data in CSV.
+        StrictEndOfCopy,
+        /// COPY takes REJECT_LIMIT.
+        CopyRejectLimit,
+        /// LOG_VERBOSITY of COPY may be `silent`.
+        CopySilentVerbosity,
+        /// Errors of CREATE DOMAIN, typed tables and ALTER COLUMN TYPE have a position.
+        DefinitionErrorPositions,
+        /// ATTACH and DETACH PARTITION refuse a plain table as a wrong kind of relation.
+        PartitionActionsCheckKind,
+        /// Partitioned tables refuse UNLOGGED, SET UNLOGGED and SET LOGGED.
+        NoUnloggedPartitionedTables,
+        /// ALTER CONSTRAINT refuses ONLY on a partitioned table.
+        AlterConstraintRefusesOnly,
+        /// VALIDATE CONSTRAINT says "cannot validate" of a wrong kind of constraint.
+        CannotValidateMessage,
+        /// A built-in function that returns `void` cannot be declared with another result.
+        VoidBuiltInsStayVoid,
+        /// The error about incompatible key columns says which side each is on.
+        ForeignKeyMismatchNamesSides,
+        /// The error about a child's missing NOT NULL names the child.
+        NotNullMismatchNamesChild,
+        /// Types in stored expressions and subtypes of ranges need USAGE.
+        ReferencedTypesNeedUsage,
+        /// `extract` gives an interval's weeks, and negative quarters for negative intervals.
+        IntervalWeeksAndQuarters,
+        /// Encrypted passwords have a greatest length.
+        PasswordLengthLimit,
+        /// Tables take `autovacuum_vacuum_max_threshold` and `vacuum_max_eager_freeze_failure_rate`.
+        VacuumCapParameters,
+        /// New subscriptions have `streaming = parallel`.
+        ParallelStreamingByDefault,
+        /// ALTER SUBSCRIPTION takes `two_phase`.
+        AlterSubscriptionTwoPhase,
+        /// A failure to reach the publisher names the subscription.
+        ConnectErrorNamesSubscription,
+        /// OF with a table's row type has an error of its own.
+        TypedTableRowTypeMessage,
+        /// VACUUM and ANALYZE include children by inheritance, unless ONLY is given.
+        VacuumInheritanceChildren,
+        /// A foreign key's RESTRICT fails with `23001` and words of its own.
+        RestrictViolations,
+        /// `pgcrypto` hashes passwords with `sha256crypt` and `sha512crypt`.
+        ShaCrypt,
+        /// `date_trunc` checks its unit and zone for infinite values too.
+        InfiniteTruncChecksArguments,
+        /// A date or time without delimiters has only digits and a point.
+        StrictDatetimeDigits,
+        /// The hint about the order of date fields spells `DateStyle` with capitals.
+        CapitalizedDateStyleHint,
+        /// Abbreviations of the session's time zone come before the general ones.
+        SessionZoneAbbreviations,
+        /// A year too large for `Y,YYY` is reported as out of range.
+        YearPatternOverflow,
+        /// `to_number` reads `RN`, which combines only with `FM`.
+        RomanNumeralInput,
+        /// Casting a `jsonb` null to a number or Boolean gives NULL.
+        JsonbNullCastsToNull,
+        /// Snowball dictionaries stem Estonian.
+        EstonianStemmer,
+        /// The error about a returned column's type names the column.
+        ReturnMismatchNamesColumn,
+        /// `has_table_privilege` does not know RULE.
+        NoRulePrivilege,
+        /// `pg_sequence_last_value` gives NULL for a sequence that the role cannot read.
+        UnreadableSequencesGiveNull,
+        /// ALTER CONSTRAINT refuses NOT VALID with an error of its own.
+        AlterConstraintNotValidError,
+        /// The error about an attribute that a constraint cannot have has a position.
+        ConstraintAttributePositions,
     }
 }
 
@@ -94,7 +294,7 @@ impl Behavior {
     /// Whether this process's cluster has it.
     #[inline]
     pub fn is_on(self) -> bool {
-        PostgresVersion::current() >= self.since()
+        PostgresVersion::current().major() >= self.since()
     }
 
     /// `with` if this process's cluster has it, else `without`.

@@ -232,7 +232,7 @@ fn check_join(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
             )));
         }
         if depth > 0 && cte.query.command != CommandType::Select {
-            let kind = Behavior::RevisedMessages.choose("INSERT ... SELECT", "INSERT...SELECT");
+            let kind = Behavior::SpacedInsertSelect.choose("INSERT ... SELECT", "INSERT...SELECT");
             return Err(refusal(format!(
                 "{kind} rule actions are not supported for queries having data-modifying statements in WITH"
             )));

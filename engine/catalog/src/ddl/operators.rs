@@ -150,7 +150,7 @@ impl Ddl<'_> {
         }
         let (_, mut row) = self.find_oid::<PgOperator>(index::OPERATOR_OID, other)?;
         let third = *side(&mut row);
-        if ![0, oid].contains(&third) && redoubt_version::Behavior::RevisedChecks.is_on() {
+        if ![0, oid].contains(&third) && redoubt_version::Behavior::ExclusiveOperatorLinks.is_on() {
             let third =
                 self.view().operator_by_oid(third)?.map_or(third.to_string(), |row| row.oprname.to_string());
             let message =

@@ -274,7 +274,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Those of reading pages.
     pub fn governing_range(&self, oid: Oid) -> PgResult<Option<Oid>> {
-        let is_governed = Behavior::RevisedChecks.is_on()
+        let is_governed = Behavior::MultirangesFollowRanges.is_on()
             && self.type_by_oid(oid)?.is_some_and(|found| found.row.typtype == 'm');
         Ok(if is_governed { self.range_type(oid)?.map(|range| range.oid) } else { None })
     }

@@ -22,9 +22,12 @@ const HANDLER: &str = "file_fdw:file_fdw_handler()";
 pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
     const PG_READ_SERVER_FILES: Oid = 4569;
     let known = match catalog {
-        class::FOREIGN_TABLE if Behavior::AddedOptions.is_on() => {
+        class::FOREIGN_TABLE if Behavior::FileFdwSkipsErrors.is_on() => {
             "filename, program, format, header, delimiter, quote, escape, null, default, encoding, on_error, \
              log_verbosity, reject_limit"
+        }
+        class::FOREIGN_TABLE if Behavior::CopyDefault.is_on() => {
+            "filename, program, format, header, delimiter, quote, escape, null, default, encoding"
         }
         class::FOREIGN_TABLE => "filename, program, format, header, delimiter, quote, escape, null, encoding",
         class::ATTRIBUTE => "force_not_null, force_null",

@@ -138,7 +138,7 @@ impl<'a> Lines<'a> {
                     Step::On(1)
                 }
                 b'\n' | b'\r' => self.special(at)?,
-                b'\\' if at == 0 && !Behavior::RevisedInput.is_on() => self.special(at)?,
+                b'\\' if at == 0 && !Behavior::StrictEndOfCopy.is_on() => self.special(at)?,
                 _ => Step::On(1),
             };
             match step {
@@ -195,7 +195,7 @@ impl<'a> Lines<'a> {
         if self.line_end == Some(LineEnd::Both) && behind == Some(b'\r') {
             behind = self.peek(at + 3)?;
         }
-        let is_strict = Behavior::RevisedInput.is_on();
+        let is_strict = Behavior::StrictEndOfCopy.is_on();
         let fault = match (behind, self.line_end) {
             _ if wrong_style => "end-of-copy marker does not match previous newline style",
             _ if is_strict && (at > 0 || !matches!(behind, Some(b'\n' | b'\r'))) => {

@@ -93,7 +93,7 @@ impl CopyOptions {
 impl Said {
     fn take(&mut self, option: &DefElem, is_from: bool) -> PgResult<()> {
         let name = option.name.as_str();
-        let added = Behavior::AddedOptions.is_on();
+        let takes_star = Behavior::CopyForceAllColumns.is_on();
         match name {
             "format" => {
                 let format = match text(option)?.as_str() {
@@ -122,19 +122,23 @@ impl Said {
             "quote" => set(&mut self.quote, option, text(option)?),
             "escape" => set(&mut self.escape, option, text(option)?),
             "force_quote" => set(&mut self.force_quote, option, columns(option, true)?),
-            "force_not_null" => set(&mut self.force_not_null, option, columns(option, added)?),
-            "force_null" => set(&mut self.force_null, option, columns(option, added)?),
+            "force_not_null" => set(&mut self.force_not_null, option, columns(option, takes_star)?),
+            "force_null" => set(&mut self.force_null, option, columns(option, takes_star)?),
             "encoding" => set(&mut self.encoding, option, encoding(option)?),
-            "default" if added => set(&mut self.default, option, text(option)?),
-            "on_error" if added && !is_from => {
+            "default" if Behavior::CopyDefault.is_on() => set(&mut self.default, option, text(option)?),
+            "on_error" if Behavior::CopyOnError.is_on() && !is_from => {
                 let message = "COPY ON_ERROR cannot be used with COPY TO";
                 Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
             }
-            "on_error" if added => {
+            "on_error" if Behavior::CopyOnError.is_on() => {
                 set(&mut self.ignores_errors, option, choice(option, &[("stop", false), ("ignore", true)])?)
             }
-            "reject_limit" if added => set(&mut self.reject_limit, option, reject_limit(option)?),
-            "log_verbosity" if added => set(&mut self.verbosity, option, choice(option, Verbosity::WORDS)?),
+            "reject_limit" if Behavior::CopyRejectLimit.is_on() => {
+                set(&mut self.reject_limit, option, reject_limit(option)?)
+            }
+            "log_verbosity" if Behavior::CopyLogVerbosity.is_on() => {
+                set(&mut self.verbosity, option, choice(option, Verbosity::words())?)
+            }
             other => {
                 let message = format!("option \"{other}\" not recognized");
                 Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)))
@@ -198,9 +202,10 @@ impl Said {
             &null,
             "NULL",
             special,
-            Behavior::RevisedMessages.choose(code::INVALID_PARAMETER_VALUE, code::FEATURE_NOT_SUPPORTED),
+            Behavior::UniformCopyOptionErrors
+                .choose(code::INVALID_PARAMETER_VALUE, code::FEATURE_NOT_SUPPORTED),
         )?;
-        if self.freeze == Some(true) && !is_from && Behavior::RevisedChecks.is_on() {
+        if self.freeze == Some(true) && !is_from && Behavior::NoFreezeInCopyTo.is_on() {
             return invalid("COPY FREEZE cannot be used with COPY TO");
         }
         self.check_default(&null, special, is_from)?;
@@ -234,7 +239,7 @@ impl Said {
         let (this, other) = if is_from { ("FROM", "TO") } else { ("TO", "FROM") };
         Err(if !csv {
             needs_csv(name)
-        } else if Behavior::RevisedMessages.is_on() {
+        } else if Behavior::UniformCopyOptionErrors.is_on() {
             let code = if is_from { code::FEATURE_NOT_SUPPORTED } else { code::INVALID_PARAMETER_VALUE };
             PgError::new(code, format!("COPY {} cannot be used with COPY {this}", keyword(name)))
         } else {
@@ -281,7 +286,7 @@ impl Said {
 
 /// An option, named in words, was given for another format.
 pub(super) fn needs_csv(name: &str) -> PgError {
-    let message = match Behavior::RevisedMessages.is_on() {
+    let message = match Behavior::UniformCopyOptionErrors.is_on() {
         true => format!("COPY {} requires CSV mode", keyword(name)),
         false => format!("COPY {name} available only in CSV mode"),
     };
@@ -300,7 +305,7 @@ fn check_marker(
     code: SqlState,
 ) -> PgResult<()> {
     let what = if marker.as_bytes().contains(&delimiter) {
-        Behavior::RevisedMessages.choose("COPY delimiter character", "COPY delimiter")
+        Behavior::UniformCopyOptionErrors.choose("COPY delimiter character", "COPY delimiter")
     } else if quote.is_some_and(|quote| marker.as_bytes().contains(&quote)) {
         "CSV quote character"
     } else {

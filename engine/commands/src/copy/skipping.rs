@@ -16,8 +16,10 @@ pub(super) enum Verbosity {
 }
 
 impl Verbosity {
-    pub(super) const WORDS: &[(&str, Verbosity)] =
-        &[("silent", Self::Silent), ("default", Self::Default), ("verbose", Self::Verbose)];
+    pub(super) fn words() -> &'static [(&'static str, Verbosity)] {
+        let all: &[_] = &[("silent", Self::Silent), ("default", Self::Default), ("verbose", Self::Verbose)];
+        redoubt_version::Behavior::CopySilentVerbosity.choose(all, &all[1..])
+    }
 }
 
 #[derive(Clone, Debug)]

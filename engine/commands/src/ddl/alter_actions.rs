@@ -92,7 +92,7 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
     }
     match (command, relation.kind) {
         (C::AttachPartition { .. } | C::DetachPartition { .. }, 'r')
-            if !Behavior::RevisedMessages.is_on() =>
+            if !Behavior::PartitionActionsCheckKind.is_on() =>
         {
             return Err(PgError::new(
                 code::INVALID_OBJECT_DEFINITION,
@@ -144,8 +144,8 @@ pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
         C::OwnerTo(_) => ("OWNER TO", ""),
         C::ClusterOn { .. } => ("CLUSTER ON", "rpm"),
         C::SetWithoutCluster => ("SET WITHOUT CLUSTER", "rpm"),
-        C::SetLogged => ("SET LOGGED", Behavior::RevisedChecks.choose("rS", "rpS")),
-        C::SetUnlogged => ("SET UNLOGGED", Behavior::RevisedChecks.choose("rS", "rpS")),
+        C::SetLogged => ("SET LOGGED", Behavior::NoUnloggedPartitionedTables.choose("rS", "rpS")),
+        C::SetUnlogged => ("SET UNLOGGED", Behavior::NoUnloggedPartitionedTables.choose("rS", "rpS")),
         C::SetWithoutOids => ("SET WITHOUT OIDS", "rpf"),
         C::SetAccessMethod(_) => ("SET ACCESS METHOD", Behavior::ExtendedPartitioning.choose("rpm", "rm")),
         C::SetTablespace(_) => ("SET TABLESPACE", "rpmiI"),

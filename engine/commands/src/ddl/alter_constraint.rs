@@ -25,7 +25,7 @@ pub(super) fn alter_constraint(
     only: bool,
 ) -> PgResult<()> {
     let table = current(tx, table)?;
-    if only && table.kind == 'p' && Behavior::RevisedChecks.is_on() {
+    if only && table.kind == 'p' && Behavior::AlterConstraintRefusesOnly.is_on() {
         return Err(PgError::new(
             code::INVALID_TABLE_DEFINITION,
             "constraint must be altered in child tables too",
@@ -141,7 +141,7 @@ fn check_not_derived(scope: &StatementScope<'_>, table: &Relation, row: &PgConst
         top.conname,
         scope.relation(top.conrelid)?.name
     );
-    let comma = Behavior::RevisedMessages.choose("", ",");
+    let comma = Behavior::DerivedConstraintHintWithoutComma.choose("", ",");
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .detail(detail)
         .hint(format!("You may alter the constraint it derives from{comma} instead.")))

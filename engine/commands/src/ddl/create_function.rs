@@ -253,7 +253,7 @@ fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<(
             && &*row.prosrc == symbol
             && row.prorettype == types::VOID
     };
-    if redoubt_version::Behavior::RevisedChecks.is_on()
+    if redoubt_version::Behavior::VoidBuiltInsStayVoid.is_on()
         && scope.catalog().scan::<PgProc>()?.iter().any(is_void)
     {
         return Err(PgError::unsupported(format!(

@@ -111,7 +111,7 @@ pub(super) fn make_table(
 
 fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
     if create.partition_by.is_some() {
-        if persistence == 'u' && Behavior::RevisedChecks.is_on() {
+        if persistence == 'u' && Behavior::NoUnloggedPartitionedTables.is_on() {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
         }
         super::storage_options::check_for_partitioned(&create.options)?;

@@ -89,7 +89,7 @@ fn object_of(tag: &str) -> Option<&str> {
 /// The catalog of the object that a command is about, if it is a command that fires event triggers.
 fn class_of(tag: &str) -> Option<Oid> {
     let found = object_of(tag).and_then(|object| OBJECTS.iter().find(|(_, words)| words.contains(&object)));
-    let is_other = OTHER_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::AddedOptions.is_on();
+    let is_other = OTHER_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
     found.map(|(class, _)| *class).or(is_other.then_some(class::RELATION))
 }
 
@@ -102,7 +102,7 @@ pub(super) fn create(
 ) -> PgResult<()> {
     check_superuser(tx, "create", "an event trigger", name)?;
     let wrong = |message| Err(PgError::new(code::SYNTAX_ERROR, message));
-    let is_login = event.as_str() == LOGIN && Behavior::AddedOptions.is_on();
+    let is_login = event.as_str() == LOGIN && Behavior::LoginEventTriggers.is_on();
     if !is_login && ![START, END, DROP, REWRITE].contains(&event.as_str()) {
         return wrong(format!("unrecognized event name \"{}\"", event.name));
     }

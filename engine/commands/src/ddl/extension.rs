@@ -229,10 +229,9 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
         return Err(fixed);
     }
     let rows = ddl.dependents_of(address(extension))?;
-    for row in rows
-        .iter()
-        .filter(|row| row.classid == class::EXTENSION && redoubt_version::Behavior::AddedOptions.is_on())
-    {
+    for row in rows.iter().filter(|row| {
+        row.classid == class::EXTENSION && redoubt_version::Behavior::RequiredExtensionSchemas.is_on()
+    }) {
         let other = scope.catalog().row_by_oid::<PgExtension>(row.objid)?.extname;
         if Package::find(scope.tx, &other)?.control.no_relocate.iter().any(|fixed| **fixed == **name) {
             let message =

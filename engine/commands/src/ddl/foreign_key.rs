@@ -329,7 +329,7 @@ fn equalities(
     let (own_attr, other_attr) =
         (&table.desc.attrs[own as usize - 1], &referenced.desc.attrs[other as usize - 1]);
     let refuse = |code, reason: String| {
-        let (from, to) = Behavior::RevisedMessages
+        let (from, to) = Behavior::ForeignKeyMismatchNamesSides
             .choose((" of the referencing table", " of the referenced table"), ("", ""));
         let detail =
             format!("Key columns \"{}\"{from} and \"{}\"{to} {reason}.", own_attr.name, other_attr.name);

@@ -132,7 +132,8 @@ pub(super) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
             return Err(PgError::new(code::COLLATION_MISMATCH, message));
         }
         if parent.has_inheritable_not_null(row.attnum) && !own.attnotnull {
-            let table = Behavior::RevisedMessages.choose(format!(" \"{}\"", child.name), String::new());
+            let table =
+                Behavior::NotNullMismatchNamesChild.choose(format!(" \"{}\"", child.name), String::new());
             return mismatch(format!("column \"{name}\" in child table{table} must be marked NOT NULL"));
         }
         super::generated::check_adopted_column(row, own)?;

@@ -160,7 +160,7 @@ fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> 
         .map(|column| Ident { name: table.desc.attrs[column.attnum as usize - 1].name.clone(), pos: 0 })
         .collect();
     if spec.primary {
-        if index.row.indnullsnotdistinct && Behavior::RevisedChecks.is_on() {
+        if index.row.indnullsnotdistinct && Behavior::PrimaryKeysNeedDistinctNulls.is_on() {
             return Err(PgError::new(
                 code::INVALID_TABLE_DEFINITION,
                 "primary keys cannot use NULLS NOT DISTINCT indexes",

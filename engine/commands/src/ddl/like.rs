@@ -68,7 +68,7 @@ pub(super) fn take_like(
         }
         let wanted = if row.attgenerated == '\0' { LikeOption::Defaults } else { LikeOption::Generated };
         if let Some(default) = source.default_of(row.attnum).filter(|_| including.contains(&wanted)) {
-            if redoubt_version::Behavior::RevisedChecks.is_on() {
+            if redoubt_version::Behavior::ReferencedTypesNeedUsage.is_on() {
                 let expr = read_expression(&scope, &default.expression, &source)?;
                 scope.check_referenced_types(&references_of(&expr).objects)?;
             }

@@ -55,7 +55,7 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
 
 /// The same for a table that ALTER TABLE reaches through its parent, in clusters that ask for that.
 pub(super) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !Behavior::RevisedChecks.is_on() {
+    if !Behavior::AlterChecksChildOwners.is_on() {
         return Ok(());
     }
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)

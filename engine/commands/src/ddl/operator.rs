@@ -117,7 +117,7 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
                 restrict = name()?.map(|name| estimator(&scope, &name, false)).transpose()?.unwrap_or(0);
             }
             "join" => join = name()?.map(|name| estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
-            "commutator" | "negator" | "hashes" | "merges" if Behavior::AddedOptions.is_on() => {}
+            "commutator" | "negator" | "hashes" | "merges" if Behavior::AlterOperatorLinks.is_on() => {}
             "leftarg" | "rightarg" | "function" | "procedure" | "commutator" | "negator" | "hashes"
             | "merges" => {
                 let message = format!("operator attribute \"{}\" cannot be changed", option.name.name);

@@ -256,7 +256,7 @@ pub(super) fn check_key_covers_partitions(
         }
         let found = index.columns[..index.key_columns].iter().position(|own| {
             own.attnum == column.attno
-                && (own.collation == column.collation || !Behavior::RevisedChecks.is_on())
+                && (own.collation == column.collation || !Behavior::UniqueKeysMatchPartitionCollation.is_on())
         });
         let Some(at) = found else {
             let message = "unique constraint on partitioned table must include all partitioning columns";

@@ -119,7 +119,7 @@ pub(super) fn create_range(
     };
     let (subtype, _) =
         with_analysis(scope, |context| resolve_type_name(subtype, context)).map_err(unplaced)?;
-    if Behavior::RevisedChecks.is_on() {
+    if Behavior::ReferencedTypesNeedUsage.is_on() {
         scope.check_type_usage([subtype])?;
     }
     let info = catalog.type_info_must(subtype)?;

@@ -199,7 +199,7 @@ fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Opt
                 by_md5.then_some(role),
                 tx.settings.int(Parameter::ScramIterations) as u32,
             )?;
-            if stored.len() > MAX_STORED_BYTES && Behavior::RevisedChecks.is_on() {
+            if stored.len() > MAX_STORED_BYTES && Behavior::PasswordLengthLimit.is_on() {
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
                     .detail(format!(
                         "Encrypted passwords must be no longer than {MAX_STORED_BYTES} bytes."

@@ -191,7 +191,7 @@ fn define_view(
     table: &Relation,
     rule: &Rule,
 ) -> PgResult<()> {
-    if table.kind != 'v' && redoubt_version::Behavior::RevisedChecks.is_on() {
+    if table.kind != 'v' && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_on() {
         let message = format!("relation \"{}\" cannot have ON SELECT rules", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(table.kind)));
     }

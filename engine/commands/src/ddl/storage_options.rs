@@ -74,7 +74,7 @@ const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
 /// Parameters that TOAST tables have as well.
 fn is_toast_option(name: &str) -> bool {
     name.starts_with("autovacuum_") && !name.contains("analyze")
-        || Behavior::AddedOptions.is_on() && ADDED_TABLE.iter().any(|(known, _)| *known == name)
+        || Behavior::VacuumCapParameters.is_on() && ADDED_TABLE.iter().any(|(known, _)| *known == name)
         || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
 }
 
@@ -86,12 +86,12 @@ pub(crate) fn table_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    merged(before, options, &[TABLE, Behavior::AddedOptions.choose(ADDED_TABLE, &[])].concat())
+    merged(before, options, &[TABLE, Behavior::VacuumCapParameters.choose(ADDED_TABLE, &[])].concat())
 }
 
 /// A partitioned table has no storage to have parameters for.
 pub(super) fn check_for_partitioned(options: &[DefElem]) -> PgResult<()> {
-    if !Behavior::RevisedChecks.is_on() || table_options(None, options)?.is_none() {
+    if !Behavior::NoPartitionedStorageParameters.is_on() || table_options(None, options)?.is_none() {
         return Ok(());
     }
     Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot specify storage parameters for a partitioned table")

@@ -27,7 +27,13 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 const SETTABLE: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error"];
-const SETTABLE_LATER: &[&str] = &["password_required", "run_as_owner", "failover", "origin", "two_phase"];
+const SETTABLE_LATER: &[(Behavior, &str)] = &[
+    (Behavior::UnprivilegedSubscriptions, "password_required"),
+    (Behavior::UnprivilegedSubscriptions, "run_as_owner"),
+    (Behavior::FailoverSlots, "failover"),
+    (Behavior::OriginFilter, "origin"),
+    (Behavior::AlterSubscriptionTwoPhase, "two_phase"),
+];
 
 /// A worker has this lock, shared, in each of its transactions.
 pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
@@ -138,7 +144,8 @@ pub(super) fn statement(
 }
 
 fn settable() -> Vec<&'static str> {
-    [SETTABLE, Behavior::AddedOptions.choose(SETTABLE_LATER, &[])].concat()
+    let later = SETTABLE_LATER.iter().filter(|(behavior, _)| behavior.is_on()).map(|(_, name)| *name);
+    SETTABLE.iter().copied().chain(later).collect()
 }
 
 fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'_>) -> PgResult<()> {
@@ -163,7 +170,7 @@ fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'
 
 fn not_connected() -> PgError {
     let warning = |message| PgError::report(Severity::Warning, code::WARNING, message);
-    if Behavior::RevisedMessages.is_on() {
+    if Behavior::UnconnectedSubscriptionHint.is_on() {
         warning("subscription was created, but is not connected").hint(
             "To initiate replication, you must manually create the replication slot, enable the subscription, and refresh the subscription.",
         )
@@ -195,7 +202,7 @@ fn create(
         subowner: tx.facts.user_oid(),
         subenabled: false,
         subbinary: false,
-        substream: Behavior::AddedOptions.choose('p', 'f'),
+        substream: Behavior::ParallelStreamingByDefault.choose('p', 'f'),
         subtwophasestate: 'd',
         subdisableonerr: false,
         subpasswordrequired: true,

@@ -29,7 +29,7 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
             let place = place_for(&scope, name, Persistence::Permanent)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
             let oid = ddl.create_enum(place.namespace, &place.name, tx.facts.user_oid(), labels)?;
-            if tx.subtransactions() == 0 && Behavior::RevisedChecks.is_on() {
+            if tx.subtransactions() == 0 && Behavior::NewEnumsUseAddedValues.is_on() {
                 tx.catalog.note_new_enum(oid);
             }
             Ok(())
@@ -193,7 +193,7 @@ pub fn alter_type_owner(
     super::move_object::check_may_become(&scope, owner)?;
     check_owner_may_create(&scope, owner, found.row.typnamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    if Behavior::RevisedChecks.is_on()
+    if Behavior::MultirangesFollowRanges.is_on()
         && let Some(range) = scope.catalog().range_type(oid)?
     {
         ddl.change_type_owner(range.multirange, owner)?;

@@ -23,7 +23,7 @@ pub(super) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Re
         catalog.relation_by_oid(catalog.type_must(oid)?.typrelid)?.filter(|found| found.kind == 'c')
     else {
         let shown = catalog.format_type(oid, None, &scope.path)?;
-        if catalog.type_must(oid)?.typrelid != 0 && Behavior::RevisedMessages.is_on() {
+        if catalog.type_must(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_on() {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("type {shown} is the row type of another table"),

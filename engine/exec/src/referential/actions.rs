@@ -67,7 +67,7 @@ impl Firing<'_> {
             return Ok(());
         }
         let (code, setting, still) = match action {
-            ForeignAction::Restrict if Behavior::RevisedMessages.is_on() => {
+            ForeignAction::Restrict if Behavior::RestrictViolations.is_on() => {
                 (code::RESTRICT_VIOLATION, "RESTRICT setting of ", "")
             }
             _ => (code::FOREIGN_KEY_VIOLATION, "", "still "),

@@ -205,5 +205,5 @@ fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 fn is_space(c: char) -> bool {
-    c.is_ascii_whitespace() || c == '\x0b' && redoubt_version::Behavior::RevisedInput.is_on()
+    c.is_ascii_whitespace() || c == '\x0b' && redoubt_version::Behavior::VerticalTabIsSpace.is_on()
 }

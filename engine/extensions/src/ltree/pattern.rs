@@ -48,7 +48,7 @@ impl<'a> Scanner<'a> {
 
     pub(super) fn label(&mut self) -> PgResult<&'a str> {
         let letters = self.letters;
-        let (marks, max_chars) = Behavior::RevisedInput.choose(("_-", 1000), ("_", 255));
+        let (marks, max_chars) = Behavior::WiderLtreeLabels.choose(("_-", 1000), ("_", 255));
         let label = self.run(|c| marks.contains(c) || letters.is_alphanumeric(c));
         match label.chars().count() {
             0 => Err(self.unexpected()),

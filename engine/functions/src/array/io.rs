@@ -34,7 +34,7 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
         ));
     }
     let parsed = Parser::new(body, elem.delim).run().map_err(|error| match &error.fields().detail {
-        Some(detail) if Behavior::RevisedInput.is_on() => {
+        Some(detail) if Behavior::StrictArrayInput.is_on() => {
             malformed(text, if detail == UNEVEN && !declared.is_empty() { UNDECLARED } else { detail })
         }
         _ => error,
@@ -105,7 +105,7 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
                 "upper bound cannot be less than lower bound",
             ));
         }
-        if upper == i32::MAX && Behavior::RevisedInput.is_on() {
+        if upper == i32::MAX && Behavior::StrictArrayInput.is_on() {
             let message = format!("array upper bound is too large: {upper}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -123,7 +123,7 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
 fn bound(digits: &str, whole: &str) -> PgResult<i32> {
     match digits.parse::<i32>() {
         Ok(bound) => Ok(bound),
-        Err(_) if !Behavior::RevisedInput.is_on() => Ok(c_integer(digits)),
+        Err(_) if !Behavior::StrictArrayInput.is_on() => Ok(c_integer(digits)),
         Err(error) if *error.kind() == std::num::IntErrorKind::InvalidDigit => {
             Err(malformed(whole, "Missing \"]\" after array dimensions."))
         }
@@ -209,7 +209,7 @@ impl<'a> Parser<'a> {
     }
 
     fn misplaced_element(&self) -> PgError {
-        self.fail(match (Behavior::RevisedInput.is_on(), self.state) {
+        self.fail(match (Behavior::StrictArrayInput.is_on(), self.state) {
             (true, State::InElement | State::AfterQuotes) => "Incorrectly quoted array element.",
             (true, State::AfterLevelDelimiter) => UNEVEN,
             _ => "Unexpected array element.",
@@ -262,7 +262,7 @@ impl<'a> Parser<'a> {
 
     fn escape(&mut self, escaped: char) -> PgResult<()> {
         if !self.may_start_element() && !matches!(self.state, State::InElement | State::InQuotes) {
-            return Err(Behavior::RevisedInput.choose(self.misplaced_element(), self.unexpected('\\')));
+            return Err(Behavior::StrictArrayInput.choose(self.misplaced_element(), self.unexpected('\\')));
         }
         if self.state != State::InQuotes {
             self.state = State::InElement;
@@ -299,7 +299,7 @@ impl<'a> Parser<'a> {
 
     fn open(&mut self) -> PgResult<()> {
         let is_too_deep = self.may_start_element() && self.leaf_depth == Some(self.counts.len());
-        if is_too_deep && Behavior::RevisedInput.is_on() {
+        if is_too_deep && Behavior::StrictArrayInput.is_on() {
             return Err(self.fail(UNEVEN));
         }
         if !matches!(self.state, State::NoLevel | State::LevelStarted | State::AfterLevelDelimiter) {
@@ -322,7 +322,7 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         let depth = self.counts.len();
-        if depth != self.lengths.len() && Behavior::RevisedInput.is_on() {
+        if depth != self.lengths.len() && Behavior::StrictArrayInput.is_on() {
             return Err(self.fail(UNEVEN));
         }
         if *self.leaf_depth.get_or_insert(depth) != depth {
@@ -350,8 +350,8 @@ impl<'a> Parser<'a> {
 
     /// Ends a level; true when it was the outermost.
     fn close(&mut self) -> PgResult<bool> {
-        let empty_array =
-            (self.counts.len() == 1 || Behavior::RevisedInput.is_on()) && self.state == State::LevelStarted;
+        let empty_array = (self.counts.len() == 1 || Behavior::StrictArrayInput.is_on())
+            && self.state == State::LevelStarted;
         if !empty_array
             && !matches!(self.state, State::InElement | State::AfterQuotes | State::LevelCompleted)
         {

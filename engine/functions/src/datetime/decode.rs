@@ -80,7 +80,7 @@ struct Decoder<'a> {
 pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, Refusal> {
     let mut decoder = Decoder::new(fields, env, false);
     decoder.run()?;
-    if decoder.kind == Kind::Civil || !Behavior::RevisedInput.is_on() {
+    if decoder.kind == Kind::Civil || !Behavior::SpecialDatesStandAlone.is_on() {
         decoder.finish_date()?;
     }
     decoder.apply_meridian()?;
@@ -159,7 +159,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn has_unused_label(&self) -> bool {
-        self.label.is_some() && Behavior::RevisedInput.is_on()
+        self.label.is_some() && Behavior::StrictDatetimeLabels.is_on()
     }
 
     /// A number without delimiters: date or time run together.
@@ -279,7 +279,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn time_field(&mut self, text: &str) -> Result<u32, Refusal> {
-        let takes_label = !self.time_only || Behavior::RevisedInput.is_on();
+        let takes_label = !self.time_only || Behavior::StrictDatetimeLabels.is_on();
         if self.label.is_some() && takes_label && self.label.take() != Some(Unit::Time) {
             return Err(Refusal::BadFormat);
         }
@@ -334,7 +334,7 @@ impl<'a> Decoder<'a> {
         let decimal = rest.starts_with('.');
         if decimal && !matches!(label, Unit::Julian | Unit::Time | Unit::Second)
             || !decimal && !rest.is_empty()
-            || !matches!(label, Unit::Julian | Unit::Time) && Behavior::RevisedInput.is_on()
+            || !matches!(label, Unit::Julian | Unit::Time) && Behavior::StrictDatetimeLabels.is_on()
         {
             return Err(Refusal::BadFormat);
         }
@@ -501,7 +501,9 @@ impl<'a> Decoder<'a> {
             Special::Late => self.kind = Kind::Late,
         }
         if matches!(special, Special::Epoch | Special::Early | Special::Late) {
-            return Ok(Behavior::RevisedInput.choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL));
+            return Ok(
+                Behavior::SpecialDatesStandAlone.choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL)
+            );
         }
         self.kind = Kind::Civil;
         Ok(seen::DATE)

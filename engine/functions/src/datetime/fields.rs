@@ -300,8 +300,8 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<Part> {
         Unit::Hour => Part::Integer(fields.hours),
         Unit::Day => Part::Integer(fields.days.into()),
         Unit::Month => Part::Integer(fields.months.into()),
-        Unit::Week if Behavior::RevisedInput.is_on() => Part::Integer(i64::from(fields.days / 7)),
-        Unit::Quarter if value.months < 0 && Behavior::RevisedInput.is_on() => {
+        Unit::Week if Behavior::IntervalWeeksAndQuarters.is_on() => Part::Integer(i64::from(fields.days / 7)),
+        Unit::Quarter if value.months < 0 && Behavior::IntervalWeeksAndQuarters.is_on() => {
             Part::Integer(i64::from(fields.months / 3 - 1))
         }
         Unit::Quarter => Part::Integer(i64::from(fields.months / 3 + 1)),
@@ -374,7 +374,7 @@ fn truncate(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
 
 fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
-        if Behavior::RevisedInput.is_on() {
+        if Behavior::InfiniteTruncChecksArguments.is_on() {
             // The unit must be one that a finite value could be truncated to.
             timestamp_trunc(name, TimestampArg(0))?;
         }
@@ -394,7 +394,7 @@ fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
 
 fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg> {
     if is_infinite(value) {
-        if Behavior::RevisedInput.is_on() {
+        if Behavior::InfiniteTruncChecksArguments.is_on() {
             trunc_in_zone(name, 0, zone)?;
         }
         return Ok(TimestampTzArg(value));
@@ -423,7 +423,7 @@ fn timestamptz_trunc_zone(
     value: TimestampTzArg,
     zone: &str,
 ) -> PgResult<TimestampTzArg> {
-    if is_infinite(value.0) && !Behavior::RevisedInput.is_on() {
+    if is_infinite(value.0) && !Behavior::InfiniteTruncChecksArguments.is_on() {
         return Ok(value);
     }
     let zone = crate::datetime::zone::zone_by_name(zone, ctx.env)?;

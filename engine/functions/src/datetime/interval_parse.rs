@@ -132,7 +132,7 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Pars
             _ => {}
         }
     }
-    if Behavior::RevisedInput.is_on() && has_stray_word(fields) {
+    if Behavior::StrictIntervalWords.is_on() && has_stray_word(fields) {
         return Err(Refusal::BadFormat);
     }
     let mut parts = Parts::default();

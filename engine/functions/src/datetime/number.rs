@@ -112,7 +112,9 @@ pub(crate) fn run_together(
     civil: &mut CivilTime,
     two_digit_year: &mut bool,
 ) -> Result<u32, Refusal> {
-    if Behavior::RevisedInput.is_on() && !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+    if Behavior::StrictDatetimeDigits.is_on()
+        && !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
+    {
         return Err(Refusal::BadFormat);
     }
     let mut digits = text;

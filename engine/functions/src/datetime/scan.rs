@@ -39,7 +39,7 @@ impl Refusal {
             ),
             Refusal::MonthOrDayOverflow => Refusal::FieldOverflow.report(text, type_name).hint(format!(
                 "Perhaps you need a different \"{}\" setting.",
-                Behavior::RevisedMessages.choose("DateStyle", "datestyle")
+                Behavior::CapitalizedDateStyleHint.choose("DateStyle", "datestyle")
             )),
             Refusal::IntervalOverflow => PgError::new(
                 code::INTERVAL_FIELD_OVERFLOW,
@@ -287,7 +287,7 @@ pub(crate) fn date_word(word: &str) -> Option<DateWord> {
     Some(match token(word) {
         "-infinity" => Special(self::Special::Early),
         "infinity" => Special(self::Special::Late),
-        "+infinity" if Behavior::RevisedInput.is_on() => Special(self::Special::Late),
+        "+infinity" if Behavior::PlusInfinityDates.is_on() => Special(self::Special::Late),
         "epoch" => Special(self::Special::Epoch),
         "now" => Special(self::Special::Now),
         "today" => Special(self::Special::Today),

@@ -49,7 +49,7 @@ impl NamedZone {
     /// What an abbreviation means, in any case. Those of the session's zone come before the general ones.
     pub(crate) fn abbreviated(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
         let mut own = session.kinds().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
-        let zone = if Behavior::RevisedInput.is_on()
+        let zone = if Behavior::SessionZoneAbbreviations.is_on()
             && let Some(first) = own.next()
         {
             if own.all(|kind| kind == first) {

@@ -424,7 +424,8 @@ impl Read {
             thousands.and_then(|value| i32::try_from(value).ok()).and_then(|value| value.checked_mul(1000));
         let year = year.and_then(|value| value.checked_add(small)).ok_or_else(|| {
             let message = format!("value for \"{name}\" in source string is out of range");
-            Behavior::RevisedMessages.choose(PgError::new(code::DATETIME_FIELD_OVERFLOW, message), invalid())
+            Behavior::YearPatternOverflow
+                .choose(PgError::new(code::DATETIME_FIELD_OVERFLOW, message), invalid())
         })?;
         set(&mut self.year, year, name)?;
         self.year_digits = 4;

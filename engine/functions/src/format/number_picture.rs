@@ -115,7 +115,7 @@ impl NumberPicture {
         }
         let has_sign = parsed.local_sign || parsed.brackets || parsed.minus || parsed.plus;
         let has_layout = parsed.decimal || parsed.blank || parsed.shift || parsed.items.contains(&Item::Zero);
-        if parsed.roman.is_some() && (has_sign || has_layout) && Behavior::RevisedInput.is_on() {
+        if parsed.roman.is_some() && (has_sign || has_layout) && Behavior::RomanNumeralInput.is_on() {
             return Err(bad("\"RN\" is incompatible with other formats")
                 .detail("\"RN\" may only be used together with \"FM\"."));
         }
@@ -202,7 +202,7 @@ impl NumberPicture {
                 }
                 self.brackets = true;
             }
-            Item::Roman { .. } if self.roman.is_some() && Behavior::RevisedInput.is_on() => {
+            Item::Roman { .. } if self.roman.is_some() && Behavior::RomanNumeralInput.is_on() => {
                 return Err(bad("cannot use \"RN\" twice"));
             }
             Item::Roman { lower } => self.roman = Some(lower),

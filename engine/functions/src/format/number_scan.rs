@@ -151,7 +151,7 @@ fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
     if picture.exponent {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
     }
-    if picture.roman.is_some() && !Behavior::RevisedInput.is_on() {
+    if picture.roman.is_some() && !Behavior::RomanNumeralInput.is_on() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"RN\" not supported for input"));
     }
     let mut reader = Reader {

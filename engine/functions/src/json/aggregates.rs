@@ -95,7 +95,7 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
     let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
     if key.is_null() {
         return Err(
-            Behavior::RevisedMessages.choose(null_key(0, false), invalid("field name must not be null"))
+            Behavior::NullJsonKeyError.choose(null_key(0, false), invalid("field name must not be null"))
         );
     }
     let (key, mut member) = (key_text(key, ctx.arg_type(0)?, ctx.env)?, String::new());

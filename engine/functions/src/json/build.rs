@@ -321,7 +321,7 @@ pub(crate) fn null_key(member: usize, is_jsonb: bool) -> PgError {
     let number = member * 2 + 1;
     if is_jsonb {
         invalid(format!("argument {number}: key must not be null"))
-    } else if redoubt_version::Behavior::RevisedMessages.is_on() {
+    } else if redoubt_version::Behavior::NullJsonKeyError.is_on() {
         PgError::new(code::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")
     } else {
         invalid(format!("argument {number} cannot be null")).hint("Object keys should be text.")

@@ -155,7 +155,7 @@ fn cannot_cast(value: &Jsonb, target: &str) -> PgError {
 
 /// Whether a cast makes SQL's NULL of it.
 fn casts_to_null(value: &Jsonb) -> bool {
-    matches!(value, Jsonb::Null) && redoubt_version::Behavior::RevisedInput.is_on()
+    matches!(value, Jsonb::Null) && redoubt_version::Behavior::JsonbNullCastsToNull.is_on()
 }
 
 fn to_bool(value: &Jsonb) -> PgResult<Option<bool>> {

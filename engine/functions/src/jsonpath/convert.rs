@@ -58,7 +58,7 @@ impl Conversion {
     fn invalid<T>(self, value: &Jsonb, is_infinite: bool) -> Outcome<T> {
         let (method, type_name) = (format!("jsonpath item method .{}()", self.name), self.type_name);
         let text = value.as_text().unwrap_or_default();
-        let message = match (redoubt_version::Behavior::RevisedMessages.is_on(), value) {
+        let message = match (redoubt_version::Behavior::JsonpathErrorsShowArgument.is_on(), value) {
             (true, _) if is_infinite => format!("NaN or Infinity is not allowed for {method}"),
             (true, _) => format!("argument \"{text}\" of {method} is invalid for type {type_name}"),
             (_, Jsonb::Number(_)) => {

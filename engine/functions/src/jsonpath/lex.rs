@@ -223,7 +223,7 @@ impl<'a> Lexer<'a> {
             match self.byte(self.at) {
                 None => {
                     return Err(error_at(
-                        Behavior::RevisedMessages
+                        Behavior::JsonpathStringErrors
                             .choose("unterminated quoted string", "unexpected end of quoted string"),
                         "",
                     ));
@@ -259,7 +259,7 @@ impl<'a> Lexer<'a> {
                 let end = start + 2 + digits;
                 if digits < 2 {
                     return Err(error_at(
-                        Behavior::RevisedMessages.choose(
+                        Behavior::JsonpathStringErrors.choose(
                             "invalid hexadecimal character sequence",
                             "invalid hex character sequence",
                         ),
@@ -297,7 +297,7 @@ impl<'a> Lexer<'a> {
             let complete = if braced { count > 0 && self.byte(end) == Some(b'}') } else { count == 4 };
             if !complete {
                 return Err(error_at(
-                    Behavior::RevisedMessages
+                    Behavior::JsonpathStringErrors
                         .choose("invalid Unicode escape sequence", "invalid unicode sequence"),
                     &self.text[start..end],
                 ));

@@ -225,7 +225,7 @@ fn parse_exponent(suffix: &[u8]) -> Result<i32, Exponent> {
         return if suffix.is_empty() { Ok(0) } else { Err(Exponent::Malformed) };
     };
     // C's strtol, which reads the exponent, skips blanks before it.
-    let rest = Behavior::RevisedInput.choose(rest, rest.trim_ascii_start());
+    let rest = Behavior::NoSpaceInExponent.choose(rest, rest.trim_ascii_start());
     let (negative, digits) = match rest {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] => (false, digits),

@@ -110,7 +110,7 @@ impl<'a> Headliner<'a> {
         if let Some((name, _)) = marks.iter().find(|(_, mark)| mark.len() > MAX_MARK_BYTES) {
             return Err(invalid(format!("value for \"{name}\" is too long")));
         }
-        let should = Behavior::RevisedMessages.choose("must", "should");
+        let should = Behavior::HeadlineErrorsSayMust.choose("must", "should");
         let count = |value: i32, name| {
             usize::try_from(value).map_err(|_| invalid(format!("{name} {should} be >= 0")))
         };

@@ -37,7 +37,7 @@ impl Stemmer {
             "basque" => Stemmer::Newer(Newer::Basque),
             "catalan" => Stemmer::Newer(Newer::Catalan),
             "danish" => Stemmer::Newer(Newer::Danish),
-            "estonian" if Behavior::AddedOptions.is_on() => Stemmer::Newer(Newer::Estonian),
+            "estonian" if Behavior::EstonianStemmer.is_on() => Stemmer::Newer(Newer::Estonian),
             "finnish" => Stemmer::Newer(Newer::Finnish),
             "hindi" => Stemmer::Newer(Newer::Hindi),
             "indonesian" => Stemmer::Newer(Newer::Indonesian),

@@ -30,7 +30,7 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
-        if Behavior::RevisedChecks.is_on() {
+        if Behavior::ConstantsRefuseOpenAndCall.is_on() {
             self.function.variables[slot].check_assignable()?;
         }
         self.name_cursor(slot)

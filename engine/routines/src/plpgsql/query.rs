@@ -455,7 +455,7 @@ impl<'s> Machine<'s> {
                 );
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             };
-            if redoubt_version::Behavior::RevisedChecks.is_on() {
+            if redoubt_version::Behavior::ConstantsRefuseOpenAndCall.is_on() {
                 self.function.variables[target.slot].check_assignable()?;
             }
             let value = Value { datum: value.clone(), ty: super::cast::column_type(attribute) };

@@ -216,7 +216,7 @@ fn check_columns(
             let shown = |ty: &redoubt_analyze::query::ColumnType| {
                 scope.catalog().format_type(ty.type_oid, Some(ty.typmod), &scope.path)
             };
-            let column = match names.nth(at).filter(|_| Behavior::RevisedMessages.is_on()) {
+            let column = match names.nth(at).filter(|_| Behavior::ReturnMismatchNamesColumn.is_on()) {
                 Some(name) => format!("\"{name}\" (position {})", at + 1),
                 None => (at + 1).to_string(),
             };

@@ -118,7 +118,7 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
 /// The name that PostgreSQL gives a position's segment, and the offset in it. In 15, a boundary belongs to the one before.
 fn place_in_segment(position: &Datum) -> PgResult<(Datum, Datum)> {
     let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
-    let last = Behavior::RevisedInput.choose(*lsn, lsn.wrapping_sub(1));
+    let last = Behavior::WalBoundaryStartsSegment.choose(*lsn, lsn.wrapping_sub(1));
     let name = format!("{TIMELINE:08X}{:08X}{:08X}", last >> 32, last as u32 >> SEGMENT_BITS);
     Ok((Datum::text(name), Datum::Int4((lsn % (1 << SEGMENT_BITS)) as i32)))
 }

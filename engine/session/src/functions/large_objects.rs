@@ -283,7 +283,7 @@ fn put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
 fn open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
     if mode & INV_WRITE != 0
         && env.tx.settings.bool(Parameter::TransactionReadOnly)
-        && redoubt_version::Behavior::RevisedChecks.is_on()
+        && redoubt_version::Behavior::ReadOnlyLargeObjects.is_on()
     {
         let message = "cannot execute lo_open(INV_WRITE) in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));

@@ -85,7 +85,7 @@ fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
             None => (upper.as_str(), false),
         };
         // RULE is a privilege of old that nobody has.
-        if name == "RULE" && kind == AclObject::Table && !Behavior::RevisedChecks.is_on() {
+        if name == "RULE" && kind == AclObject::Table && !Behavior::NoRulePrivilege.is_on() {
             return Ok(Wanted { privileges: Privileges::NONE, grantable });
         }
         match privilege_named(name).filter(|privileges| kind.known().contains(*privileges)) {

@@ -283,7 +283,7 @@ fn size_bytes(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<
         _ => {
             return Err(invalid().detail(format!("Invalid size unit: \"{unit}\".")).hint(format!(
                 "Valid units are \"bytes\", {}\"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".",
-                Behavior::RevisedMessages.choose("\"B\", ", "")
+                Behavior::SizeUnitB.choose("\"B\", ", "")
             )));
         }
     };

@@ -45,7 +45,8 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
     check_distinct(options)?;
     let (mut version, mut publications, mut sends_binary, mut sends_messages, mut streams) =
         (0, Vec::new(), false, false, false);
-    let (mut is_only_local, mut is_parallel, newest) = (false, false, Behavior::AddedOptions.choose(4, 3));
+    let (mut is_only_local, mut is_parallel, newest) =
+        (false, false, Behavior::ParallelStreaming.choose(4, 3));
     for (name, value) in options {
         let text = value.as_deref().unwrap_or_default();
         match name.as_str() {
@@ -57,11 +58,11 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
             "binary" => sends_binary = boolean(name, value)?,
             "messages" => sends_messages = boolean(name, value)?,
             // It allows the server to send what has not committed, which the server need not do.
-            "streaming" if Behavior::AddedOptions.is_on() && text.eq_ignore_ascii_case("parallel") => {
+            "streaming" if Behavior::ParallelStreaming.is_on() && text.eq_ignore_ascii_case("parallel") => {
                 is_parallel = true
             }
             "streaming" => streams = boolean(name, value)?,
-            "origin" if Behavior::AddedOptions.is_on() => is_only_local = origin_is_none(text)?,
+            "origin" if Behavior::OriginFilter.is_on() => is_only_local = origin_is_none(text)?,
             "two_phase" => refuse_two_phase(boolean(name, value)?)?,
             _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
         }

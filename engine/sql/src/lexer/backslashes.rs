@@ -79,6 +79,6 @@ fn unsafe_quote() -> PgError {
 
 fn unsafe_unicode() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "unsafe use of string constant with Unicode escapes").detail(
-        format!("String constants with Unicode escapes cannot be used when {0}standard_conforming_strings{0} is off.", Behavior::RevisedMessages.choose("\"", "")),
+        format!("String constants with Unicode escapes cannot be used when {0}standard_conforming_strings{0} is off.", Behavior::QuotedParameterInEscapeError.choose("\"", "")),
     )
 }

@@ -233,7 +233,7 @@ impl Cursor<'_> {
         let name = self.col_id()?;
         let (pos, inherit) = (self.pos(), Behavior::NamedNotNull.is_on() && self.eat("inherit"));
         let attributes = if inherit { Default::default() } else { self.constraint_attributes()? };
-        if attributes.not_valid && Behavior::RevisedMessages.is_on() {
+        if attributes.not_valid && Behavior::AlterConstraintNotValidError.is_on() {
             let message = "constraints cannot be altered to be NOT VALID";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(pos)));
         }

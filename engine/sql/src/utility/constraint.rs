@@ -379,7 +379,7 @@ impl Cursor<'_> {
 
     /// Those of a constraint trigger.
     pub(super) fn trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
-        match Behavior::RevisedChecks.is_on() {
+        match Behavior::CheckedTriggerAttributes.is_on() {
             true => self.attributes_of("TRIGGER", &["DEFERRABLE"]),
             false => self.constraint_attributes(),
         }
@@ -387,7 +387,7 @@ impl Cursor<'_> {
 
     /// Reads attributes, and refuses those that a kind of constraint cannot have.
     fn attributes_of(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
-        let position = Behavior::RevisedMessages.is_on().then_some(self.pos());
+        let position = Behavior::ConstraintAttributePositions.is_on().then_some(self.pos());
         let found = self.constraint_attributes()?;
         let marks = [
             ("DEFERRABLE", found.deferrable == Some(true)),

@@ -133,7 +133,7 @@ impl Cursor<'_> {
                 "force_not_null"
             }
         };
-        if (name == "force_quote" || Behavior::AddedOptions.is_on()) && self.eat_token(&Token::Mul) {
+        if (name == "force_quote" || Behavior::CopyForceAllColumns.is_on()) && self.eat_token(&Token::Mul) {
             return Ok(Self::option(name, Some(DefValue::Star), pos));
         }
         let columns = self.comma_list(Self::col_id)?;

@@ -42,7 +42,7 @@ impl Cursor<'_> {
     }
 
     fn vacuum_relations(&mut self) -> PgResult<Vec<VacuumRelation>> {
-        let takes_only = Behavior::AddedOptions.is_on();
+        let takes_only = Behavior::VacuumInheritanceChildren.is_on();
         if !(self.at_col_id() || takes_only && self.at("only")) {
             return Ok(Vec::new());
         }
@@ -90,8 +90,8 @@ impl Cursor<'_> {
         if self.eat("concurrently") {
             options.push(Self::option("concurrently", None, pos));
         }
-        let is_optional =
-            matches!(kind, ReindexKind::System | ReindexKind::Database) && Behavior::AddedOptions.is_on();
+        let is_optional = matches!(kind, ReindexKind::System | ReindexKind::Database)
+            && Behavior::ReindexWithoutName.is_on();
         let name = (!is_optional || self.at_col_id()).then(|| self.qualified_name()).transpose()?;
         Ok(UtilityStatement::Reindex { kind, options, name })
     }

@@ -141,7 +141,8 @@ fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64
 
 fn out_of_range(definition: &Definition, unit: Unit, [value, min, max]: [String; 3]) -> PgError {
     let (name, unit) = (definition.name, unit_name(unit).map_or(String::new(), |name| format!(" {name}")));
-    let [min, max] = [min, max].map(|limit| limit + Behavior::RevisedMessages.choose(unit.as_str(), ""));
+    let [min, max] =
+        [min, max].map(|limit| limit + Behavior::ParameterRangesShowUnits.choose(unit.as_str(), ""));
     let message =
         format!("{value}{unit} is outside the valid range for parameter \"{name}\" ({min} .. {max})");
     PgError::new(code::INVALID_PARAMETER_VALUE, message)

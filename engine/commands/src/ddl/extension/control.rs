@@ -79,7 +79,7 @@ impl Control {
                 "superuser" => self.superuser = boolean()?,
                 "trusted" => self.trusted = boolean()?,
                 "requires" => self.requires = names()?,
-                "no_relocate" if Behavior::AddedOptions.is_on() => self.no_relocate = names()?,
+                "no_relocate" if Behavior::RequiredExtensionSchemas.is_on() => self.no_relocate = names()?,
                 "encoding" => {
                     let unknown = || {
                         PgError::new(

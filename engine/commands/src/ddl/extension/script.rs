@@ -42,7 +42,7 @@ impl Script {
         if !extension.extrelocatable {
             text = substitute(&text, "@extschema@", &schema, &format!("\"{}\" schema", extension.extname))?;
         }
-        for other in required.iter().filter(|_| Behavior::AddedOptions.is_on()) {
+        for other in required.iter().filter(|_| Behavior::RequiredExtensionSchemas.is_on()) {
             let (name, schema) = (&other.extname, schema_of(other)?.nspname);
             text = substitute(&text, &format!("@extschema:{name}@"), &schema, &format!("\"{name}\" schema"))?;
         }

@@ -21,7 +21,7 @@ const REVISED: &[(Behavior, &[Oid])] = &[
     (Behavior::NewerUnicode, &[4350, 4351]),
     // `ts_headline`.
     (Behavior::MinimalCovers, &[3743, 3744, 4201, 4202, 4205, 4206]),
-    (Behavior::RevisedInput, INTERVAL_FIELD),
+    (Behavior::IntervalWeeksAndQuarters, INTERVAL_FIELD),
 ];
 
 /// The indexes and partition keys that call one.

@@ -90,7 +90,7 @@ impl<'a> Options<'a> {
 fn streaming(option: &DefElem) -> PgResult<char> {
     match option_boolean(option) {
         Ok(is_on) => Ok(if is_on { 't' } else { 'f' }),
-        Err(error) if !Behavior::AddedOptions.is_on() => Err(error),
+        Err(error) if !Behavior::ParallelStreaming.is_on() => Err(error),
         Err(_) if option.string().is_some_and(|text| text.eq_ignore_ascii_case("parallel")) => Ok('p'),
         Err(_) => Err(syntax("streaming requires a Boolean value or \"parallel\"".into())),
     }

@@ -30,8 +30,8 @@ pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bo
             if error.code() != code::CONNECTION_FAILURE {
                 return error;
             }
-            let who =
-                Behavior::RevisedMessages.choose(format!("subscription \"{}\" ", row.subname), String::new());
+            let who = Behavior::ConnectErrorNamesSubscription
+                .choose(format!("subscription \"{}\" ", row.subname), String::new());
             PgError::new(
                 error.code(),
                 format!("{who}could not connect to the publisher: {}", error.message()),

@@ -17,7 +17,7 @@ impl Read {
         extra: i32,
     ) -> PgResult<()> {
         let name = piece.name;
-        if !Behavior::RevisedInput.is_on() {
+        if !Behavior::ZonePatternInput.is_on() {
             let message = format!("formatting field \"{name}\" is only supported in to_char");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
