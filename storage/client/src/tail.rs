@@ -31,6 +31,8 @@ pub(crate) struct Tail {
     pub(crate) followers: BTreeMap<u64, Wants>,
     chunks: VecDeque<Chunk>,
     bytes: usize,
+    /// All that was ever appended.
+    appended_bytes: u64,
     unrung_bytes: usize,
     /// Under a throttle, when all that was appended so far is paid for.
     paid_at: Option<Instant>,
@@ -41,6 +43,8 @@ pub(crate) struct Tail {
 /// Whole mini-transactions.
 struct Chunk {
     after: Lsn,
+    /// How much was appended before it.
+    offset_bytes: u64,
     records: Vec<u8>,
     /// Each one's last record, and where that ends.
     ends: Vec<(Lsn, usize)>,
@@ -64,7 +68,7 @@ impl Tail {
         if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
             self.trim();
             let (records, ends) = (Vec::with_capacity(CHUNK_BYTES), Vec::with_capacity(CHUNK_BYTES / 128));
-            self.chunks.push_back(Chunk { after: last, records, ends });
+            self.chunks.push_back(Chunk { after: last, offset_bytes: self.appended_bytes, records, ends });
         }
         let chunk = self.chunks.back_mut().expect("there is one now");
         let (before_bytes, mut lsn) = (chunk.records.len(), first);
@@ -84,6 +88,7 @@ impl Tail {
         chunk.ends.push((last, chunk.records.len()));
         let bytes = chunk.records.len() - before_bytes;
         self.bytes += bytes;
+        self.appended_bytes += bytes as u64;
         self.unrung_bytes += bytes;
         if let Some(portion_bytes) = throttle::take_portion(bytes) {
             RESUME_AT.set(self.charge(portion_bytes, Instant::now()));
@@ -128,12 +133,8 @@ impl Tail {
 
     /// About how much is kept above `after`.
     pub(crate) fn bytes_above(&self, after: Lsn) -> usize {
-        self.chunks
-            .iter()
-            .rev()
-            .take_while(|chunk| chunk.upto() > after)
-            .map(|chunk| chunk.records.len())
-            .sum()
+        let first = self.chunks.partition_point(|chunk| chunk.upto() <= after);
+        self.chunks.get(first).map_or(0, |chunk| (self.appended_bytes - chunk.offset_bytes) as usize)
     }
 
     /// Lengthens a stretch by one chunk's records up to `upto`. Returns whether there were any.
