@@ -233,23 +233,39 @@ pub fn deform_needed(
     Ok(())
 }
 
-/// Whether two row versions of one table store the same bytes in every column that `columns` marks; where one of
-/// them is older than the column, they count as different.
+/// Whether a new version of a row has the old one's value, byte for byte, in every column that `columns` marks. The old
+/// version may be older than a column, or than its type.
 ///
 /// # Errors
 /// `XX001` when the bytes are damaged.
-pub fn same_columns(a: TupleRef<'_>, b: TupleRef<'_>, columns: &[bool]) -> PgResult<bool> {
-    let stored = a.natts().min(b.natts());
-    if columns.iter().skip(stored).any(|&column| column) {
-        return Ok(false);
-    }
-    let (mut a, mut b) = (a.values(), b.values());
-    for &column in columns.iter().take(stored) {
-        if a.raw()? != b.raw()? && column {
+pub fn same_columns(
+    old: TupleRef<'_>,
+    new: TupleRef<'_>,
+    desc: &TupleDesc,
+    columns: &[bool],
+) -> PgResult<bool> {
+    let (mut old_values, mut new_values) = (old.values(), new.values());
+    for (at, (attr, &is_marked)) in desc.attrs.iter().zip(columns).enumerate() {
+        let (stored, bytes) = ((at < old.natts()).then(|| old_values.raw()).transpose()?, new_values.raw()?);
+        if !is_marked || stored == Some(bytes) {
+            continue;
+        }
+        // A value of an earlier type has another tag.
+        let is_current =
+            stored.is_some_and(|stored| attr.read_as.is_none() || stored.first() == bytes.first());
+        if is_current || stored_anew(old, desc, at)? != bytes {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+/// The bytes that a column's value would get in a new version of the row.
+#[cold]
+fn stored_anew(tuple: TupleRef<'_>, desc: &TupleDesc, at: usize) -> PgResult<Vec<u8>> {
+    let (mut row, mut bytes) = (Vec::new(), Vec::new());
+    deform(tuple, desc, at + 1, &mut row)?;
+    crate::value::encode(&row[at], &mut bytes).map(|()| bytes)
 }
 
 /// Says whether some of a row's values are references.
@@ -266,6 +282,11 @@ pub(crate) fn stamp_new(tuple: &mut [u8], xmin: Xid, cmin: CommandId, infomask: 
     tuple[AT_COMMAND..AT_CTID].copy_from_slice(&cmin.get().to_le_bytes());
     tuple[AT_CTID..AT_INFOMASK].fill(0);
     tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
+}
+
+/// Gives a formed row another version's header, but for the number of columns.
+pub(crate) fn copy_stamps(from: TupleRef<'_>, tuple: &mut [u8]) {
+    tuple[..AT_INFOMASK + 2].copy_from_slice(&from.bytes()[..AT_INFOMASK + 2]);
 }
 
 /// Prepares a version that moves to other storage with its stamps: there it is a row of its own, and leads nowhere.

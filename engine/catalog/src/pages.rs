@@ -3,8 +3,9 @@
 use crate::ddl::{ObjectAddress, class};
 use crate::invalidation::keys_of_row;
 use crate::nodes::{NODES_PER_DATABASE, system_node};
-use crate::rows::{PgAttrdef, PgPolicy, PgRewrite, PgTrigger};
-use crate::store::{RowId, Store, Visit, WriteStore};
+use crate::relation::Index;
+use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
+use crate::store::{RowId, Store, Visit, WriteStore, probe_one};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
@@ -15,7 +16,7 @@ use redoubt_access::{
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
-use redoubt_txn::{CommandId, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn};
+use redoubt_txn::{CommandId, Isolation, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn};
 use std::sync::Arc;
 
 /// The catalogs of a session's database on pages, as one snapshot and its transaction see them.
@@ -70,6 +71,27 @@ impl<'a> PageStore<'a> {
     /// What is seen.
     pub fn snapshot(&self) -> &Snapshot {
         &self.snapshot
+    }
+
+    /// Whether an index leads to all rows that a snapshot sees, each under its key. One with `indcheckxmin` does only for
+    /// snapshots that were taken after its build, which are those that see it valid and in its present storage.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn index_serves(&self, found: &Index, snapshot: &Snapshot) -> PgResult<bool> {
+        if !found.row.indcheckxmin || !self.view().has_index_changed(found.oid, snapshot.lsn()) {
+            return Ok(true);
+        }
+        let snapshot = match self.txn.isolation() {
+            Isolation::ReadCommitted => snapshot.clone(),
+            // The transaction's one snapshot is older than all its own builds.
+            _ => snapshot.at_command(CommandId::FIRST),
+        };
+        let (then, key) = (PageStore { snapshot, ..*self }, [Datum::Oid(found.oid)]);
+        let flags: Option<PgIndex> = probe_one(&then, index::INDEX_INDEXRELID, &key)?;
+        let class: Option<PgClass> = probe_one(&then, index::CLASS_OID, &key)?;
+        Ok(flags.is_some_and(|row| row.indisvalid)
+            && class.is_some_and(|row| row.relfilenode == found.node.0))
     }
 
     /// The table that an object is a part of: whoever uses that relies on the part, and has locked the table alone.

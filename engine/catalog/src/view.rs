@@ -208,7 +208,8 @@ struct LocalCatalog {
 #[derive(Debug, Default)]
 struct LocalState {
     keys: HashSet<Key, FxBuildHasher>,
-    answers: HashMap<Key, Answer, FxBuildHasher>,
+    /// Each with the snapshot that it was read by. Others may change the same object: two can index a table at once.
+    answers: HashMap<Key, (Lsn, Answer), FxBuildHasher>,
     /// Labels that the transaction has added to enumerations.
     new_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
@@ -258,6 +259,20 @@ impl<'a> CatalogView<'a> {
         Some(CatalogState { version: version.max(self.session.shared.version(self.snapshot)?), own_changes })
     }
 
+    /// Whether others may have changed a relation's definition after this view's snapshot.
+    pub fn is_outdated_for(&self, relation: Oid) -> bool {
+        let own = &self.session.own;
+        own.version(self.snapshot).is_none()
+            && !own.is_unchanged(&KeyRef::oid(Lookup::RelationByOid, relation), self.snapshot)
+    }
+
+    /// Whether an index's definition may have changed after `lsn`, or in the own transaction.
+    pub(crate) fn has_index_changed(&self, index: Oid, lsn: Lsn) -> bool {
+        let (key, local) = (KeyRef::oid(Lookup::IndexByOid, index), &self.session.local);
+        local.is_touched() && local.state.lock().keys.contains(&key)
+            || !self.session.own.is_unchanged(&key, lsn)
+    }
+
     /// The rows below the caches.
     pub fn store(&self) -> &'a dyn Store {
         self.depend_on_all();
@@ -286,20 +301,21 @@ impl<'a> CatalogView<'a> {
 
     fn answer(&self, key: KeyRef<'_>, load: impl FnOnce(&dyn Store) -> PgResult<Answer>) -> PgResult<Answer> {
         self.session.recorder.add(key);
-        let local = &self.session.local;
+        let (local, cache) = (&self.session.local, self.session.cache_of(key.lookup));
         if local.is_touched() {
             let state = local.state.lock();
             if state.keys.contains(&key) {
-                if let Some(answer) = state.answers.get(&key) {
+                if let Some((read_at, answer)) = state.answers.get(&key)
+                    && (self.snapshot <= *read_at || cache.is_unchanged(&key, *read_at))
+                {
                     return Ok(answer.clone());
                 }
                 drop(state);
                 let answer = load(self.store)?;
-                local.state.lock().answers.insert(key.to_key(), answer.clone());
+                local.state.lock().answers.insert(key.to_key(), (self.snapshot, answer.clone()));
                 return Ok(answer);
             }
         }
-        let cache = self.session.cache_of(key.lookup);
         if let Some(answer) = cache.get(&key, self.snapshot) {
             return Ok(answer);
         }

@@ -8,13 +8,11 @@
 
 use redoubt_access::{Tid, TupleRef, form_tuple};
 use redoubt_buffer::RelNode;
-use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgSequence;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
-use redoubt_page::Lsn;
 use rustc_hash::FxHashMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 /// Where a sequence's only row is.
 pub const ROW: Tid = Tid { block: 0, slot: 1 };
@@ -150,21 +148,9 @@ pub struct UsedSequence {
     pub increment: i64,
 }
 
-/// A sequence that a transaction has locked.
-pub struct LockedSequence {
-    /// By its number in the session.
-    pub transaction: u32,
-    /// The catalogs that it was found in when the lock was granted.
-    pub seen: Lsn,
-    /// What it was there.
-    pub relation: Arc<Relation>,
-}
-
 /// The sequences that the session has used (`currval`, `lastval`, CACHE).
 #[derive(Default)]
 pub struct UsedSequences {
-    /// Those that were locked last; the transaction may be over.
-    pub locked: FxHashMap<Oid, LockedSequence>,
     known: FxHashMap<Oid, UsedSequence>,
     /// The sequence that `nextval` was last called for.
     pub last: Option<Oid>,
@@ -195,7 +181,6 @@ impl UsedSequences {
     /// Forgets everything: DISCARD SEQUENCES.
     pub fn discard(&mut self) {
         self.known.clear();
-        self.locked.clear();
         self.last = None;
     }
 }

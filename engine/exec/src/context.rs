@@ -13,8 +13,8 @@ use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_plan::Plan;
-use redoubt_plan::facts::{IndexFacts, IndexForm, PgTrigger, TableRules};
-use redoubt_txn::{Snapshot, Txn};
+use redoubt_plan::facts::{IndexFacts, IndexForm, PgTrigger, Relation, TableRules};
+use redoubt_txn::{LockMode, Snapshot, Txn};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -46,11 +46,30 @@ pub struct Storage<'a> {
 
 /// Opens tables by `pg_class.oid`.
 pub trait Relations {
-    /// The table's storage and name.
+    /// The table's present storage and name. Takes ACCESS SHARE unless the transaction has a lock on it.
     ///
     /// # Errors
-    /// `XX000` when there is no such table, which the statement's lock forbids; those of reading pages.
+    /// `XX000` when there is no such table; those of locking and of reading pages.
     fn open(&self, relid: Oid) -> PgResult<OpenTable>;
+
+    /// Locks a table that the plan has not, and says whether this is still its definition.
+    ///
+    /// # Errors
+    /// Those of locking and of reading pages.
+    fn lock_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
+
+    /// Whether others have changed the catalogs since the statement began.
+    fn has_old_catalogs(&self) -> bool;
+
+    /// Runs something that reads rows by `snapshot`, and the catalogs as they are now.
+    ///
+    /// # Errors
+    /// Those of `run`.
+    fn with_snapshot(
+        &self,
+        snapshot: Snapshot,
+        run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
+    ) -> PgResult<()>;
 
     /// Notes changed rows for the statistics.
     fn count_changes(&self, relid: Oid, changes: crate::Changes);

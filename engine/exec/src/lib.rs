@@ -51,6 +51,6 @@ pub use pushdown::{PushdownMode, pushdown_detail, pushdown_of};
 pub use quicksort::sort as quicksort;
 pub use referential::{DeferredEvents, Event};
 pub use row_evaluator::RowEvaluator;
-pub use spill::{Account, ExternalSort, Sortable, TempFile, Work, WorkSpace};
+pub use spill::{Account, ExternalSort, Sortable, TempFile, TupleStore, Work, WorkSpace};
 pub use tally::{Changes, Scanned, TransactionScans};
 pub use triggers::{ChangedRows, Fired, RowPlaces, system_columns_at};

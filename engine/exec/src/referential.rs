@@ -19,7 +19,8 @@ use crate::exec::Exec;
 use crate::triggers::{RowPlaces, Touched};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::facts::{ForeignKey, PgTrigger, TableRules};
+use redoubt_plan::facts::{ForeignAction, ForeignKey, PgTrigger, Relation, TableRules};
+use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// Who wants to know of a change.
@@ -58,6 +59,20 @@ impl Event {
         firing.fire(&self)?;
         firing.finish()
     }
+
+    /// The table that a foreign key's event reads or changes, and the lock for that.
+    fn other_table(&self) -> Option<(&Arc<Relation>, LockMode)> {
+        let Source::Trigger(trigger) = self.source else { return None };
+        let key = key_of(&self.rules, trigger_of(&self.rules, trigger)?)?;
+        if self.old.is_none() {
+            return Some((&key.referenced_definition, LockMode::RowShare));
+        }
+        let mode = match if self.new.is_some() { key.on_update } else { key.on_delete } {
+            ForeignAction::NoAction | ForeignAction::Restrict => LockMode::RowShare,
+            _ => LockMode::RowExclusive,
+        };
+        Some((&key.definition, mode))
+    }
 }
 
 /// The end of a statement. What the actions of foreign keys change counts as the statement's own work: their events
@@ -85,11 +100,33 @@ impl Firing<'_> {
         self.after_statement(u64::MAX)
     }
 
-    /// Handles one event, unless its trigger or index has been dropped since.
+    /// Handles one event. A foreign key's other table is locked only now, and may have been altered since the statement
+    /// was planned. The event itself may come from a table that is newer than the statement.
     fn fire(&mut self, event: &Event) -> PgResult<()> {
+        let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
         // It sees what the statement and the events before it have done.
-        self.ctx.storage.txn.advance_command()?;
-        let (rules, old, new) = (&event.rules, event.old.as_deref(), event.new.as_deref());
+        txn.advance_command()?;
+        let is_unchanged =
+            event.other_table().map_or(Ok(true), |(table, mode)| relations.lock_unchanged(table, mode))?;
+        if is_unchanged && !relations.has_old_catalogs() {
+            return self.handle(event, &event.rules);
+        }
+        relations.with_snapshot(txn.statement_snapshot()?, &mut |ctx| {
+            let Some(rules) = ctx.storage.relations.rules_of(event.rules.relid)? else { return Ok(()) };
+            let mut current = Firing {
+                ctx,
+                events: std::mem::take(&mut self.events),
+                touched: std::mem::take(&mut self.touched),
+            };
+            current.handle(event, &rules)?;
+            (self.events, self.touched) = (current.events, current.touched);
+            Ok(())
+        })
+    }
+
+    /// Does nothing if the event's trigger or index has been dropped.
+    fn handle(&mut self, event: &Event, rules: &TableRules) -> PgResult<()> {
+        let (old, new) = (event.old.as_deref(), event.new.as_deref());
         let trigger = match event.source {
             Source::Index(index) => {
                 return self.check_index(rules, index, event.places.new, new.unwrap_or_default());

@@ -12,7 +12,9 @@ impl Datum {
     /// Those of converting a field.
     #[inline]
     pub fn conform(&mut self, env: &dyn Env) -> PgResult<()> {
-        if matches!(self, Datum::Record(_) | Datum::Array(_)) && self.is_outdated(env)? {
+        if matches!(self, Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_))
+            && self.is_outdated(env)?
+        {
             self.convert_parts(env)?;
         }
         Ok(())
@@ -27,6 +29,10 @@ impl Datum {
                 }
                 &row.fields[..]
             }
+            Datum::Range(range) | Datum::Multirange(range) => {
+                let bounds = range.spans.iter().flat_map(|span| [span.lower.value(), span.upper.value()]);
+                return bounds.flatten().try_fold(false, |found, bound| Ok(found || bound.is_outdated(env)?));
+            }
             _ => &[],
         };
         parts.iter().try_fold(false, |found, part| Ok(found || part.is_outdated(env)?))
@@ -40,6 +46,9 @@ impl Datum {
                 let row = Arc::make_mut(row);
                 *row = row.converted(&env.composite_desc(row.type_oid)?, env)?;
                 &mut row.fields[..]
+            }
+            Datum::Range(range) | Datum::Multirange(range) => {
+                return Arc::make_mut(range).bounds_mut().try_for_each(|bound| bound.conform(env));
             }
             _ => &mut [],
         };

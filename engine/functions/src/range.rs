@@ -92,6 +92,17 @@ pub struct RangeValue {
     pub spans: SmallVec<[Span; 1]>,
 }
 
+impl RangeValue {
+    /// The values of its finite bounds.
+    pub fn bounds_mut(&mut self) -> impl Iterator<Item = &mut Datum> {
+        let bounds = self.spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]);
+        bounds.filter_map(|bound| match bound {
+            Bound::Infinite => None,
+            Bound::Inclusive(value) | Bound::Exclusive(value) => Some(value),
+        })
+    }
+}
+
 /// A place among the values of a type: at one, or just before or after it, or beyond all.
 #[derive(Clone, Copy)]
 pub(crate) struct Place<'a> {

@@ -301,6 +301,7 @@ impl<'a> CatalogFacts<'a> {
             immediate: index.row.indimmediate,
             valid: index.row.indisvalid && is_current && self.host.index_serves_snapshot(index)?,
             ready: index.row.indisready,
+            live: index.row.indislive,
             predicate,
             pages,
             // The table's row count stands for the index's until the index has been counted itself.

@@ -7,7 +7,7 @@
 use crate::partition::{PartitionKey, PartitionTable};
 use redoubt_analyze::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr, Query};
 pub use redoubt_catalog::rows::PgTrigger;
-pub use redoubt_catalog::{TriggerEvent, TriggerTiming};
+pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{NearestMethod, VectorClass};
 use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
@@ -129,6 +129,8 @@ pub struct IndexFacts {
     pub valid: bool,
     /// Must be maintained.
     pub ready: bool,
+    /// An update of its columns cannot be heap-only, even before it is maintained.
+    pub live: bool,
     /// The predicate of a partial index (`Var`s name range-table entry 0).
     pub predicate: Option<Expr>,
     /// Pages.
@@ -373,7 +375,7 @@ pub struct TableRules {
     /// The triggers that fire, in the order of their names.
     pub triggers: Vec<Arc<PgTrigger>>,
     /// The table as the catalogs have it, with its constraints and their internal triggers.
-    pub relation: Arc<redoubt_catalog::Relation>,
+    pub relation: Arc<Relation>,
 }
 
 /// What happens to referencing rows when the referenced one goes or changes.
@@ -418,10 +420,10 @@ pub struct ForeignKey {
     pub referenced_is_partitioned: bool,
     /// The referenced columns.
     pub referenced_columns: Vec<i16>,
-    /// The referenced table's columns.
-    pub referenced_desc: TupleDesc,
-    /// The referencing table's columns.
-    pub desc: TupleDesc,
+    /// The referenced table's definition that this was made from. No lock keeps it until the key is enforced.
+    pub referenced_definition: Arc<Relation>,
+    /// The same of the referencing table.
+    pub definition: Arc<Relation>,
     /// The unique index on the referenced columns.
     pub index: Arc<IndexFacts>,
     /// The SQL condition that finds the rows which refer to the key `$1`, `$2`, ...

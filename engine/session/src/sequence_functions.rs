@@ -2,17 +2,17 @@
 
 use crate::functions::session_functions;
 use crate::session::Session;
-use redoubt_access::{FetchBuf, Heap, TableId};
+use redoubt_access::FetchBuf;
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
-use redoubt_commands::sequence::{LockedSequence, MAX_ROW_BYTES, ROW, SequenceRow, take};
+use redoubt_commands::sequence::{MAX_ROW_BYTES, ROW, SequenceRow, take};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, RecordValue, ScalarFn, TupleDesc, types};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::scope::StatementScope;
+use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{LockMode, LockTag, LockWait};
+use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 use std::sync::{Arc, LazyLock};
 
@@ -35,7 +35,7 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
         allowed(env, &sequence, Privileges::USAGE.union(Privileges::UPDATE))?;
     }
     refuse_read_only(env, &sequence, "nextval()")?;
-    let sequence = lock(env, sequence)?;
+    let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = definition(&sequence)?;
     let mut used = Session::of(env.tx).sequences.borrow_mut();
     let known = used.of(sequence.oid, sequence.node);
@@ -85,7 +85,7 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     let is_called = args.get(2).map_or(Ok(true), Datum::as_bool)?;
     allowed(env, &sequence, Privileges::UPDATE)?;
     refuse_read_only(env, &sequence, "setval()")?;
-    let sequence = lock(env, sequence)?;
+    let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = definition(&sequence)?;
     let mut used = Session::of(env.tx).sequences.borrow_mut();
     let known = used.of(sequence.oid, sequence.node);
@@ -116,6 +116,9 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
         return Ok(Datum::Null);
     }
     allowed(env, &sequence, privileges)?;
+    let Some(sequence) = env.scope.try_open_relation(sequence.oid, LockMode::AccessShare)? else {
+        return Ok(Datum::Null);
+    };
     let row = read_row(env, &sequence)?;
     Ok(if row.is_called { Datum::Int8(row.last_value) } else { Datum::Null })
 }
@@ -123,8 +126,7 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 /// What `pg_dump` reads of all sequences at once, so one that is gone or forbidden is NULL and no error.
 fn data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
-    env.tx.lock_relation(env.scope, oid, LockMode::AccessShare)?;
-    let (last_value, is_called) = match StatementScope::current(env.tx)?.catalog().relation_by_oid(oid)? {
+    let (last_value, is_called) = match env.scope.try_open_relation(oid, LockMode::AccessShare)? {
         Some(sequence) if sequence.kind == 'S' && is_readable(env, &sequence, Privileges::SELECT)? => {
             let row = read_row(env, &sequence)?;
             (Datum::Int8(row.last_value), Datum::Bool(row.is_called))
@@ -215,39 +217,13 @@ fn refuse_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> 
     Ok(())
 }
 
-/// Keeps ALTER and DROP away until the transaction ends, and gives the sequence as they have left it.
-fn lock(env: &StatementEnv<'_>, sequence: Arc<Relation>) -> PgResult<Arc<Relation>> {
-    let transaction = env.facts.backend.local_xid();
-    let sequences = &Session::of(env.tx).sequences;
-    if let Some(locked) = sequences.borrow().locked.get(&sequence.oid)
-        && locked.transaction == transaction
-    {
-        // The statement may have begun before they ended.
-        let is_newer = locked.seen > env.scope.catalog_seen();
-        return Ok(if is_newer { locked.relation.clone() } else { sequence });
-    }
-    let tag = LockTag::Relation { database: env.facts.database, relation: sequence.oid };
-    env.tx.txn().lock(tag, LockMode::RowExclusive, LockWait::Block)?;
-    let scope = StatementScope::current(env.tx)?;
-    let gone = || PgError::internal(format!("could not open relation with OID {}", sequence.oid));
-    let relation = scope.catalog().relation_by_oid(sequence.oid)?.ok_or_else(gone)?;
-    let locked = LockedSequence { transaction, seen: scope.catalog_seen(), relation: relation.clone() };
-    sequences.borrow_mut().locked.insert(relation.oid, locked);
-    Ok(relation)
-}
-
-fn heap(env: &StatementEnv<'_>, sequence: &Relation) -> PgResult<Arc<Heap>> {
-    let table = TableId { database: env.facts.database, relation: sequence.oid };
-    env.facts.shared.engine.heap(sequence.node, table)
-}
-
 /// Changes the row at once and for all, whatever becomes of the transaction.
 fn change(
     env: &StatementEnv<'_>,
-    sequence: &Relation,
+    sequence: &LockedRelation,
     make: impl FnOnce(SequenceRow) -> PgResult<SequenceRow>,
 ) -> PgResult<()> {
-    let heap = heap(env, sequence)?;
+    let heap = env.scope.heap_of(sequence)?;
     let changed =
         heap.modify_in_place(ROW, MAX_ROW_BYTES, |old| make(SequenceRow::read(old)?)?.form().map(Some))?;
     let lsn = changed.expect("the row is always written");
@@ -255,9 +231,9 @@ fn change(
     Ok(())
 }
 
-fn read_row(env: &StatementEnv<'_>, sequence: &Relation) -> PgResult<SequenceRow> {
+fn read_row(env: &StatementEnv<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
     let mut found = FetchBuf::default();
-    if !heap(env, sequence)?.fetch_any(ROW, &mut found)? {
+    if !env.scope.heap_of(sequence)?.fetch_any(ROW, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
         return Err(PgError::new(code::DATA_CORRUPTED, message));
     }

@@ -8,6 +8,7 @@ use redoubt_analyze::RowSecurity;
 use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
 use redoubt_functions::collation::{self, Collation};
 use redoubt_functions::random::Prng;
 use redoubt_functions::text_search::{TsDictionary, TsMapping};
@@ -48,6 +49,15 @@ impl StatementEnv<'_> {
         security.apply(query)?;
         Ok(security)
     }
+
+    /// Looks up what a value names. The value may be newer than the statement's catalogs: it can come from a row that was
+    /// waited for, or from a volatile function.
+    fn find<T>(&self, look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>) -> PgResult<Option<T>> {
+        match look_up(self.catalog)? {
+            None if self.scope.has_old_catalogs() => look_up(StatementScope::latest(self.tx)?.catalog()),
+            found => Ok(found),
+        }
+    }
 }
 
 impl Env for StatementEnv<'_> {
@@ -68,7 +78,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
-        self.catalog.type_info(oid)
+        self.find(|catalog| catalog.type_info(oid))
     }
 
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
@@ -91,11 +101,11 @@ impl Env for StatementEnv<'_> {
     }
 
     fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
-        self.catalog.range_type(oid)
+        self.find(|catalog| catalog.range_type(oid))
     }
 
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
-        let found = self.catalog.enum_by_label(type_oid, label)?;
+        let found = self.find(|catalog| catalog.enum_by_label(type_oid, label))?;
         if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_label(member.oid)) {
             let message =
                 format!("unsafe use of new value \"{label}\" of enum type {}", self.type_name(type_oid, -1)?);
@@ -106,7 +116,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
-        self.catalog.enum_label(member)
+        self.find(|catalog| catalog.enum_label(member))
     }
 
     fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<EnumValue>> {

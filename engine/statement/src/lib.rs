@@ -20,6 +20,7 @@ mod internal_plan;
 mod measures;
 pub mod nested;
 pub mod object_names;
+pub mod open;
 pub mod plan_cache;
 mod plan_catalog;
 mod planner_settings;

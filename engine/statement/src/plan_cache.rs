@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 use redoubt_catalog::{CatalogState, Dependencies, Recording};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, Settings as FormatSettings};
+use redoubt_page::Lsn;
 use redoubt_plan::FactsCache;
+use redoubt_txn::CommandId;
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -27,37 +29,50 @@ pub struct Circumstances {
     path: Vec<Oid>,
     /// They stand for all settings (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
+    /// A snapshot that is older than the catalogs may lack indexes, and have partitions that later ones lack. What is made
+    /// for it is good for no other.
+    old_snapshot: Option<Lsn>,
+    /// The same goes for snapshots from before the transaction's own changes of the catalogs, such as a cursor's.
+    first_command: CommandId,
 }
 
 impl Circumstances {
-    /// Those of now, with all of the catalogs; `None` while others are changing them, or have since the snapshot: it may
-    /// have partitions that later ones lack.
+    /// Those of now, with all of the catalogs; `None` while others are changing them.
     pub fn now(scope: &StatementScope<'_>) -> Option<Circumstances> {
-        Circumstances::with(scope, Dependencies::on_all(scope.catalog().state()?))
+        Some(Circumstances::with(scope, Dependencies::on_all(scope.catalog().state()?)))
     }
 
     /// The same with only those lookups that were recorded.
     pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<Circumstances> {
-        Circumstances::with(scope, recording.finish()?)
+        Some(Circumstances::with(scope, recording.finish()?))
     }
 
-    fn with(scope: &StatementScope<'_>, catalogs: Dependencies) -> Option<Circumstances> {
-        let is_seen = catalogs.version() <= scope.snapshot.lsn();
-        is_seen.then(|| Circumstances {
+    fn with(scope: &StatementScope<'_>, catalogs: Dependencies) -> Circumstances {
+        Circumstances {
+            old_snapshot: snapshot_before(scope, &catalogs),
+            first_command: if catalogs.include_own_changes() {
+                scope.snapshot.command()
+            } else {
+                CommandId::FIRST
+            },
             catalogs,
             path: scope.path.clone(),
             formats: scope.tx.settings.formats(),
-        })
+        }
     }
 
     /// Whether they are still what they were.
     pub fn hold(&self, scope: &StatementScope<'_>) -> bool {
         scope.catalog().satisfies(&self.catalogs)
-            // An older snapshot may not read through every index that there is by now.
-            && self.catalogs.version() <= scope.snapshot.lsn()
+            && self.old_snapshot == snapshot_before(scope, &self.catalogs)
+            && self.first_command <= scope.snapshot.command()
             && self.path == scope.path
             && Arc::ptr_eq(&self.formats, scope.tx.settings.borrow().formats())
     }
+}
+
+fn snapshot_before(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Option<Lsn> {
+    Some(scope.snapshot.lsn()).filter(|lsn| *lsn < catalogs.version())
 }
 
 /// A plan and when it is good.

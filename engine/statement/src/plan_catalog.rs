@@ -3,7 +3,6 @@
 use crate::scope::StatementScope;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
-use redoubt_exec::Relations;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
 use redoubt_plan::{FactsCache, FactsHost, SampledTable};
 use std::cell::Ref;
@@ -19,7 +18,7 @@ impl FactsHost for StatementScope<'_> {
     }
 
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
-        Ok(self.open(relation.oid)?.heap.nblocks())
+        self.blocks_of(relation)
     }
 
     fn index_size(&self, index: &Index) -> PgResult<(u32, u32)> {
@@ -28,7 +27,7 @@ impl FactsHost for StatementScope<'_> {
     }
 
     fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool> {
-        Ok(!index.row.indcheckxmin || self.sees_index(index.oid)?)
+        self.store().index_serves(index, &self.snapshot)
     }
 
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool> {

@@ -271,19 +271,6 @@ impl<'s> Transaction<'s> {
                 }
             }
         }
-        for node in &plan.nodes {
-            let NodeKind::ModifyTable(modify) = &node.kind else { continue };
-            let in_tree = modify.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node.rules);
-            let leaves = modify.routing.iter().flat_map(|routing| &routing.leaves);
-            let in_tree = in_tree.chain(leaves.map(|leaf| &leaf.node.rules));
-            for rules in std::iter::once(&modify.rules).chain(in_tree) {
-                // Foreign keys are looked up and acted on in the other table, as PostgreSQL's triggers do.
-                let others = rules.foreign_keys.iter().map(|key| key.referenced);
-                for relid in others.chain(rules.referenced_by.iter().map(|key| key.table)) {
-                    any_new |= self.lock_relation(scope, relid, LockMode::RowShare)?;
-                }
-            }
-        }
         Ok(any_new)
     }
 

@@ -4,7 +4,6 @@ use crate::env::StatementEnv;
 use crate::facts::{SessionFacts, Users};
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use redoubt_access::TableId;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObject, Privileges};
@@ -17,7 +16,7 @@ use redoubt_exec::{
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_page::Lsn;
 use redoubt_plan::facts::{PgTrigger, TableRules};
-use redoubt_txn::{Isolation, Snapshot};
+use redoubt_txn::{Isolation, LockMode, Snapshot};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -188,32 +187,7 @@ impl<'a> StatementScope<'a> {
 
     /// A relation that the caller knows to be there.
     pub fn relation(&self, oid: Oid) -> PgResult<Arc<redoubt_catalog::Relation>> {
-        let found = self.catalog().relation_by_oid(oid)?;
-        found.ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))
-    }
-
-    /// Whether the snapshot that rows are read with is younger than an index.
-    pub(crate) fn sees_index(&self, index: Oid) -> PgResult<bool> {
-        if self.tx.txn().isolation() == Isolation::ReadCommitted {
-            return Ok(true);
-        }
-        // The transaction's own changes show in every state of the catalogs; the index may be one of them.
-        if self.tx.catalog.has_changes() {
-            self.catalog().depend_on_all();
-            return Ok(false);
-        }
-        let store = PageStore::new(
-            &self.tx.facts.shared.engine,
-            &self.tx.facts.shared.catalog,
-            self.tx.catalog,
-            self.tx.txn(),
-            &self.snapshot,
-        );
-        let view = self.tx.catalog.view_of(&store, self.snapshot.lsn());
-        let key = [redoubt_functions::Datum::Oid(index)];
-        let rows: Vec<redoubt_catalog::rows::PgIndex> =
-            view.probe(redoubt_catalog::index_oids::INDEX_INDEXRELID, &key)?;
-        Ok(!rows.is_empty())
+        self.catalog().relation_by_oid(oid)?.ok_or_else(|| crate::open::missing(oid))
     }
 
     /// Whether the snapshot that rows are read with is older than a partition's pending detach.
@@ -406,35 +380,23 @@ impl Relations for StatementScope<'_> {
     }
 
     fn open(&self, relid: Oid) -> PgResult<OpenTable> {
-        let catalog = self.catalog();
-        let relation = catalog
-            .relation_by_oid(relid)?
-            .ok_or_else(|| PgError::internal(format!("could not open relation with OID {relid}")))?;
-        if relation.kind == 'f' {
-            catalog.check_foreign_changes(&relation, "change or lock rows of")?;
-            return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
-        }
-        let schema: Arc<str> = catalog
-            .namespace_by_oid(relation.namespace)?
-            .map_or_else(|| "".into(), |row| row.nspname.clone());
-        let fillfactor = relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100);
-        let database = if relation.class.relisshared { 0 } else { self.tx.facts.database };
-        let table = TableId { database, relation: relid };
-        Ok(OpenTable {
-            heap: self.tx.facts.shared.engine.heap(relation.node, table)?,
-            name: relation.name.clone(),
-            schema,
-            fillfactor,
-            long_values: redoubt_access::LongValues {
-                columns: relation.column_storage.clone(),
-                default_method: if &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4" {
-                    'l'
-                } else {
-                    'p'
-                },
-                target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
-            },
-        })
+        self.open_table(relid)
+    }
+
+    fn lock_unchanged(&self, table: &Arc<redoubt_catalog::Relation>, mode: LockMode) -> PgResult<bool> {
+        Ok(self.try_open_relation(table.oid, mode)?.is_some_and(|now| Arc::ptr_eq(&now, table)))
+    }
+
+    fn has_old_catalogs(&self) -> bool {
+        self.catalog().state().is_none()
+    }
+
+    fn with_snapshot(
+        &self,
+        snapshot: Snapshot,
+        run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        StatementScope::new(self.tx, snapshot)?.with_executor(run)
     }
 
     fn may_read(&self, relid: Oid, columns: &[i16]) -> PgResult<bool> {
@@ -466,7 +428,7 @@ impl Relations for StatementScope<'_> {
         // Functions may have used later commands even if the one before has written nothing itself.
         txn.command_for_write();
         txn.advance_command()?;
-        StatementScope::new(self.tx, snapshot.at_command(txn.command()))?.with_executor(run)
+        self.with_snapshot(snapshot.at_command(txn.command()), run)
     }
 
     fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {

@@ -3,12 +3,12 @@
 use redoubt_buffer::{BlockNo, Latched, Mtr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_ITEM_BYTES, Op, PAGE_BYTES, SLOT_BYTES};
-use redoubt_txn::{Txn, Write};
+use redoubt_txn::{CommandId, Txn, Write, Xid};
 
 use crate::heap::page::{SPECIAL_BYTES, free_slot, has_room};
 use crate::heap::visibility_map::ChangeTarget;
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
-use crate::tuple::{Tid, detach, stamp_new};
+use crate::tuple::{Tid, TupleRef, copy_stamps, detach, stamp_new};
 
 /// How to insert.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +78,30 @@ impl Heap {
     pub fn insert_version(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
         detach(tuple);
         self.insert_stamped(txn, tuple, options)
+    }
+
+    /// Inserts a row that every snapshot sees. The storage must be new in this subtransaction, so that it goes if that fails.
+    ///
+    /// # Errors
+    /// As [`Heap::insert`].
+    pub fn insert_frozen(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
+        stamp_new(tuple, Xid::FROZEN, CommandId::FIRST, 0);
+        self.insert_stamped(txn, tuple, options)
+    }
+
+    /// As [`Heap::insert_version`], with other values: `tuple` is made by [`crate::form_tuple`], and gets the stamps of `version`.
+    ///
+    /// # Errors
+    /// As [`Heap::insert`].
+    pub fn insert_converted(
+        &self,
+        txn: &Txn,
+        version: TupleRef<'_>,
+        tuple: &mut [u8],
+        options: InsertOptions,
+    ) -> PgResult<Tid> {
+        copy_stamps(version, tuple);
+        self.insert_version(txn, tuple, options)
     }
 
     fn insert_stamped(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {

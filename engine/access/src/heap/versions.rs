@@ -8,7 +8,7 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Page, PageId};
-use redoubt_txn::{Horizon, Snapshot, StatusMissing, Txn, ViewCache, XidState};
+use redoubt_txn::{Horizon, Snapshot, StatusMissing, Txn, View, ViewCache, XidState};
 
 use crate::heap::Heap;
 use crate::heap::ahead::ReadAhead;
@@ -49,8 +49,14 @@ pub struct RowVersions<'a> {
     /// The next slot of the page to look at, from 1.
     slot: u16,
     versions: Vec<Vec<u8>>,
-    /// Only rows that it sees are given.
-    seen_by: Option<Snapshot>,
+    wanted: Wanted,
+}
+
+/// Which of the versions that somebody may see are given.
+enum Wanted {
+    All,
+    SeenBy(Snapshot),
+    MadeBefore(Snapshot),
 }
 
 impl<'a> RowVersions<'a> {
@@ -60,13 +66,18 @@ impl<'a> RowVersions<'a> {
         let horizon = heap.txns.horizon();
         let page = Page::absent(PageId::new(0));
         let ahead = ReadAhead::new(&heap);
-        let (slot, versions, seen_by) = (u16::MAX, Vec::new(), None);
-        RowVersions { heap, txn, horizon, block: 0, end, ahead, page, slot, versions, seen_by }
+        let (slot, versions, wanted) = (u16::MAX, Vec::new(), Wanted::All);
+        RowVersions { heap, txn, horizon, block: 0, end, ahead, page, slot, versions, wanted }
     }
 
-    /// Only rows of which a snapshot sees a version, while writers go on. [`RowChain::live`] says nothing then.
+    /// Only the versions that a snapshot sees, while writers go on. They all count as alive.
     pub fn seen_by(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
-        RowVersions { seen_by: Some(snapshot), ..Self::new(heap, txn) }
+        RowVersions { wanted: Wanted::SeenBy(snapshot), ..Self::new(heap, txn) }
+    }
+
+    /// As [`RowVersions::seen_by`], and also the versions that only older snapshots see.
+    pub fn made_before(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
+        RowVersions { wanted: Wanted::MadeBefore(snapshot), ..Self::new(heap, txn) }
     }
 
     /// Only the rows of some blocks.
@@ -128,9 +139,10 @@ impl<'a> RowVersions<'a> {
         if !is_root {
             return Ok(None);
         }
-        let found = self.heap.retry(|| match &self.seen_by {
-            Some(snapshot) if !is_seen(&self.page, root, snapshot)? => Ok(Vec::new()),
-            _ => visible_versions(&self.page, root, self.txn, &self.horizon),
+        let found = self.heap.retry(|| match &self.wanted {
+            Wanted::All => visible_versions(&self.page, root, self.txn, &self.horizon),
+            Wanted::SeenBy(snapshot) => versions_up_to(&self.page, root, snapshot, None),
+            Wanted::MadeBefore(snapshot) => versions_up_to(&self.page, root, snapshot, Some(&self.horizon)),
         })?;
         self.versions.resize_with(found.len(), Vec::new);
         for (version, bytes) in found.iter().zip(&mut self.versions) {
@@ -142,15 +154,27 @@ impl<'a> RowVersions<'a> {
     }
 }
 
-/// Whether a snapshot sees a version of a chain.
-fn is_seen(page: &Page, root: u16, snapshot: &Snapshot) -> Result<bool, StatusMissing> {
-    let mut cache = ViewCache::default();
-    for (_, tuple) in Chain::new(page, root) {
+/// The version of a chain that a snapshot sees. With a horizon, those before it that are not dead for everybody come first.
+fn versions_up_to(
+    page: &Page,
+    root: u16,
+    snapshot: &Snapshot,
+    horizon: Option<&Horizon>,
+) -> Result<Vec<Version>, StatusMissing> {
+    let (mut found, mut cache) = (Vec::new(), ViewCache::default());
+    for (slot, tuple) in Chain::new(page, root) {
         if snapshot.sees(&tuple.stamps(), &mut cache)? {
-            return Ok(true);
+            found.push(Version { slot, live: true });
+            break;
+        }
+        if let Some(horizon) = horizon
+            && snapshot.view(tuple.xmin())? == View::Committed
+            && !is_dead(tuple, horizon)?
+        {
+            found.push(Version { slot, live: false });
         }
     }
-    Ok(false)
+    Ok(found)
 }
 
 /// The versions of a chain that are not dead for everybody.

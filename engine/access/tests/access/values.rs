@@ -213,9 +213,10 @@ fn rows_by_descriptor() {
     assert_eq!(read(Some(&[false, false, false, true, true])), "[Null, Null, Null, Int4(42), Null]");
 
     let mut other = Vec::new();
-    form_tuple(&old, &[Datum::Int4(1), Datum::Int4(2), Datum::Int4(3)], &mut other).unwrap();
-    let other = TupleRef::new(&other).unwrap();
-    assert!(same_columns(tuple, other, &[true, false, true]).unwrap());
-    assert!(!same_columns(tuple, other, &[true, true]).unwrap());
-    assert!(!same_columns(tuple, other, &[false, false, false, true]).unwrap());
+    form_tuple(&new, &[1, 2, 3, 42, 5].map(Datum::Int4), &mut other).unwrap();
+    let same = |columns: &[bool]| same_columns(tuple, TupleRef::new(&other).unwrap(), &new, columns).unwrap();
+    assert!(same(&[false, false, true]));
+    assert!(!same(&[false, true]));
+    assert!(same(&[false, false, false, true]), "the added column still has its default");
+    assert!(!same(&[false, false, false, false, true]));
 }

@@ -37,6 +37,11 @@ impl Dependencies {
         Dependencies::new(state, None)
     }
 
+    /// Whether they may be on what the own transaction has changed, and so end with it.
+    pub fn include_own_changes(&self) -> bool {
+        self.keys.is_none() && self.made_in.own_changes != 0
+    }
+
     /// The last change of the catalogs before they were recorded.
     pub fn version(&self) -> Lsn {
         self.made_in.version

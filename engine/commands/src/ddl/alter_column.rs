@@ -11,7 +11,7 @@ use super::inherited_constraints::drop_constraint_of_tree;
 use super::key_constraint::add_key;
 use super::new_column::{Constraints, add_defaults, new_column};
 use super::not_null::{allow_nulls, store_local};
-use super::rewrite::{evaluate, rebuild_indexes, rewrite_table};
+use super::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
 use super::row_check::check_no_nulls;
 use super::row_type::check_no_member_of_itself;
 use super::serial::add_serials;
@@ -102,7 +102,7 @@ pub(super) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgRes
     let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
     drop(scope);
     super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::NewColumn)?;
-    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2])?;
+    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], Versions::Latest)?;
     rebuild_indexes(tx, table)
 }
 

@@ -3,10 +3,10 @@
 use super::alter_column::column_number;
 use super::alter_table::current;
 use super::identity::identity_sequence;
-use super::kept_values::{have_same_keys, keeps_values};
+use super::kept_values::{Conversion, conversion, have_same_keys};
 use super::new_column::column_collation;
 use super::recreate::Recreated;
-use super::rewrite::{evaluate, rebuild_indexes, rewrite_table};
+use super::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
 use super::row_type::{check_no_member_of_itself, check_rows_stored_nowhere_else};
 use super::sequence::redefine_sequence;
 use redoubt_analyze::query::Expr as Analyzed;
@@ -46,7 +46,7 @@ impl Change {
         let Some(cast) = &self.cast else { return Ok(false) };
         Ok(old.collation == new.collation
             && have_same_keys(scope, old.type_oid, new.type_oid)?
-            && keeps_values(scope, cast, self.attnum)?)
+            && conversion(scope, cast, self.attnum)? == Conversion::None)
     }
 }
 
@@ -100,7 +100,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
-    let mut rewrites = false;
+    let mut needed = Conversion::None;
     for Change { attnum, mut new, cast } in changes {
         // The same statement may have dropped it.
         column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
@@ -110,9 +110,12 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
         let is_stored = !desc.attrs[attnum as usize - 1].is_virtual();
-        if is_stored && !keeps_values(&scope, &value, attnum)? {
-            rewrites = true;
-        } else if let Some(missing) = &desc.attrs[attnum as usize - 1].missing {
+        if is_stored {
+            needed = needed.max(conversion(&scope, &value, attnum)?);
+        }
+        if needed == Conversion::None
+            && let Some(missing) = &desc.attrs[attnum as usize - 1].missing
+        {
             new.missing = Some(evaluate(&scope, &applied_to(value.clone(), missing))?);
         }
         // If one column needs a rewrite, all are computed: a new row holds no value of an old type.
@@ -120,9 +123,11 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         desc = with_type(&desc, attnum, &new);
         adopted.push((attnum, new, default));
     }
+    let rewrites = needed != Conversion::None;
     if rewrites {
+        let versions = if needed == Conversion::Value { Versions::Latest } else { Versions::All };
         super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::ColumnType)?;
-        rewrite_table(tx, relation.oid, &values, [&before.desc, &desc])?;
+        rewrite_table(tx, relation.oid, &values, [&before.desc, &desc], versions)?;
     }
     for (attnum, mut new, default) in adopted {
         new.missing = new.missing.filter(|_| !rewrites);

@@ -3,6 +3,7 @@
 
 use super::attach_partition::{check_is_partition, remove_partition};
 use super::check_constraint::{CheckSpec, add_checks};
+use super::index_states::wait_for_lockers;
 use super::inherited_constraints::pass_check_on;
 use super::lookup::lock_existing;
 use super::partition::partitions;
@@ -21,7 +22,7 @@ use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{printing, shape_of};
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{LockMode, LockTag};
+use redoubt_txn::LockMode;
 
 pub(super) const STATEMENT: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
 const FINALIZE_HINT: &str =
@@ -48,30 +49,38 @@ pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResul
     steps.commit()?;
     let tx = steps.tx();
     tx.ensure_transaction()?;
-    let (engine, backend) = (&tx.facts.shared.engine, &tx.facts.backend);
-    // Who comes after the wait has begun must see the mark.
-    engine.pool().wait_durable(backend.dependency())?;
-    let tag = LockTag::Relation { database: tx.facts.database, relation: parent.oid };
-    engine.locks().wait_for_holders(backend, tag, LockMode::AccessExclusive)?;
+    finish(tx, &parent, &table).map(|()| true)
+}
+
+/// From pending to detached, once those have ended who may use the table as a partition.
+fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    wait_for_lockers(tx, parent.oid, LockMode::AccessExclusive)?;
     let lock_again = |known: &Relation, mode, kind: &str| {
         tx.lock_relation(&StatementScope::current(tx)?, known.oid, mode)?;
         let found = StatementScope::current(tx)?.catalog().relation_by_oid(known.oid)?;
         found.ok_or_else(|| not_ready(format!("{kind} \"{}\" was removed concurrently", known.name)))
     };
-    let parent = lock_again(&parent, mode, "partitioned table")?;
-    remove_partition(tx, &parent, &*lock_again(&table, LockMode::AccessExclusive, "partition")?)?;
-    Ok(true)
+    let parent = lock_again(parent, LockMode::ShareUpdateExclusive, "partitioned table")?;
+    let table = lock_again(table, LockMode::AccessExclusive, "partition")?;
+    // Another session may have finalized it meanwhile, and even attached it again.
+    check_pending(tx, &parent, &table)?;
+    remove_partition(tx, &parent, &table)
 }
 
 /// DETACH PARTITION ... FINALIZE.
 pub(super) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
-    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
-    check_is_partition(parent, &table)?;
-    if !StatementScope::current(tx)?.catalog().is_detach_pending(&table)? {
-        return Err(not_ready(format!("cannot complete detaching partition \"{}\"", table.name))
-            .detail("There's no pending concurrent detach."));
+    let table = lock_existing(tx, name, LockMode::AccessShare)?;
+    check_pending(tx, parent, &table)?;
+    finish(tx, parent, &table)
+}
+
+fn check_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    check_is_partition(parent, table)?;
+    if StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
+        return Ok(());
     }
-    remove_partition(tx, parent, &table)
+    Err(not_ready(format!("cannot complete detaching partition \"{}\"", table.name))
+        .detail("There's no pending concurrent detach."))
 }
 
 /// A partition that is half detached stays as it is.
@@ -83,6 +92,7 @@ pub(super) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> 
         .hint(FINALIZE_HINT))
 }
 
+/// From attached to pending.
 fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     if partitions(&StatementScope::current(tx)?, parent)?.table.default_partition().is_some() {
         return Err(not_ready(

@@ -1,38 +1,26 @@
 //! CREATE INDEX, DROP INDEX and REINDEX with CONCURRENTLY: nobody who reads or writes the table waits.
 //!
-//! A new index is in the catalogs, empty, before it is filled. Once all have ended who may not know of it, every writer
-//! maintains it, and a snapshot's rows are all that can be missing. Transactions with older snapshots never read through it
-//! (`indcheckxmin`), so that they need not be waited for. A dropped one goes the other way: first nobody reads
-//! through it, then nobody maintains it, then it is gone. PostgreSQL's `DefineIndex` and `index_drop` take one step more
-//! for a new index, because there a sorted scan fills it before writers see it.
-//!
-//! What fails in between leaves an index that is not valid, as in PostgreSQL: it is to be dropped.
+//! This finds and checks what the statements name. `index_states.rs` has the steps.
 
 use super::create_index::{make_index, make_replacement_index};
 use super::drop::{check_may_drop, drop_objects};
 use super::find_object::find_object;
-use super::index_build::{
-    Build, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_gaps_of_index, show_build,
-};
+use super::index_build::{Build, show_build};
+use super::index_states::{Operation, TableHeld, mark_index};
 use super::lookup::{check_may_maintain, lock_existing};
 use super::recreate::{copied_index, name_of};
 use super::reindex::tables_to_reindex;
 use super::rewrite::rebuild_index;
 use super::row_check::schema_of;
 use crate::steps::Steps;
-use redoubt_access::Engine;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
-use redoubt_catalog::rows::PgIndex;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateIndex, Drop as DropStatement, DropBehavior, Ident, ObjectName, ReindexKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::progress::Param;
-use redoubt_txn::{Backend, LockLife, LockMode, LockTag, LockWait};
-use std::sync::Arc;
+use redoubt_txn::LockMode;
 
 /// CREATE INDEX CONCURRENTLY.
 pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) -> PgResult<()> {
@@ -51,25 +39,7 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
     let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
     let _shown = show_build(steps.tx(), Build::CreateConcurrently, table.oid, index);
     let held = TableHeld::by(steps.tx(), &table)?;
-    steps.commit()?;
-    steps.tx().ensure_transaction()?;
-    fill_beside_writers(steps, &held, (table.oid, index))?;
-    mark_index(steps.tx(), index, |row| (row.indisvalid, row.indcheckxmin) = (true, true))
-}
-
-/// Fills an index that is there for writers, once all of them know of it. If that fails, they need not maintain it any
-/// more, nor be refused for its sake.
-fn fill_beside_writers(steps: &mut dyn Steps, held: &TableHeld, (table, index): (Oid, Oid)) -> PgResult<()> {
-    held.backend.progress.set(Param::INDEX_PHASE, WAITING_FOR_WRITERS);
-    let filled = held.wait_for_users(LockMode::Share);
-    let Err(error) = filled.and_then(|()| fill_gaps_of_index(steps.tx(), table, index)) else {
-        return Ok(());
-    };
-    steps.abort();
-    steps.tx().ensure_transaction()?;
-    mark_index(steps.tx(), index, |row| row.indisready = false)?;
-    steps.commit()?;
-    Err(error)
+    held.run(steps, index, Operation::Create)
 }
 
 /// DROP INDEX CONCURRENTLY.
@@ -110,11 +80,7 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     }
     check_droppable(steps.tx(), address)?;
-    mark_index(steps.tx(), index.oid, |row| row.indisvalid = false)?;
-    next_step(steps, &held)?;
-    mark_index(steps.tx(), index.oid, |row| (row.indisready, row.indislive) = (false, false))?;
-    next_step(steps, &held)?;
-    drop_dead_index(steps.tx(), &held, index.oid)
+    held.run(steps, index.oid, Operation::Drop)
 }
 
 /// REINDEX INDEX CONCURRENTLY and REINDEX TABLE CONCURRENTLY.
@@ -253,96 +219,11 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
     let _shown = show_build(steps.tx(), Build::ReindexConcurrently, table.oid, new);
     // Who defers a check does so in both.
     mark_index(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
-    steps.commit()?;
-    steps.tx().ensure_transaction()?;
-    fill_beside_writers(steps, &held, (table.oid, new))?;
-    exchange_trees(steps.tx(), index, new)?;
-    held.backend.progress.set(Param::INDEX_PHASE, WAITING_TO_MARK_DEAD);
-    next_step(steps, &held)?;
-    mark_index(steps.tx(), new, |row| (row.indisready, row.indislive) = (false, false))?;
-    held.backend.progress.set(Param::INDEX_PHASE, WAITING_TO_DROP);
-    next_step(steps, &held)?;
-    drop_dead_index(steps.tx(), &held, new)
-}
-
-/// Writers maintain both trees, whichever index they take them for.
-fn exchange_trees(tx: Transaction<'_>, old: Oid, new: Oid) -> PgResult<()> {
-    let scope = StatementScope::current(tx)?;
-    let node = |oid: Oid| {
-        let index = scope.catalog().index_by_oid(oid)?;
-        index.map(|index| index.node.0).ok_or_else(|| PgError::internal("an index has gone"))
-    };
-    let (old_node, new_node) = (node(old)?, node(new)?);
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.change_relation(old, |row| row.relfilenode = new_node)?;
-    ddl.change_relation(new, |row| row.relfilenode = old_node)?;
-    // A failed build may have left the old tree unmaintained. Its flags go with it.
-    let was = scope
-        .catalog()
-        .index_by_oid(old)?
-        .map_or((true, true), |index| (index.row.indisready, index.row.indislive));
-    ddl.change_index(new, |row| (row.indisready, row.indislive) = was)?;
-    ddl.change_index(old, |row| {
-        (row.indisvalid, row.indisready, row.indislive, row.indcheckxmin) = (true, true, true, true)
-    })
-}
-
-/// Makes a change visible to all, and waits until nobody goes by what was before.
-fn next_step(steps: &mut dyn Steps, held: &TableHeld) -> PgResult<()> {
-    steps.commit()?;
-    steps.tx().ensure_transaction()?;
-    held.wait_for_users(LockMode::AccessExclusive)
+    held.run(steps, new, Operation::Replace(&old))
 }
 
 /// Fails if something needs the object, before anything is done to it.
 fn check_droppable(tx: Transaction<'_>, index: ObjectAddress) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).check_droppable(index)
-}
-
-/// The index's users have been waited for here, but not on readers: there the table's lock does that.
-fn drop_dead_index(tx: Transaction<'_>, held: &TableHeld, index: Oid) -> PgResult<()> {
-    tx.txn().lock(held.tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
-    tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::AccessExclusive)?;
-    let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).drop_unlocked(ObjectAddress::relation(index))?;
-    tx.txn().lock_on_readers(held.tag);
-    Ok(())
-}
-
-fn mark_index(tx: Transaction<'_>, index: Oid, change: impl FnOnce(&mut PgIndex)) -> PgResult<()> {
-    let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change_index(index, change)
-}
-
-/// The lock that keeps other schema changes and VACUUM away over several transactions.
-struct TableHeld {
-    engine: Arc<Engine>,
-    backend: Arc<Backend>,
-    tag: LockTag,
-}
-
-impl TableHeld {
-    fn by(tx: Transaction<'_>, table: &Relation) -> PgResult<Self> {
-        let (engine, backend) = (tx.facts.shared.engine.clone(), tx.facts.backend.clone());
-        let tag = LockTag::Relation { database: tx.facts.database, relation: table.oid };
-        let locks = engine.txns().locks();
-        locks.acquire(&backend, tag, LockMode::ShareUpdateExclusive, LockLife::Session, LockWait::Block)?;
-        Ok(TableHeld { engine, backend, tag })
-    }
-
-    /// Waits until all have ended who use the table now in a way that conflicts with `mode`. Who comes later sees what was
-    /// committed: that is durable before anybody is waited for.
-    fn wait_for_users(&self, mode: LockMode) -> PgResult<()> {
-        let txns = self.engine.txns();
-        txns.space().pool().wait_durable(self.backend.dependency())?;
-        txns.locks().wait_for_holders(&self.backend, self.tag, mode)
-    }
-}
-
-impl Drop for TableHeld {
-    fn drop(&mut self) {
-        let locks = self.engine.txns().locks();
-        locks.release_one(&self.backend, self.tag, LockMode::ShareUpdateExclusive);
-    }
 }

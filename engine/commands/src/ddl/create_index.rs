@@ -30,7 +30,7 @@ pub fn create_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<()> {
 }
 
 /// Makes an index in a transaction that runs, and gives its OID; none if IF NOT EXISTS found one. One that is made
-/// concurrently is empty, and good for writers only.
+/// concurrently is empty, and nobody maintains it yet.
 pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
     // Readers go on; writers wait until the index is there for all, unless they are to help with it.
     let mode = if create.concurrently { LockMode::ShareUpdateExclusive } else { LockMode::Share };
@@ -74,6 +74,7 @@ fn define_index(
         method: method.oid,
         options: index_options(method.oid, None, &create.options)?,
         valid: !create.concurrently,
+        ready: !create.concurrently,
         ..new_index(name, table.oid, columns)
     };
     if create.unique {

@@ -65,7 +65,14 @@ pub fn create_table_as(
             if matches!(create.source, CreateTableAsSource::Execute(_)) { "SELECT 0" } else { TAG }.into()
         );
     }
-    Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values, before, explained)?))
+    let scope = StatementScope::current(tx)?;
+    let (relation, target, mut tuple) = (scope.relation(table)?, scope.open(table)?, Vec::new());
+    let rows = fill_from(tx, table, &planned, &values, before, explained, &mut |row| {
+        form_tuple(&relation.desc, row, &mut tuple)?;
+        target.heap.insert(tx.txn(), &mut tuple, target.insert_options())?;
+        scope.log_row(table, None, Some(row))
+    })?;
+    Ok(format!("SELECT {rows}"))
 }
 
 /// Whether IF NOT EXISTS leaves nothing to do; the client is told. Without it, the name must be free.
@@ -109,7 +116,7 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     Ok(table)
 }
 
-/// Puts the rows of a plan into a table that has neither rows nor indexes, and counts them.
+/// Hands the rows of a plan to `store`, and counts them as inserted into a table.
 pub(super) fn fill_from(
     tx: Transaction<'_>,
     table: Oid,
@@ -117,6 +124,7 @@ pub(super) fn fill_from(
     params: &[Datum],
     snapshot: Option<redoubt_txn::Snapshot>,
     explained: Option<&mut Explained>,
+    store: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
@@ -127,16 +135,13 @@ pub(super) fn fill_from(
         ..scope.storage()
     };
     let context = ExecContext { env: &env, storage: &storage };
-    let desc = scope.relation(table)?.desc.clone();
-    let target = scope.open(table)?;
-    let options = target.insert_options();
     let execution = match explained {
         Some(Explained { timing, execution }) => {
             execution.insert(Execution::measured(planned.plan.clone(), params, *timing))
         }
         None => &mut Execution::new(planned.plan.clone(), params),
     };
-    let (mut row, mut tuple) = (Vec::new(), Vec::new());
+    let mut row = Vec::new();
     if !execution.is_measured() {
         tx.begin_auto_explain(execution);
     }
@@ -145,9 +150,7 @@ pub(super) fn fill_from(
         while execution.next(&context)? {
             execution.row().clone_into(&mut row);
             row.iter_mut().try_for_each(|value| value.conform(&env))?;
-            form_tuple(&desc, &row, &mut tuple)?;
-            target.heap.insert(tx.txn(), &mut tuple, options)?;
-            scope.log_row(table, None, Some(&row))?;
+            store(&row)?;
             rows += 1;
         }
         scope.end_auto_explain(execution, None);

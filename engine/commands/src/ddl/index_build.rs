@@ -4,14 +4,15 @@
 //! their chain of versions under the newest version's key. Where an older version that somebody may see has
 //! another key, the index says so (`indcheckxmin`), and transactions with an older snapshot do not read through it.
 
+use super::index_gaps::fill_gaps;
 use super::index_nearest::fill_nearest;
 use super::index_pair::Pair;
 use super::index_postings::Postings;
 use crate::maintenance::{memory_for, workers_for};
 use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, Heap, Inserted, Liveness, LongKey,
-    Nearest, RowChain, RowVersions, Tid, TupleRef, Unique, deform,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, LongKey, Nearest, RowChain,
+    RowVersions, Tid, TupleRef, deform,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -65,7 +66,7 @@ pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
 
 /// The entries that an index is to have, in its order.
 pub(crate) struct SortedKeys {
-    facts: Arc<IndexFacts>,
+    pub(super) facts: Arc<IndexFacts>,
     maker: KeyMaker,
     pub(super) pairs: ExternalSort<Pair>,
     counted: Counted,
@@ -83,18 +84,15 @@ impl SortedKeys {
 /// # Errors
 /// `23505` when a unique index would have duplicates; those of the index's expressions.
 pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-    tx.as_owner_of(table, || redoubt_buffer::blocking(|| fill_index(tx, table, index, Fill::Whole)))
+    fill_index(tx, table, index, Fill::Whole)
 }
 
-/// Makes the entries that an index lacks which writers maintain already: those of the rows that a new snapshot sees.
-///
-/// # Errors
-/// As [`build_index`].
-pub(super) fn fill_gaps_of_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-    tx.as_owner_of(table, || redoubt_buffer::blocking(|| fill_index(tx, table, index, Fill::Missing)))
+/// The same for an index that may have some of its entries.
+pub(super) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+    tx.as_owner_of(table, || redoubt_buffer::blocking(|| make_entries(tx, table, index, fill)))
 }
 
-fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let heap = scope.open(table)?.heap;
@@ -103,7 +101,8 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
     tx.facts.backend.progress.set(Param::INDEX_BLOCKS_TOTAL, heap.nblocks());
     let rows = match fill {
         Fill::Whole => RowVersions::new(heap.clone(), tx.txn()),
-        Fill::Missing => RowVersions::seen_by(heap.clone(), tx.txn(), scope.snapshot.clone()),
+        Fill::Missing => RowVersions::seen_by(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
+        Fill::MissingForAll => RowVersions::made_before(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
     };
     let catalog_index = scope.catalog().index_by_oid(index)?;
     let catalog_index = catalog_index.ok_or_else(|| PgError::internal("the new index has gone"))?;
@@ -139,7 +138,7 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
                 tree.set_deduplication(keys.facts.deduplicates);
                 let entries = match fill {
                     Fill::Whole => fill_tree(tx, &tree, fillfactor, keys),
-                    Fill::Missing => fill_gaps(tx, &heap, &tree, keys),
+                    Fill::Missing | Fill::MissingForAll => fill_gaps(tx, &heap, &tree, keys),
                 };
                 let entries = entries?.map_err(|tid| duplicate(ctx, &scope, &relation, keys, tid));
                 (tree.nblocks(), entries?)
@@ -240,27 +239,6 @@ fn fill_tree(
     Ok(Ok(entries))
 }
 
-/// Makes the entries that a B-tree lacks which others write to, and says how many there should be, or which row is a
-/// duplicate.
-fn fill_gaps(
-    tx: Transaction<'_>,
-    heap: &Heap,
-    tree: &BTree,
-    keys: &mut SortedKeys,
-) -> PgResult<Result<u64, Tid>> {
-    let mut entries = 0_u64;
-    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-        for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
-            let single = Pair::new(pair.key(), payload, tid, (pair.live, pair.has_null));
-            if !add_entry(tx, heap, tree, &keys.facts, &single)? {
-                return Ok(Err(tid));
-            }
-            count_entry(tx, &mut entries)?;
-        }
-    }
-    Ok(Ok(entries))
-}
-
 pub(super) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
     *entries += 1;
     tx.facts.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
@@ -284,34 +262,6 @@ fn duplicate(
     };
     let told: PgResult<PgError> = tell();
     told.unwrap_or_else(|error| error)
-}
-
-/// Makes a row's entry unless there is one. False when another living row has the key, and the index is unique.
-fn add_entry(
-    tx: Transaction<'_>,
-    heap: &Heap,
-    tree: &BTree,
-    index: &IndexFacts,
-    pair: &Pair,
-) -> PgResult<bool> {
-    if tree.contains(pair.key(), pair.tid)? {
-        return Ok(true);
-    }
-    if !index.unique || pair.has_null && !index.nulls_not_distinct {
-        return tree.insert(pair.key(), pair.tid, pair.payload()).map(|()| true);
-    }
-    let txn = tx.txn();
-    while let Inserted::Conflict(_) =
-        tree.insert_unique(txn, heap, pair.key(), pair.tid, pair.payload(), Unique::Immediate)?
-    {
-        match heap.liveness(txn, pair.tid)? {
-            Liveness::Live(_) => return Ok(false),
-            Liveness::Undecided(xid, _) => txn.wait_for(xid)?,
-            // It has gone since, and whoever reads through the index will not miss it.
-            Liveness::Dead => break,
-        }
-    }
-    Ok(true)
 }
 
 /// Tells the catalogs how large the table and its new index are.
@@ -412,8 +362,10 @@ fn collect_keys(
 pub(crate) enum Fill {
     /// Nothing; and nobody writes.
     Whole,
-    /// What writers have made since the index was there for them.
+    /// What writers have made since the index was there for them. It gets the rows that a new snapshot sees.
     Missing,
+    /// The same, but it also gets the rows that only older snapshots see.
+    MissingForAll,
 }
 
 struct Counted {
@@ -423,7 +375,7 @@ struct Counted {
     broken: bool,
 }
 
-fn tuple_of(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
+pub(super) fn tuple_of(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
     TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))
 }
 

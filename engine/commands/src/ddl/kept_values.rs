@@ -16,24 +16,45 @@ const INTERVAL_LENGTH: Oid = 1200;
 /// The casts between `timestamp` and `timestamptz`.
 const TIME_ZONE_CASTS: [Oid; 2] = [2027, 2028];
 const CITEXT_CASTS: [&str; 2] = ["citext:citext(text)", "citext:citext(varchar)"];
+const CASTS_FROM_CITEXT: &str = "citext:citext_to_";
 
-/// Whether reading the column under its new type gives what `transform` computes.
-pub(super) fn keeps_values(scope: &StatementScope<'_>, transform: &Expr, attnum: i16) -> PgResult<bool> {
+/// What a change of type does to a column's values, from least to most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Conversion {
+    /// Reading the column under its new type gives the new values.
+    None,
+    /// The values stay, but are stored in another way. PostgreSQL needs no rewrite for these.
+    Representation,
+    /// They have to be computed or checked.
+    Value,
+}
+
+/// What it takes to give a column the values that `transform` computes.
+pub(super) fn conversion(scope: &StatementScope<'_>, transform: &Expr, attnum: i16) -> PgResult<Conversion> {
     let stored_as = |expr: &Expr| -> PgResult<Oid> {
         let base = scope.catalog().type_info_must(base_of(scope, expr.ty().type_oid)?)?;
         Ok(if base.alike == 0 { base.oid } else { base.alike })
     };
-    Ok(match transform {
-        Expr::Var(var) => var.attno == attnum,
+    let is_from_citext = |call: &Call| -> PgResult<bool> {
+        Ok(scope
+            .catalog()
+            .proc_by_oid(call.proc_oid)?
+            .is_some_and(|row| row.prosrc.starts_with(CASTS_FROM_CITEXT)))
+    };
+    let (own, argument) = match transform {
+        Expr::Var(var) if var.attno == attnum => return Ok(Conversion::None),
         // An `integer` and an `oid` are stored with different tags, as may be the types of a user's cast.
-        Expr::Relabel { arg, ty, .. } => {
-            redoubt_plan::relabel_keeps_datum(stored_as(arg)?, stored_as(transform)?)
-                && !has_constraints(scope, ty.type_oid)?
-                && keeps_values(scope, arg, attnum)?
+        Expr::Relabel { arg, ty, .. } if !has_constraints(scope, ty.type_oid)? => {
+            match redoubt_plan::relabel_keeps_datum(stored_as(arg)?, stored_as(transform)?) {
+                true => (Conversion::None, &**arg),
+                false => (Conversion::Representation, &**arg),
+            }
         }
-        Expr::Call(call) => changes_no_value(scope, call)? && keeps_values(scope, &call.args[0], attnum)?,
-        _ => false,
-    })
+        Expr::Call(call) if changes_no_value(scope, call)? => (Conversion::None, &call.args[0]),
+        Expr::Call(call) if is_from_citext(call)? => (Conversion::Representation, &call.args[0]),
+        _ => return Ok(Conversion::Value),
+    };
+    Ok(own.max(conversion(scope, argument, attnum)?))
 }
 
 /// Whether two types have the same index keys, operator classes and equality.

@@ -3,7 +3,7 @@
 
 use super::alter_table::current;
 use super::create_table_as::{Explained, fill_from, new_columns, relation_is_there};
-use super::index_build::fill_gaps_of_index;
+use super::index_build::{Fill, fill_index};
 use super::lookup::{check_may_maintain, lock_existing};
 use super::place_for;
 use super::rewrite::rebuild_indexes;
@@ -11,21 +11,20 @@ use super::row_check::qualified;
 use super::storage_options::table_options;
 use super::truncate::{check_not_in_use, empty};
 use super::view::{lock_referenced, uses_temporary};
-use redoubt_access::{Direction, Heap, HeapScan, Liveness};
+use redoubt_access::{Direction, Heap, HeapScan, Liveness, form_tuple};
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{Params, analyze_statement, references_of_query};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Changes;
-use redoubt_exec::Relations;
+use redoubt_exec::{Changes, Relations, TupleStore};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{store_view, with_analysis};
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{Isolation, LockMode, LockWait, Txn};
+use redoubt_txn::{Isolation, LockMode, LockWait, Txn, Write};
 use std::sync::Arc;
 
 /// CREATE MATERIALIZED VIEW; gives the command tag.
@@ -110,14 +109,21 @@ pub fn refresh_materialized_view(
     refill(tx, view.oid, None).map(|_| ())
 }
 
-/// Runs the query as the view's owner and puts its rows in the place of those that are there.
+/// Runs the query as the view's owner and puts its rows in the place of those that are there, which the query may still read.
+/// The new rows are frozen: the old ones go with their storage, and older snapshots must not find the view empty.
 fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> PgResult<u64> {
     tx.as_owner_of(view, || {
         let relation = current(tx, view)?;
         let planned = plan_of_view(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).replace_storage(view)?;
-        let rows = fill_from(tx, view, &planned, &[], None, explained)?;
+        let (old, heap, mut tuple) = (scope.open(view)?, scope.new_heap_for(view)?, Vec::new());
+        let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
+            form_tuple(&relation.desc, row, &mut tuple)?;
+            heap.insert_frozen(tx.txn(), &mut tuple, old.insert_options()).map(drop)
+        })?;
+        tx.txn().note_write(relation.table_id(), Write::Table)?;
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).adopt_storage(view, heap.node())?;
         rebuild_indexes(tx, view)?;
         Ok(rows)
     })
@@ -145,19 +151,32 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
 /// Deletes all rows and inserts the query's, so that others go on reading the old ones meanwhile.
 fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     let (planned, txn) = (plan_of_view(tx, view)?, tx.txn());
-    let heap = StatementScope::current(tx)?.open(view.oid)?.heap;
+    let scope = StatementScope::current(tx)?;
+    // The query's functions may read the view, so it stays as it is until the query has ended.
+    let work = scope.storage().work;
+    let mut new_rows = TupleStore::new(&work, view.desc.len());
+    let count = fill_from(tx, view.oid, &planned, &[], None, None, &mut |row| {
+        new_rows.push_row(&work, row.iter().cloned())
+    })?;
+    let table = scope.open(view.oid)?;
+    let heap = &table.heap;
     // The lock keeps writers out, so these are all the living rows.
     let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
     let mut deleted = 0;
     if txn.isolation() != Isolation::ReadCommitted {
-        refuse_unseen_refresh(&heap, txn)?;
+        refuse_unseen_refresh(heap, txn)?;
     }
     while let Some((tid, _)) = scan.next(Direction::Forward)? {
         tx.facts.backend.check_for_interrupts()?;
         heap.delete(txn, tid, LockWait::Block)?;
         deleted += 1;
     }
-    fill_from(tx, view.oid, &planned, &[], None, None)?;
+    let mut tuple = Vec::new();
+    for at in 0..count as usize {
+        tx.facts.backend.check_for_interrupts()?;
+        form_tuple(&view.desc, new_rows.row(at)?, &mut tuple)?;
+        heap.insert(txn, &mut tuple, table.insert_options())?;
+    }
     txn.advance_command()?;
     tx.count_changes(view.oid, Changes::deleted(deleted));
     // The query may have dropped it.
@@ -168,11 +187,14 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
             "could not find suitable unique index on materialized view",
         ));
     }
-    match view.indexes.iter().try_for_each(|index| fill_gaps_of_index(tx, view.oid, *index)) {
+    let indexes = scope.catalog().indexes_of(&view)?;
+    let mut maintained = indexes.iter().filter(|index| index.row.indisready);
+    match maintained.try_for_each(|index| fill_index(tx, view.oid, index.oid, Fill::Missing)) {
         Err(error) if error.code() == code::UNIQUE_VIOLATION => {
             Err(duplicate_row(tx, &view)?.unwrap_or(error))
         }
-        result => result,
+        // Filling an index looks for no predicate locks on its keys.
+        result => result.and_then(|()| txn.note_write(view.table_id(), Write::Table)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
 
-use super::index_build::{Build, fill_gaps_of_index, show_build};
+use super::index_build::{Build, Fill, fill_index, show_build};
 use super::lookup::{check_may_maintain, lock_existing};
 use super::owner::check_object_owner;
 use super::rewrite::rebuild_index;
@@ -218,7 +218,7 @@ impl ReindexOptions {
             ));
         } else {
             // Its storage is found by number, before there is a catalog to look into, and cannot be replaced.
-            fill_gaps_of_index(tx, table, index)?;
+            fill_index(tx, table, index, Fill::Missing)?;
         }
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).change_index(index, |row| {

@@ -2,7 +2,7 @@
 //! when it was written, and is brought up to date.
 
 use super::alter_table::current;
-use super::rewrite::{rebuild_index, rebuild_indexes, rewrite_rows};
+use super::rewrite::{Versions, rebuild_index, rebuild_indexes, rewrite_rows};
 use super::row_type::{indexes_of_rows, stored_columns};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
@@ -37,7 +37,7 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
     }
     for table in tables {
         let (desc, shape) = (current(tx, table)?.desc.clone(), &*current(tx, before.oid)?);
-        rewrite_rows(tx, table, [&desc, &desc], |row| {
+        rewrite_rows(tx, table, [&desc, &desc], Versions::All, |row| {
             row.iter_mut().for_each(|value| conform(value, shape));
             Ok(())
         })?;
@@ -76,6 +76,9 @@ fn conform(value: &mut Datum, shape: &Relation) {
             });
         }
         Datum::Record(row) => Arc::make_mut(row).fields.iter_mut().for_each(|field| conform(field, shape)),
+        Datum::Range(range) | Datum::Multirange(range) => {
+            Arc::make_mut(range).bounds_mut().for_each(|bound| conform(bound, shape))
+        }
         _ => {}
     }
 }

@@ -2,10 +2,10 @@
 //! place when the transaction commits; then the indexes are made again (PostgreSQL's `ATRewriteTable`).
 
 use super::alter_table::current;
-use super::index_build::build_index;
+use super::index_build::{build_index, tuple_of};
 use super::row_check::schema_of;
 use super::row_type::check_rows_stored_nowhere_else;
-use redoubt_access::{Direction, HeapScan, deform, form_tuple};
+use redoubt_access::{Direction, HeapScan, RowVersions, TupleRef, deform, form_tuple};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -18,8 +18,15 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::Param;
 
-/// How many rows are read between two looks at whether the statement was cancelled.
-const ROWS_PER_CHECK: u64 = 1024;
+/// Which versions of its rows a rewritten table gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Versions {
+    /// The latest, as new rows. The table looks empty to older snapshots, as in PostgreSQL: a conversion may fail for
+    /// a deleted row, or have effects.
+    Latest,
+    /// All that anybody may see, with their stamps. For commands that rewrite nothing in PostgreSQL.
+    All,
+}
 
 /// Computes an expression that reads no table, now.
 pub(super) fn evaluate(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datum> {
@@ -53,13 +60,14 @@ pub(super) fn rewrite_table(
     table: Oid,
     values: &[(i16, Expr)],
     descs: [&TupleDesc; 2],
+    versions: Versions,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_rows_stored_nowhere_else(&scope, &*scope.relation(table)?)?;
     let exprs: Vec<Expr> = values.iter().map(|(_, expr)| with_tableoid(expr.clone(), table)).collect();
     let mut evaluator = self::evaluator(&scope, &exprs, descs[0])?;
     scope.with_executor(|context| {
-        rewrite_rows(tx, table, descs, |row| {
+        rewrite_rows(tx, table, descs, versions, |row| {
             evaluator.evaluate(context, row)?;
             for (at, (attnum, _)) in values.iter().enumerate() {
                 row[*attnum as usize - 1] = evaluator.output(at).clone();
@@ -86,19 +94,21 @@ pub(super) fn rewrite_rows(
     tx: Transaction<'_>,
     table: Oid,
     descs: [&TupleDesc; 2],
+    versions: Versions,
     change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     // The rows of a partitioned table are its partitions', and a composite type has none.
     if !current(tx, table)?.has_storage() {
         return Ok(());
     }
-    redoubt_buffer::blocking(|| move_rows(tx, table, descs, change))
+    redoubt_buffer::blocking(|| move_rows(tx, table, descs, versions, change))
 }
 
 fn move_rows(
     tx: Transaction<'_>,
     table: Oid,
     [before, desc]: [&TupleDesc; 2],
+    versions: Versions,
     mut change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
@@ -106,23 +116,38 @@ fn move_rows(
     let old = scope.open(table)?;
     let options = old.insert_options();
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let node = ddl.new_storage(table)?;
-    let heap = scope.engine().heap(node, relation.table_id())?;
-    let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
-    let (mut row, mut tuple, mut seen) = (Vec::with_capacity(desc.len()), Vec::new(), 0_u64);
-    while let Some((_, found)) = scan.next(Direction::Forward)? {
-        seen += 1;
-        if seen.is_multiple_of(ROWS_PER_CHECK) {
-            tx.facts.backend.check_for_interrupts()?;
-        }
+    let heap = scope.new_heap_for(table)?;
+    let (mut row, mut tuple) = (Vec::with_capacity(desc.len()), Vec::new());
+    let mut convert = |found: TupleRef<'_>, is_live: bool, tuple: &mut Vec<u8>| {
+        tx.facts.backend.check_for_interrupts()?;
         row.clear();
         deform(found, before, before.len(), &mut row)?;
         change(&mut row)?;
-        check_values(tx, &relation, desc, &row)?;
-        form_tuple(desc, &row, &mut tuple)?;
-        heap.insert(tx.txn(), &mut tuple, options)?;
+        if is_live {
+            check_values(tx, &relation, desc, &row)?;
+        }
+        form_tuple(desc, &row, tuple)
+    };
+    match versions {
+        Versions::Latest => {
+            let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
+            while let Some((_, found)) = scan.next(Direction::Forward)? {
+                convert(found, true, &mut tuple)?;
+                heap.insert(tx.txn(), &mut tuple, options)?;
+            }
+        }
+        Versions::All => {
+            let mut rows = RowVersions::new(old.heap.clone(), tx.txn());
+            while let Some(chain) = rows.next_row()? {
+                for (at, bytes) in chain.versions.iter().enumerate() {
+                    let found = tuple_of(bytes)?;
+                    convert(found, chain.live && at + 1 == chain.versions.len(), &mut tuple)?;
+                    heap.insert_converted(tx.txn(), found, &mut tuple, options)?;
+                }
+            }
+        }
     }
-    ddl.adopt_storage(table, node)?;
+    ddl.adopt_storage(table, heap.node())?;
     // Every row has all its columns now.
     for attribute in relation.attributes.iter().filter(|attribute| attribute.atthasmissing) {
         ddl.change_column(table, attribute.attnum, |row| {

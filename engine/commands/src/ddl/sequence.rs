@@ -4,15 +4,16 @@ use super::owner::check_object_owner;
 use super::place_for;
 use super::sequence_options::{Definition, define};
 use crate::sequence::{ROW, SequenceRow};
-use redoubt_access::{FetchBuf, InsertOptions, TableId};
+use redoubt_access::{FetchBuf, InsertOptions};
 use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
-use redoubt_buffer::RelNode;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation, NewSequence, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{AlterSequence, CreateSequence, ObjectName, SequenceOption, TypeName};
 use redoubt_statement::object_names::relation_words;
+use redoubt_statement::open::LockedRelation;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -74,16 +75,13 @@ pub(crate) fn make_sequence(
     let ddl = Ddl::new(scope.store(), &scope.path);
     let oid = ddl.create_sequence(&NewSequence { relation, parameters })?;
     let row = row.expect("a new sequence has a row to write");
-    // New storage bears its relation's OID.
-    write_sequence_row(scope.tx, RelNode(oid), oid, row)?;
+    write_sequence_row(scope, oid, row)?;
     Ok((oid, owned_by))
 }
 
 /// Writes the row of a sequence into new storage.
-fn write_sequence_row(tx: Transaction<'_>, node: RelNode, oid: Oid, row: SequenceRow) -> PgResult<()> {
-    let table = TableId { database: tx.facts.database, relation: oid };
-    let heap = tx.facts.shared.engine.heap(node, table)?;
-    let tid = heap.insert(tx.txn(), &mut row.form()?, InsertOptions::default())?;
+fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
+    let tid = scope.open(oid)?.heap.insert(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
     assert_eq!(tid, ROW, "a sequence's row is the first of its storage");
     Ok(())
 }
@@ -103,9 +101,6 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
-    tx.lock_relation(&scope, sequence.oid, LockMode::ShareRowExclusive)?;
-    // The lock may have had to wait for another ALTER.
-    let scope = StatementScope::current(tx)?;
     redefine_sequence(&scope, sequence.oid, &alter.options, false)
 }
 
@@ -117,20 +112,21 @@ pub(crate) fn redefine_sequence(
     options: &[SequenceOption],
     for_identity: bool,
 ) -> PgResult<()> {
-    let gone = || PgError::internal(format!("could not open relation with OID {oid}"));
-    let sequence = scope.catalog().relation_by_oid(oid)?.ok_or_else(gone)?;
-    let old = sequence.sequence.as_ref().ok_or_else(gone)?;
-    let row = sequence_row(scope.tx, &sequence)?;
+    let sequence = scope.open_relation(oid, LockMode::ShareRowExclusive)?;
+    // The lock may have had to wait for another ALTER.
+    let scope = &StatementScope::current(scope.tx)?;
+    let old = sequence.sequence.as_ref().ok_or_else(|| PgError::internal(format!("{oid} is no sequence")))?;
+    let row = sequence_row(scope, &sequence)?;
     let new =
         define(options, Some((old, row)), old.seqtypid, for_identity, |name| sequence_type(scope, name))?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     if let Some(row) = new.row {
-        let node = ddl.replace_storage(oid)?;
+        ddl.replace_storage(oid)?;
         ddl.change_relation(oid, |class| {
             class.relpages = 1;
             class.reltuples = 1.0;
         })?;
-        write_sequence_row(scope.tx, node, oid, row)?;
+        write_sequence_row(scope, oid, row)?;
         ddl.change_sequence(oid, |parameters| *parameters = new.parameters.clone())?;
     }
     match &new.owned_by {
@@ -141,13 +137,15 @@ pub(crate) fn redefine_sequence(
 
 /// Sets a sequence to its start, as TRUNCATE ... RESTART IDENTITY does.
 pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) -> PgResult<()> {
+    let sequence = scope.open_relation(sequence.oid, LockMode::AccessExclusive)?;
+    let scope = &StatementScope::current(scope.tx)?;
     let start = sequence.sequence.as_ref().map_or(1, |parameters| parameters.seqstart);
-    let node = Ddl::new(scope.store(), &scope.path).replace_storage(sequence.oid)?;
-    write_sequence_row(scope.tx, node, sequence.oid, SequenceRow::starting_at(start))
+    Ddl::new(scope.store(), &scope.path).replace_storage(sequence.oid)?;
+    write_sequence_row(scope, sequence.oid, SequenceRow::starting_at(start))
 }
 
-fn sequence_row(tx: Transaction<'_>, sequence: &Relation) -> PgResult<SequenceRow> {
-    let heap = tx.facts.shared.engine.heap(sequence.node, sequence.table_id())?;
+fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
+    let heap = scope.heap_of(sequence)?;
     let mut found = FetchBuf::default();
     if !heap.fetch_any(ROW, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);

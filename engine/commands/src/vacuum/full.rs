@@ -88,8 +88,7 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
     let old = scope.open(relation.oid)?;
     let options = old.insert_options();
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let node = ddl.new_storage(relation.oid)?;
-    let heap = scope.engine().heap(node, relation.table_id())?;
+    let heap = scope.new_heap_for(relation.oid)?;
     let mut moved = Moved { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };
     let (mut version, progress) = (Vec::new(), &scope.tx.facts.backend.progress);
     let mut take = |row: RowChain<'_>| {
@@ -126,7 +125,7 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
             })?;
         }
     }
-    ddl.adopt_storage(relation.oid, node)?;
+    ddl.adopt_storage(relation.oid, heap.node())?;
     ddl.note_in_relation(relation.oid, |row| {
         row.relpages = heap.nblocks() as i32;
         row.reltuples = moved.live as f32;

@@ -1,13 +1,14 @@
 //! What happens to referencing rows when the row they refer to is deleted or gets another key.
 
 use super::Firing;
-use crate::context::{ExecContext, Storage};
+use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
 use crate::node::PlanState;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
+use redoubt_plan::Plan;
 use redoubt_plan::facts::{ForeignAction, ForeignKey};
-use redoubt_txn::{Isolation, Snapshot};
+use redoubt_txn::{Isolation, Snapshot, Txn};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
@@ -58,7 +59,7 @@ impl Firing<'_> {
         let mut text = format!("SELECT 1 FROM {} x WHERE {}", table(key), key.referencing_condition);
         if let Some(condition) = key.same_key_condition.as_ref().filter(|_| key.has_period) {
             // Other rows may have taken over the part of the period that a referencing row needs.
-            let period = column(&key.desc, key.columns[old.len() - 1]);
+            let period = column(&key.definition.desc, key.columns[old.len() - 1]);
             let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
             text += &format!(" AND ({}) IS NOT TRUE", is_covered(key, &needed, condition));
         }
@@ -76,7 +77,8 @@ impl Firing<'_> {
             "update or delete on table \"{}\" violates {setting}foreign key constraint \"{}\" on table \"{}\"",
             key.referenced_name, key.name, key.table_name
         );
-        let text = self.key_text(key.referenced, &key.referenced_desc, &key.referenced_columns, old)?;
+        let text =
+            self.key_text(key.referenced, &key.referenced_definition.desc, &key.referenced_columns, old)?;
         Err(PgError::new(code, message)
             .detail(format!("Key {text}is {still}referenced from table \"{}\".", key.table_name))
             .table(&*key.table_schema, &*key.table_name)
@@ -103,7 +105,7 @@ impl Firing<'_> {
         types: &[Oid],
         params: &[Datum],
     ) -> PgResult<bool> {
-        self.run_at(key.table, self.ctx.storage.txn.latest_snapshot()?, text, types, params)
+        self.run_at(key.table, Txn::latest_snapshot, text, types, params)
     }
 
     /// Whether the referenced table has a row that satisfies a condition on these values; locks it.
@@ -116,8 +118,8 @@ impl Firing<'_> {
     ) -> PgResult<bool> {
         let snapshot = match key.referenced_is_partitioned {
             // The latest rows at any isolation level, as they are the latest partitions.
-            true => self.ctx.storage.txn.latest_snapshot()?,
-            false => self.check_snapshot()?,
+            true => Txn::latest_snapshot,
+            false => Txn::statement_snapshot,
         };
         let text = match key.has_period {
             true => format!("SELECT 1 WHERE {}", is_covered(key, &format!("${}", values.len()), condition)),
@@ -126,51 +128,56 @@ impl Firing<'_> {
         self.run_at(key.referenced, snapshot, &text, types, values)
     }
 
-    /// Runs a statement as the owner of a table, up to its first row. Its events join the queue.
+    /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after its locks.
     fn run_at(
         &mut self,
         table: Oid,
-        snapshot: Snapshot,
+        take_snapshot: fn(&Txn) -> PgResult<Snapshot>,
         text: &str,
         types: &[Oid],
         params: &[Datum],
     ) -> PgResult<bool> {
-        let outer = self.ctx.storage;
-        let storage = Storage {
-            engine: outer.engine,
-            txn: outer.txn,
-            snapshot,
-            relations: outer.relations,
-            work: outer.work.clone(),
-            offload: outer.offload,
-        };
-        let context = ExecContext { env: self.ctx.env, storage: &storage };
-        let crosscheck = match outer.txn.isolation() {
-            Isolation::ReadCommitted => None,
-            _ => Some(Arc::new(outer.txn.statement_snapshot()?)),
-        };
+        let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
         let mut found = false;
         // Who may delete a row need not have any privilege on what refers to it.
-        outer.relations.as_owner_of(table, &mut || {
-            let plan = outer.relations.plan_internal(text, types)?;
-            let mut execution = Execution::new(plan.clone(), params).crosschecked(crosscheck.clone());
-            if let Some(rewritten) = &plan.rewritten {
-                if rewritten.counted.is_none() {
-                    let name = outer.relations.open(table)?.name;
-                    let message = format!("referential integrity query on \"{name}\" gave unexpected result");
-                    let error = redoubt_error::PgError::internal(message);
-                    return Err(error.hint("This is most likely due to a rule having rewritten the query."));
-                }
-                return execution.next(&context).map(drop);
-            }
-            let mut x = Exec::resume(&plan, &context, execution.into_runtime());
-            (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
-            found = PlanState::new(&plan, plan.root).next(&mut x)?;
-            self.events = std::mem::take(&mut x.events);
-            self.absorb(std::mem::take(&mut x.touched));
-            Ok(())
+        relations.as_owner_of(table, &mut || {
+            let plan = relations.plan_internal(text, types)?;
+            relations.with_snapshot(take_snapshot(txn)?, &mut |ctx| {
+                found = self.run_plan(ctx, table, &plan, params)?;
+                Ok(())
+            })
         })?;
-        outer.txn.advance_command()?;
+        txn.advance_command()?;
+        Ok(found)
+    }
+
+    /// Says whether the plan gives a row. Its events join the queue.
+    fn run_plan(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        table: Oid,
+        plan: &Arc<Plan>,
+        params: &[Datum],
+    ) -> PgResult<bool> {
+        let crosscheck = match ctx.storage.txn.isolation() {
+            Isolation::ReadCommitted => None,
+            _ => Some(Arc::new(ctx.storage.txn.statement_snapshot()?)),
+        };
+        let mut execution = Execution::new(plan.clone(), params).crosschecked(crosscheck);
+        if let Some(rewritten) = &plan.rewritten {
+            if rewritten.counted.is_none() {
+                let name = ctx.storage.relations.open(table)?.name;
+                let message = format!("referential integrity query on \"{name}\" gave unexpected result");
+                let error = PgError::internal(message);
+                return Err(error.hint("This is most likely due to a rule having rewritten the query."));
+            }
+            return execution.next(ctx).map(|_| false);
+        }
+        let mut x = Exec::resume(plan, ctx, execution.into_runtime());
+        (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
+        let found = PlanState::new(plan, plan.root).next(&mut x)?;
+        self.events = std::mem::take(&mut x.events);
+        self.absorb(std::mem::take(&mut x.touched));
         Ok(found)
     }
 }
@@ -184,7 +191,7 @@ fn referenced_rows(key: &ForeignKey, output: &str, condition: &str) -> String {
 
 /// The condition that those rows together cover a period; NULL if there are none.
 fn is_covered(key: &ForeignKey, period: &str, condition: &str) -> String {
-    let output = column(&key.referenced_desc, key.referenced_columns[key.columns.len() - 1]);
+    let output = column(&key.referenced_definition.desc, key.referenced_columns[key.columns.len() - 1]);
     let rows = referenced_rows(key, &output, condition);
     format!("{period} OPERATOR(pg_catalog.<@) (SELECT pg_catalog.range_agg(p) FROM ({rows}) periods (p))")
 }
@@ -203,14 +210,14 @@ fn assignments(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> Strin
     let parts: Vec<String> = columns
         .iter()
         .enumerate()
-        .map(|(at, attno)| format!("{} = {}", column(&key.desc, *attno), value(at)))
+        .map(|(at, attno)| format!("{} = {}", column(&key.definition.desc, *attno), value(at)))
         .collect();
     parts.join(", ")
 }
 
 /// The types of the referenced columns, which the parameters have.
 pub(super) fn referenced_types(key: &ForeignKey) -> Vec<Oid> {
-    types_of(&key.referenced_desc, &key.referenced_columns)
+    types_of(&key.referenced_definition.desc, &key.referenced_columns)
 }
 
 pub(super) fn types_of(desc: &TupleDesc, columns: &[i16]) -> Vec<Oid> {

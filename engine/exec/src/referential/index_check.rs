@@ -20,6 +20,10 @@ impl Firing<'_> {
         values: &[Datum],
     ) -> PgResult<()> {
         let Some(index) = rules.indexes.iter().find(|facts| facts.oid == index) else { return Ok(()) };
+        if !rules.relation.constraints.iter().any(|row| row.conindid == index.oid) {
+            // REINDEX CONCURRENTLY is making it. The constraint's own index has an event too, which can be deferred.
+            return Ok(());
+        }
         let storage = self.ctx.storage;
         let heap = storage.relations.open(rules.relid)?.heap;
         if heap.liveness(storage.txn, tid)? == Liveness::Dead {

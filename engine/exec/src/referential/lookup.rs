@@ -2,24 +2,15 @@
 
 use super::Firing;
 use super::actions::{referenced_types, types_of};
+use crate::context::OpenTable;
 use crate::index_key::{encode_column, encode_key, key_type};
 use redoubt_access::{BTreeScan, Direction, FetchBuf, KeyRange, Tid, TmResult, deform};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_plan::facts::ForeignKey;
-use redoubt_txn::{Isolation, LockWait, RowLockMode, Snapshot};
+use redoubt_txn::{Isolation, LockWait, RowLockMode};
 
 impl Firing<'_> {
-    /// A snapshot that sees what the statement has done, and under READ COMMITTED what others have
-    /// committed by now.
-    pub(super) fn check_snapshot(&self) -> PgResult<Snapshot> {
-        let txn = self.ctx.storage.txn;
-        match txn.isolation() {
-            Isolation::ReadCommitted => txn.latest_snapshot(),
-            _ => txn.statement_snapshot(),
-        }
-    }
-
     /// The referencing row at `tid` must find its key, unless that version of it is gone by now.
     pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
         let has_null = values.iter().any(Datum::is_null);
@@ -27,7 +18,7 @@ impl Firing<'_> {
             return Ok(());
         }
         let heap = self.ctx.storage.relations.open(key.table)?.heap;
-        if !heap.fetch(tid, &self.check_snapshot()?, &mut FetchBuf::default())? {
+        if !heap.fetch(tid, &self.ctx.storage.txn.statement_snapshot()?, &mut FetchBuf::default())? {
             return Ok(());
         }
         if has_null {
@@ -35,7 +26,7 @@ impl Firing<'_> {
                 violation(key).detail("MATCH FULL does not allow mixing of null and nonnull key values.")
             );
         }
-        let text = self.key_text(key.table, &key.desc, &key.columns, values)?;
+        let text = self.key_text(key.table, &key.definition.desc, &key.columns, values)?;
         Err(violation(key).detail(format!("Key {text}is not present in table \"{}\".", key.referenced_name)))
     }
 
@@ -43,7 +34,9 @@ impl Firing<'_> {
     /// which is locked FOR KEY SHARE.
     fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         match &key.referenced_condition {
-            Some(condition) => self.find_by_query(key, condition, &types_of(&key.desc, &key.columns), values),
+            Some(condition) => {
+                self.find_by_query(key, condition, &types_of(&key.definition.desc, &key.columns), values)
+            }
             None => self.find_in_index(key, values),
         }
     }
@@ -60,7 +53,7 @@ impl Firing<'_> {
         let Some(search) = self.search_key(key, values)? else { return Ok(false) };
         let storage = self.ctx.storage;
         let table = storage.relations.open(key.referenced)?;
-        let snapshot = self.check_snapshot()?;
+        let snapshot = self.ctx.storage.txn.statement_snapshot()?;
         let tree = storage.open_index(key.index.storage)?;
         let range = KeyRange::prefix(&search);
         storage.index_locks(key.referenced, &key.index)?.range(&range);
@@ -75,7 +68,7 @@ impl Firing<'_> {
             if !self.has_key(key, &buf, &search)? {
                 continue;
             }
-            if self.lock_referenced(key, tid, &search)? {
+            if self.lock_referenced(key, &table, tid, &search)? {
                 return Ok(true);
             }
         }
@@ -83,9 +76,14 @@ impl Firing<'_> {
     }
 
     /// Locks the row; false if it has gone, or has another key by now.
-    fn lock_referenced(&self, key: &ForeignKey, tid: Tid, search: &[u8]) -> PgResult<bool> {
+    fn lock_referenced(
+        &self,
+        key: &ForeignKey,
+        table: &OpenTable,
+        tid: Tid,
+        search: &[u8],
+    ) -> PgResult<bool> {
         let txn = self.ctx.storage.txn;
-        let table = self.ctx.storage.relations.open(key.referenced)?;
         let mut buf = FetchBuf::default();
         let mode = RowLockMode::KeyShare;
         if txn.isolation() == Isolation::ReadCommitted {
@@ -118,7 +116,7 @@ impl Firing<'_> {
 
     /// Whether a referenced row has the key that is looked for.
     fn has_key(&self, key: &ForeignKey, buf: &FetchBuf, search: &[u8]) -> PgResult<bool> {
-        let desc = &key.referenced_desc;
+        let desc = &key.referenced_definition.desc;
         let mut row = Vec::with_capacity(desc.len());
         deform(buf.tuple(), desc, desc.len(), &mut row)?;
         let mut own = Vec::with_capacity(search.len());

@@ -132,7 +132,7 @@ fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -
     let exempt = if key.match_full { nulls == columns.len() } else { nulls > 0 };
     // Values that are equal in their own type may differ in the referenced one.
     let is_unchanged = |old: &[Datum]| {
-        same_values(&key.desc, columns, old, new)
+        same_values(&key.definition.desc, columns, old, new)
             && (key.referenced_condition.is_none()
                 || pick(old, columns).zip(pick(new, columns)).all(look_alike))
     };
@@ -147,7 +147,7 @@ fn referenced(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) ->
     let (old, columns) = (old?, &key.referenced_columns);
     if pick(old, columns).any(Datum::is_null)
         || new.is_some_and(|new| {
-            same_values(&key.referenced_desc, columns, old, new)
+            same_values(&key.referenced_definition.desc, columns, old, new)
                 && pick(old, columns).zip(pick(new, columns)).all(look_alike)
         })
     {

@@ -19,7 +19,7 @@ const KEPT_RUNS: usize = 4;
 
 /// A store of rows of one width.
 #[derive(Debug, Default)]
-pub(crate) struct TupleStore {
+pub struct TupleStore {
     width: usize,
     rows: usize,
     /// Rows that are not in the file: those from `first_held` on.
@@ -52,7 +52,7 @@ struct Kept {
 
 impl TupleStore {
     /// A store that holds up to `work_mem` in memory.
-    pub(crate) fn new(work: &Work, width: usize) -> Self {
+    pub fn new(work: &Work, width: usize) -> Self {
         TupleStore { width, held: Some(work.reserve()), limit: work.sort_bytes, ..TupleStore::default() }
     }
 
@@ -78,7 +78,7 @@ impl TupleStore {
     ///
     /// # Errors
     /// As [`TupleStore::push`].
-    pub(crate) fn push_row(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+    pub fn push_row(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         let before = self.values.len();
         self.values.extend(row);
         assert_eq!(self.values.len() - before, self.width);
@@ -120,7 +120,7 @@ impl TupleStore {
     /// # Errors
     /// Those of the file system.
     #[inline]
-    pub(crate) fn row(&mut self, row: usize) -> PgResult<&[Datum]> {
+    pub fn row(&mut self, row: usize) -> PgResult<&[Datum]> {
         if row >= self.first_held {
             let at = (row - self.first_held) * self.width;
             return Ok(&self.values[at..at + self.width]);

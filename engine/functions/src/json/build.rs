@@ -112,7 +112,10 @@ fn columns(record: &RecordValue, env: &dyn Env) -> PgResult<TupleDesc> {
     if matches!(record.type_oid, 0 | types::RECORD) {
         return Ok(record.desc.clone());
     }
-    env.composite_desc(record.type_oid)
+    let desc = env.composite_desc(record.type_oid)?;
+    // A function may return a row with columns that were added after the statement began.
+    let is_newer = record.desc.attrs.get(desc.len()).is_some_and(|added| !added.name.is_empty());
+    Ok(if is_newer { record.desc.clone() } else { desc })
 }
 
 /// Appends JSON text. `lines` asks for a line break between the outermost parts.

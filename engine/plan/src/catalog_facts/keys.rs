@@ -40,7 +40,8 @@ impl CatalogFacts<'_> {
         let index = Arc::new(self.index_facts(&referenced, &index)?);
         let (own, other) = (attributes(&table, &row.conkey), attributes(&referenced, &row.confkey));
         let lookup = |operators: &Option<Vec<Oid>>, given: &[&Attribute]| -> PgResult<Option<String>> {
-            if referenced.kind != 'p' && !row.conperiod && self.are_index_keys(&index, row, &other, given)? {
+            let is_searchable = index.valid && referenced.kind != 'p' && !row.conperiod;
+            if is_searchable && self.are_index_keys(&index, row, &other, given)? {
                 return Ok(None);
             }
             self.key_condition(operators, &other, given, Searched::Referenced).map(Some)
@@ -61,8 +62,8 @@ impl CatalogFacts<'_> {
             referenced_schema: self.schema_name(referenced.namespace)?,
             referenced_is_partitioned: referenced.kind == 'p',
             referenced_columns: row.confkey.clone().unwrap_or_default(),
-            referenced_desc: referenced.desc.clone(),
-            desc: table.desc.clone(),
+            referenced_definition: referenced.clone(),
+            definition: table.clone(),
             index,
             on_delete: action(row.confdeltype),
             on_update: action(row.confupdtype),

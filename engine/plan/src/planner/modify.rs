@@ -5,7 +5,7 @@ use super::level::Level;
 use super::modify_tree::TABLEOID;
 use super::path;
 use crate::builder::Builder;
-use crate::facts::{TableRules, column_type};
+use crate::facts::{IndexColumn, IndexFacts, TableRules, column_type};
 use crate::modify::*;
 use crate::node::{Estimate, NodeId, NodeKind, OutputColumn};
 use crate::program::{Program, Value};
@@ -246,8 +246,10 @@ impl Builder<'_> {
             let expr = self.over_own_row(expr, target)?;
             node.checks.push((name.clone(), self.compile(&expr)?));
         }
-        for index in rules.indexes.iter().filter(|index| index.ready) {
+        for index in rules.indexes.iter().filter(|index| index.live) {
             note_columns(index, &mut node.indexed, &mut node.referable);
+        }
+        for index in rules.indexes.iter().filter(|index| index.ready) {
             let mut program = Program::default();
             let mut columns = Vec::with_capacity(index.columns.len());
             for column in &index.columns {
@@ -348,6 +350,7 @@ impl Builder<'_> {
                     .ok_or_else(|| PgError::internal("ON CONFLICT names an unknown index"))
             })
             .collect::<PgResult<Vec<usize>>>()?;
+        let arbiters = with_twins(&arbiters, &node.indexes);
         if !conflict.do_update {
             return Ok(Conflict { arbiters, update: None });
         }
@@ -477,7 +480,7 @@ impl Builder<'_> {
 }
 
 /// Notes which columns an index depends on.
-fn note_columns(index: &crate::facts::IndexFacts, indexed: &mut [bool], referable: &mut [bool]) {
+fn note_columns(index: &IndexFacts, indexed: &mut [bool], referable: &mut [bool]) {
     let mut note = |expr: &Expr| {
         super::inspect::each_var(expr, &mut |var| match var.attno {
             0 => indexed.fill(true),
@@ -493,4 +496,27 @@ fn note_columns(index: &crate::facts::IndexFacts, indexed: &mut [bool], referabl
         indexed[attribute] = true;
         referable[attribute] |= (index.unique || index.period.is_some()) && plain && at < index.key_columns;
     }
+}
+
+/// The arbiters, and the indexes that enforce the same as one of them. REINDEX CONCURRENTLY keeps such a twin for a while,
+/// and a rival may reach it first.
+fn with_twins(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
+    let is_twin = |at: usize, of: usize| {
+        !indexes[at].index.valid && enforce_same(&indexes[at].index, &indexes[of].index)
+    };
+    (0..indexes.len()).filter(|&at| arbiters.iter().any(|&of| at == of || is_twin(at, of))).collect()
+}
+
+/// Whether both are unique indexes that refuse the same rows at the same time.
+fn enforce_same(one: &IndexFacts, other: &IndexFacts) -> bool {
+    let kind =
+        |index: &IndexFacts| (index.unique, index.immediate, index.nulls_not_distinct, index.key_columns);
+    let key = |column: &IndexColumn| (column.attno, column.text.clone(), column.family, column.collation);
+    one.unique
+        && kind(one) == kind(other)
+        && one.columns.iter().zip(&other.columns).take(one.key_columns).all(|(a, b)| key(a) == key(b))
+        && match (&one.predicate, &other.predicate) {
+            (Some(a), Some(b)) => redoubt_analyze::equal::same(a, b),
+            (a, b) => a.is_none() && b.is_none(),
+        }
 }

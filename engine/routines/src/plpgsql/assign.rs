@@ -502,9 +502,9 @@ impl Machine<'_> {
         Ok(self.kept_access()?.catalog().type_info_must(base)?.typtype == 'c')
     }
 
-    /// The columns of a variable's composite type, which this call may have altered since it was compiled.
-    fn current_columns(&mut self, type_oid: Oid, compiled: &TupleDesc) -> PgResult<TupleDesc> {
-        if self.utilities_before == self.caller.routines.utilities_run.get() {
+    /// The columns of a composite type, which this call or another session may have altered since it was compiled.
+    pub fn current_columns(&mut self, type_oid: Oid, compiled: &TupleDesc) -> PgResult<TupleDesc> {
+        if type_oid == types::RECORD {
             return Ok(compiled.clone());
         }
         let scope = self.kept_access()?;

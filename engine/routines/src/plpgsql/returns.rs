@@ -141,7 +141,8 @@ impl Machine<'_> {
                 }
                 Datum::Record(record) => {
                     let message = "returned record type does not match expected record type";
-                    exact_row(self, &record, *type_oid, desc, message)
+                    let desc = self.current_columns(*type_oid, desc)?;
+                    exact_row(self, &record, *type_oid, &desc, message)
                 }
                 Datum::Null => Ok(Datum::Null),
                 _ => Err(not_composite()),

@@ -78,6 +78,16 @@ impl Shape {
         }
     }
 
+    /// The same with the columns that its composite type has now.
+    pub(crate) fn current(&self, catalog: &CatalogView<'_>) -> PgResult<Shape> {
+        match *self {
+            Shape::Row { type_oid, .. } if type_oid != types::RECORD => {
+                Ok(Shape::Row { type_oid, desc: catalog.composite_desc(type_oid)? })
+            }
+            _ => Ok(self.clone()),
+        }
+    }
+
     /// Whether a lone column of this type is the row. It never is for a procedure with one output.
     fn is_whole_row(&self, column: Oid) -> bool {
         matches!(self, Shape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))

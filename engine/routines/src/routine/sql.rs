@@ -51,8 +51,7 @@ pub(crate) struct BodyStatement {
     pub action: Action,
     /// Nothing for a body that is stored as trees.
     text: Option<String>,
-    /// Its plan, and the names and types of its columns.
-    ready: Mutex<Option<(Arc<CachedPlan>, Columns)>>,
+    ready: Mutex<Option<(Arc<CachedPlan>, Output)>>,
 }
 
 /// A statement that is planned, or one that is carried out.
@@ -62,6 +61,9 @@ pub(crate) enum Action {
 }
 
 type Columns = Arc<[(Arc<str>, Oid)]>;
+
+/// The names and types of a plan's columns, and the value that they make up.
+type Output = (Columns, Shape);
 
 /// The statements of a function's body.
 ///
@@ -210,7 +212,12 @@ impl SqlFunction {
     }
 
     /// Casts the last statement's columns to what is declared, or to what the caller has defined, and gives them.
-    fn convert_result(&self, query: &mut Query, context: AnalyzeContext<'_>) -> PgResult<Columns> {
+    fn convert_result(
+        &self,
+        query: &mut Query,
+        shape: &Shape,
+        context: AnalyzeContext<'_>,
+    ) -> PgResult<Columns> {
         let is_whole_row = match columns_of(query)[..] {
             [(_, only)] => {
                 only == types::RECORD
@@ -218,8 +225,8 @@ impl SqlFunction {
             }
             _ => false,
         };
-        let (Shape::AnyRow, Some(desc), false) = (&self.shape, &self.expected, is_whole_row) else {
-            check_result(query, &self.shape, &self.declared, context)?;
+        let (Shape::AnyRow, Some(desc), false) = (shape, &self.expected, is_whole_row) else {
+            check_result(query, shape, &self.declared, context)?;
             return Ok(columns_of(query));
         };
         check_result(
@@ -250,28 +257,30 @@ impl SqlFunction {
         callers: Option<&Snapshot>,
         (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
-    ) -> PgResult<(Planned, Columns)> {
+    ) -> PgResult<(Planned, Output)> {
         let look = || self.scope(tx, callers);
         let ready = statement.ready.lock().clone();
-        if let Some((cached, columns)) = ready
+        if let Some((cached, output)) = ready
             && let Some(planned) = tx.reuse_under(&cached, look)?
         {
-            return Ok((planned, columns));
+            return Ok((planned, output));
         }
-        let mut columns: Columns = Arc::new([]);
+        let mut output: Output = (Arc::new([]), Shape::Void);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let context =
                 |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
             let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
-                columns = self.convert_result(&mut query, context(self.params.clone()))?;
+                // The statement's locks may have waited for a change of the result's row type.
+                let shape = self.shape.current(&scope.catalog())?;
+                output = (self.convert_result(&mut query, &shape, context(self.params.clone()))?, shape);
             }
             tx.plan_by_rows(scope, query, &params)
         };
         let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
-        *statement.ready.lock() = cached.map(|cached| (Arc::new(cached), columns.clone()));
-        Ok((planned, columns))
+        *statement.ready.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
+        Ok((planned, output))
     }
 }
 
@@ -456,7 +465,7 @@ fn run_statement(
         }
         _ => Some(&env.scope.snapshot),
     };
-    let (planned, columns) = function.plan(tx, callers, statement, is_last)?;
+    let (planned, (columns, shape)) = function.plan(tx, callers, statement, is_last)?;
     let plan = &planned.plan;
     if callers.is_some() && !plan.read_only {
         let tag = match plan.command {
@@ -487,7 +496,7 @@ fn run_statement(
         if !wants_more {
             continue;
         }
-        wants_more = each(function.shape.value(execution.row(), &columns));
+        wants_more = each(shape.value(execution.row(), &columns));
         // What only reads need not be read to its end.
         if !wants_more && may_stop_early(plan) {
             break;

@@ -2,7 +2,6 @@
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
 use redoubt_functions::types::{INT8, OID};
 use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv;
@@ -13,8 +12,9 @@ pub(super) const SETS: SetFamily = session_sets! { "redoubt_column_cache": cache
 
 fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let relid = args[0].as_oid()?;
-    env.tx.lock_relation(env.scope, relid, LockMode::AccessShare)?;
-    let Some(relation) = env.catalog.relation_by_oid(relid)? else { return Ok(Datum::Null) };
+    let Some(relation) = env.scope.try_open_relation(relid, LockMode::AccessShare)? else {
+        return Ok(Datum::Null);
+    };
     if !matches!(relation.kind, 'r' | 'm') {
         let message = format!("\"{}\" is not a table or materialized view", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -25,7 +25,7 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
             format!("permission denied for table {}", relation.name),
         ));
     }
-    let heap = env.scope.open(relid)?.heap;
+    let heap = env.scope.heap_of(&relation)?;
     let blocks = redoubt_statement::executor::prewarm(
         heap,
         (&relation.desc, env),

@@ -22,9 +22,8 @@ fn current_place(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) ->
 }
 
 fn follow(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgResult<TidValue> {
-    env.tx.lock_relation(env.scope, relid, LockMode::AccessShare)?;
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {relid} does not exist"));
-    let relation = env.catalog.relation_by_oid(relid)?.ok_or_else(missing)?;
+    let relation = env.scope.try_open_relation(relid, LockMode::AccessShare)?.ok_or_else(missing)?;
     let name = &relation.name;
     if !env.tx.may_read(env.scope, relid, &[-1])? {
         return Err(PgError::new(

@@ -7,7 +7,6 @@ use redoubt_version::Behavior;
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, database_pages, has_storage};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Oid, builtin, io, types};
 use redoubt_statement::env::StatementEnv;
@@ -48,7 +47,7 @@ pub(super) fn table_of_toast(env: &Env<'_>, toast: &Relation) -> PgResult<Option
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
         return table_of_toast(env, relation)?
-            .map_or(Ok(0), |table| Ok(env.scope.open(table.oid)?.heap.overflow_blocks()?.into()));
+            .map_or(Ok(0), |table| Ok(env.scope.overflow_blocks_of(&table)?.into()));
     }
     if !has_storage(relation.kind) {
         return Ok(0);
@@ -59,16 +58,12 @@ fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
             None => Ok(0),
         };
     }
-    Ok(i64::from(env.scope.open(relation.oid)?.heap.nblocks()))
+    Ok(i64::from(env.scope.blocks_of(relation)?))
 }
 
 /// With the long values.
 fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
-    let long = if matches!(relation.kind, 'r' | 'm') {
-        env.scope.open(relation.oid)?.heap.overflow_blocks()?
-    } else {
-        0
-    };
+    let long = if matches!(relation.kind, 'r' | 'm') { env.scope.overflow_blocks_of(relation)? } else { 0 };
     Ok(main_pages(env, relation)? + i64::from(long))
 }
 

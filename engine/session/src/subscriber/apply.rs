@@ -177,7 +177,7 @@ impl Target {
         for index in catalog
             .indexes_of(&relation)?
             .iter()
-            .filter(|index| index.row.indisunique && index.predicate.is_none())
+            .filter(|index| index.row.indisunique && index.row.indisvalid && index.predicate.is_none())
         {
             let parts = index.columns[..index.key_columns].iter().map(|part| {
                 let column = relation

@@ -78,7 +78,7 @@ impl ModifyTableState {
             let old = target.old.tuple();
             let new = redoubt_access::TupleRef::new(&target.tuple).expect("a formed row has a header");
             let differs = |columns: &[bool]| -> PgResult<bool> {
-                Ok(columns.contains(&true) && !same_columns(old, new, columns)?)
+                Ok(columns.contains(&true) && !same_columns(old, new, &node.rules.desc, columns)?)
             };
             let options = UpdateOptions {
                 key_changed: differs(&node.referable)?,

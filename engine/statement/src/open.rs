@@ -1,0 +1,131 @@
+//! The one way to open a relation: lock it, take in what others have committed, then read its definition and storage.
+//!
+//! A scope's catalogs are those of the moment when it was made. Whoever held the lock before may have altered, rewritten or
+//! dropped the relation since then.
+
+use crate::scope::StatementScope;
+use crate::settings::Parameter;
+use redoubt_access::{Heap, LongValues, TableId};
+use redoubt_buffer::RelNode;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::OpenTable;
+use redoubt_functions::Oid;
+use redoubt_txn::{LockMode, LockTag};
+use std::sync::Arc;
+
+/// A relation's definition, read after the transaction had locked it. Only this leads to its rows.
+pub struct LockedRelation(Arc<Relation>);
+
+impl std::ops::Deref for LockedRelation {
+    type Target = Arc<Relation>;
+
+    fn deref(&self) -> &Arc<Relation> {
+        &self.0
+    }
+}
+
+impl StatementScope<'_> {
+    /// Locks a relation until the transaction ends; nothing if it has been dropped.
+    ///
+    /// # Errors
+    /// Those of locking and of reading the catalogs.
+    pub fn try_open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<Option<LockedRelation>> {
+        self.tx.lock_relation(self, oid, mode)?;
+        self.read_locked(oid)
+    }
+
+    /// As [`StatementScope::try_open_relation`], for one that must be there.
+    ///
+    /// # Errors
+    /// `XX000` if it is not, as in PostgreSQL.
+    pub fn open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<LockedRelation> {
+        self.try_open_relation(oid, mode)?.ok_or_else(|| missing(oid))
+    }
+
+    /// The same under whatever lock the transaction has on it, or else ACCESS SHARE.
+    fn reopen(&self, oid: Oid) -> PgResult<LockedRelation> {
+        let tag = LockTag::Relation { database: self.facts().database, relation: oid };
+        // System catalogs keep their columns and their storage.
+        if oid >= FIRST_NORMAL_OID
+            && self.engine().locks().strongest_held(&self.facts().backend, tag).is_none()
+        {
+            return self.open_relation(oid, LockMode::AccessShare);
+        }
+        self.read_locked(oid)?.ok_or_else(|| missing(oid))
+    }
+
+    fn read_locked(&self, oid: Oid) -> PgResult<Option<LockedRelation>> {
+        let found = match self.catalog().is_outdated_for(oid) {
+            true => StatementScope::latest(self.tx)?.catalog().relation_by_oid(oid)?,
+            false => self.catalog().relation_by_oid(oid)?,
+        };
+        Ok(found.map(LockedRelation))
+    }
+
+    /// The rows of a table or sequence.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn heap_of(&self, relation: &LockedRelation) -> PgResult<Arc<Heap>> {
+        self.heap_in(relation.node, relation)
+    }
+
+    /// Empty storage for a table that keeps its old until [`Ddl::adopt_storage`].
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn new_heap_for(&self, table: Oid) -> PgResult<Arc<Heap>> {
+        let relation = self.reopen(table)?;
+        self.heap_in(Ddl::new(self.store(), &self.path).new_storage(table)?, &relation)
+    }
+
+    /// How many blocks a table has. This takes no lock, so the answer may be about storage that is being replaced.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn blocks_of(&self, table: &Relation) -> PgResult<u32> {
+        Ok(self.heap_in(table.node, table)?.nblocks())
+    }
+
+    /// The same for its long values.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn overflow_blocks_of(&self, table: &Relation) -> PgResult<u32> {
+        self.heap_in(table.node, table)?.overflow_blocks()
+    }
+
+    fn heap_in(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
+        let database = if relation.class.relisshared { 0 } else { self.facts().database };
+        self.engine().heap(node, TableId { database, relation: relation.oid })
+    }
+
+    /// What the executor needs of a table.
+    pub(crate) fn open_table(&self, oid: Oid) -> PgResult<OpenTable> {
+        let (catalog, relation) = (self.catalog(), self.reopen(oid)?);
+        if relation.kind == 'f' {
+            catalog.check_foreign_changes(&relation, "change or lock rows of")?;
+            return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
+        }
+        let schema = catalog.namespace_by_oid(relation.namespace)?;
+        let is_lz4 = &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4";
+        Ok(OpenTable {
+            heap: self.heap_of(&relation)?,
+            name: relation.name.clone(),
+            schema: schema.map_or_else(|| "".into(), |row| row.nspname.clone()),
+            fillfactor: relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100),
+            long_values: LongValues {
+                columns: relation.column_storage.clone(),
+                default_method: if is_lz4 { 'l' } else { 'p' },
+                target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
+            },
+        })
+    }
+}
+
+pub(crate) fn missing(oid: Oid) -> PgError {
+    PgError::internal(format!("could not open relation with OID {oid}"))
+}
