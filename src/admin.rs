@@ -1,6 +1,7 @@
 //! What operators ask of a cluster, by `redoubt ctl`, the console or a probe. Answers are typed, and nothing here prints.
 
 pub(crate) mod backups;
+pub(crate) mod check;
 pub(crate) mod clones;
 pub(crate) mod console;
 pub(crate) mod inspect;

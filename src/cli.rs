@@ -1,6 +1,7 @@
 //! The command line: arguments and printing. It turns arguments into the typed options of the layers below.
 
 mod backups;
+mod check;
 mod cluster;
 mod config;
 mod credentials;

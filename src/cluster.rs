@@ -71,6 +71,8 @@ impl Overview {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Recipient {
     Archiver,
+    /// The writer or a standby, for `ctl check`.
+    Checker,
     /// The `redoubt start` of an instance, or of the writer.
     Owner(Option<u16>),
 }
@@ -89,6 +91,7 @@ impl Recipient {
     fn connect(self, dir: &Path) -> Result<Call> {
         let (instance, socket, name) = match self {
             Self::Archiver => (None, archiving::SOCKET, "server with archive_mode=on"),
+            Self::Checker => (None, crate::instance::checks::SOCKET, "server of this release"),
             Self::Owner(instance) => (instance, owner::SOCKET, "server"),
         };
         let absent = |source| Error::NotRunning { name, directory: dir.into(), source };

@@ -51,6 +51,8 @@ pub(crate) enum Error {
     MayLoseData(Box<Error>),
     #[error("archive \"{0}\" is damaged")]
     ArchiveDamaged(String),
+    #[error("the check has found damage")]
+    DataDamaged,
     #[error(transparent)]
     Answered(#[from] Failure),
     #[error("could not start threads: {0}")]
@@ -145,6 +147,7 @@ impl Error {
             Self::OtherFormats { .. } => Class::NeedsStop,
             Self::MayLoseData(_) => Class::MayLoseData,
             Self::ArchiveDamaged(_)
+            | Self::DataDamaged
             | Self::Archive(ArchiveError::Damaged { .. })
             | Self::Metadata(MetadataError::Damaged(_)) => Class::Damaged,
             _ => Class::Other,

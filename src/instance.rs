@@ -3,6 +3,7 @@
 pub(crate) mod caches;
 pub(crate) mod capacity;
 pub(crate) mod catalog_copy;
+pub(crate) mod checks;
 pub(crate) mod group_commit;
 pub(crate) mod health;
 pub(crate) mod metrics;

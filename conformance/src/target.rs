@@ -183,6 +183,12 @@ impl Target {
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
+    /// [`crate::check_integrity`] of one database, or all.
+    pub fn check_integrity(&self, database: Option<&str>) -> Result<(), String> {
+        let Kind::Redoubt(binary) = &self.kind else { return Err("PostgreSQL has no ctl check".into()) };
+        crate::check_integrity(binary, &self.data(), database)
+    }
+
     /// Whether the process still runs.
     pub fn is_alive(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))

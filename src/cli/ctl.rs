@@ -1,6 +1,6 @@
 //! The commands of `redoubt ctl`.
 
-use super::{backups, config, credentials, inspect, keys, nodes, restore, status};
+use super::{backups, check, config, credentials, inspect, keys, nodes, restore, status};
 use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
@@ -20,6 +20,8 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Checks the indexes and constraints of a running cluster against its rows, and says how to mend what is damaged.
+    Check(check::Arguments),
     /// Makes a reader the writer. Sessions that are between transactions move with the role.
     Failover {
         /// The cluster's directory.
@@ -74,6 +76,7 @@ pub(crate) enum Command {
 pub(super) fn run(command: Command) -> Result<()> {
     match command {
         Command::Status { directory, json } => status::run(&directory, json),
+        Command::Check(arguments) => check::run(arguments),
         Command::Failover { directory, to } => {
             output::line(format!("{} is the writer", cluster::failover(&directory, to)?.name()))
         }

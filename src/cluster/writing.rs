@@ -54,6 +54,7 @@ impl Writing {
         archiving::start(&volume, instance, &start.directory)?;
         cloning::attend(&volume, engine.pool(), &start.directory)?;
         crate::instance::catalog_copy::serve(home, engine);
+        crate::instance::checks::serve(&start.directory, instance);
         let port = instance.settings().int(Parameter::Port);
         Ok(Self {
             storage,

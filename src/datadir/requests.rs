@@ -68,7 +68,12 @@ impl Call {
     }
 
     pub(crate) fn answer(self, answer: Result<impl Serialize>) {
-        let _caller_has_gone = self.write(&answer.map_err(Failure::from));
+        let _caller_has_gone = self.try_answer(answer);
+    }
+
+    /// Fails if the caller has gone.
+    pub(crate) fn try_answer(self, answer: Result<impl Serialize>) -> io::Result<()> {
+        self.write(&answer.map_err(Failure::from))
     }
 
     pub(crate) fn refuse(self, reason: Error) {

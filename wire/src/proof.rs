@@ -103,6 +103,7 @@ impl Visitor {
             server_address,
             system_user,
             encryption: self.encryption.clone(),
+            is_admitted: false,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What operators and callers without a driver use: insights, the console, the Data API, logins without passwords.
 //! HTTP goes through curl, whose signatures owe nothing to ours.
 
+mod check;
 mod console;
 mod data_api;
 mod insights;

@@ -29,7 +29,46 @@ struct Entry {
     summary: Vec<u8>,
 }
 
+/// A pass over all summaries, beside writers.
+pub struct BrinSummaries {
+    layout: Arc<BrinLayout>,
+    /// Nothing at its end.
+    scan: Option<BTreeScan>,
+    /// Those of the last block that was asked for, and one beyond. Ranges overlap once `pages_per_range` was altered.
+    current: Vec<(Range<BlockNo>, Vec<u8>)>,
+}
+
+impl BrinSummaries {
+    /// Whether searches find a row that has this summary. Blocks must be asked for in ascending order.
+    ///
+    /// # Errors
+    /// As [`Brin::add`].
+    pub fn cover(&mut self, block: BlockNo, row: &[u8]) -> PgResult<bool> {
+        while self.current.last().is_none_or(|(blocks, _)| blocks.start <= block)
+            && let Some(scan) = &mut self.scan
+        {
+            self.current.retain(|(blocks, _)| blocks.end > block);
+            match scan.next(Direction::Forward)? {
+                Some(entry) => self.current.push((read_key(entry.key)?.0, entry.payload.to_vec())),
+                None => self.scan = None,
+            }
+        }
+        for (_, summary) in self.current.iter().filter(|(blocks, _)| blocks.contains(&block)) {
+            if summary.is_empty() || self.layout.unite(summary, row, false)? == *summary {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
 impl Brin {
+    /// For checking the index against its table.
+    pub fn summaries(self) -> BrinSummaries {
+        let scan = Some(BTreeScan::new(self.tree, KeyRange::all()));
+        BrinSummaries { layout: self.layout, scan, current: Vec::new() }
+    }
+
     /// The range that a new row in this block counts to.
     pub fn range_of(&self, block: BlockNo) -> Range<BlockNo> {
         let first = block - block % self.layout.pages_per_range;

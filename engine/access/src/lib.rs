@@ -37,7 +37,7 @@ pub mod value;
 mod workers;
 
 pub use access_method::{AccessMethod, IndexKind};
-pub use brin::Brin;
+pub use brin::{Brin, BrinSummaries};
 pub use btree::check::TreeCheck;
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexVacuum, Inserted, KeyRange,

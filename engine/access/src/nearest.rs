@@ -100,6 +100,19 @@ impl Nearest {
         }
     }
 
+    /// Shows each row with the key that it is indexed under, also beside writers.
+    ///
+    /// # Errors
+    /// As [`Nearest::insert`], and those of `visit`.
+    pub fn visit_rows(&mut self, visit: &mut impl FnMut(&[u8], Tid) -> PgResult<()>) -> PgResult<()> {
+        match self.method {
+            NearestMethod::Hnsw { .. } => self.visit_graph_rows(visit),
+            NearestMethod::IvfFlat { .. } => {
+                self.read_vectors(&[ivfflat::MEMBER], |_, row, key| visit(key, row))
+            }
+        }
+    }
+
     fn scan(&self, prefix: &[u8]) -> BTreeScan {
         BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix))
     }

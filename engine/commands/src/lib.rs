@@ -1,6 +1,7 @@
 //! Statements that are carried out, not planned: DDL, VACUUM and ANALYZE, COPY, LOCK. Each is a function that takes
 //! what it needs; see README.md.
 
+pub mod check;
 pub mod copy;
 pub mod ddl;
 pub mod inspect;

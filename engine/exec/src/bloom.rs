@@ -36,6 +36,27 @@ pub(crate) fn key<'v>(
     Ok(())
 }
 
+/// Whether a key is that of a row with these values, under the parameters that the key was made with.
+///
+/// # Errors
+/// `XX002` for a damaged key; those of the hash functions.
+pub fn is_bloom_key_of(
+    index: &IndexFacts,
+    layout: &BloomLayout,
+    env: &dyn Env,
+    values: &[Datum],
+    key: &[u8],
+) -> PgResult<bool> {
+    let mut hashes = Vec::new();
+    for (at, (part, value)) in layout.columns.iter().zip(values).enumerate() {
+        if !value.is_null() {
+            let column = &index.columns[at];
+            hashes.push((at, hash_code(&part.hash_functions, column, (key_type(column), value), env)?));
+        }
+    }
+    Ok(key.ends_with(&Probe::like(key, layout.columns.len(), &hashes)?.signature))
+}
+
 /// Adds the rows that may satisfy the conditions, and counts them.
 pub(crate) fn search<'a>(
     x: &mut Exec<'a>,

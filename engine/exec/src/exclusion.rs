@@ -52,7 +52,7 @@ pub fn find_rival(
     if keys.iter().any(Datum::is_null) {
         return Ok(None);
     }
-    let mut search = Search::new(ctx, index, keys)?;
+    let mut search = RivalSearch::new(ctx, index, keys)?;
     let mut buf = FetchBuf::default();
     while let Some(root) = search.next_tid()? {
         ctx.check_for_interrupts()?;
@@ -77,19 +77,21 @@ pub fn find_rival(
 }
 
 /// The entries of rows that may exclude a new one.
-enum Search {
+pub enum RivalSearch {
+    /// Under the constraint's operators.
     Gist(Box<GistSearch>),
     /// Equality is the only operator of B-tree and hash indexes that is its own commutator.
     Equal(Box<BTreeScan>),
 }
 
-impl Search {
-    fn new(ctx: &ExecContext<'_>, index: &IndexFacts, keys: &[Datum]) -> PgResult<Search> {
+impl RivalSearch {
+    /// For a row with these values, none of them NULL, in the key columns.
+    pub fn new(ctx: &ExecContext<'_>, index: &IndexFacts, keys: &[Datum]) -> PgResult<RivalSearch> {
         let IndexForm::Searched(columns) = &index.form else {
             let mut key = Vec::new();
             encode_key(index, ctx.env, keys.iter(), &mut key)?;
             let tree = ctx.storage.open_index(index.storage)?;
-            return Ok(Search::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
+            return Ok(RivalSearch::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
         };
         let mut conditions = Vec::with_capacity(keys.len());
         for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
@@ -99,19 +101,20 @@ impl Search {
             conditions.push(GistCondition { column, test });
         }
         let tree = ctx.storage.open_gist(index.storage)?;
-        Ok(Search::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
+        Ok(RivalSearch::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
     }
 
-    fn next_tid(&mut self) -> PgResult<Option<Tid>> {
+    /// The root of the next row.
+    pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         match self {
-            Search::Gist(search) => search.next_tid(),
-            Search::Equal(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
+            RivalSearch::Gist(search) => search.next_tid(),
+            RivalSearch::Equal(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
         }
     }
 }
 
 /// Whether all operators hold between two rows.
-fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &[Datum]) -> PgResult<bool> {
+pub fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &[Datum]) -> PgResult<bool> {
     for (at, (operator, (new, old))) in index.exclusion.iter().zip(new.iter().zip(old)).enumerate() {
         let arg_types = [operator.type_oid; 2];
         let collation = index.columns[at].collation;

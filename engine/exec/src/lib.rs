@@ -36,8 +36,9 @@ mod table;
 mod tally;
 mod triggers;
 
+pub use bloom::is_bloom_key_of;
 pub use context::{ExecContext, OpenTable, Relations, Storage};
-pub use exclusion::{Rival, find_rival, value_type};
+pub use exclusion::{Rival, RivalSearch, excludes, find_rival, value_type};
 pub use exec::{Execution, Selected};
 pub use foreign::{ForeignChange, ForeignRead};
 pub use index_key::{encode_key, encode_payload};

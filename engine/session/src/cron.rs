@@ -2,7 +2,7 @@
 //! (`docs/decisions/0053-scheduled-jobs.md`).
 
 pub(crate) mod functions;
-mod run;
+pub(crate) mod run;
 mod tables;
 
 use crate::instance::Instance;

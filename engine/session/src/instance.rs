@@ -58,8 +58,6 @@ pub struct Instance {
     on_session_left: OnceLock<Box<dyn Fn() + Send + Sync>>,
     next_process_id: AtomicI32,
     stopping: AtomicBool,
-    /// The thread that migrates the catalogs. Its sessions enter databases that take no connections.
-    migrating: Mutex<Option<std::thread::ThreadId>>,
     started_us: i64,
     pub(crate) autovacuum: Arc<Autovacuum>,
     pub(crate) subscriptions: Arc<crate::subscriber::Subscriptions>,
@@ -173,7 +171,6 @@ impl Instance {
             on_session_left: OnceLock::new(),
             next_process_id: AtomicI32::new(1),
             stopping: AtomicBool::new(false),
-            migrating: Mutex::new(None),
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
             subscriptions: Arc::default(),

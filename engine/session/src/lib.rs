@@ -9,6 +9,7 @@ mod advisory;
 mod archive;
 mod autovacuum;
 mod cancel_secret;
+pub mod check;
 pub mod cluster;
 mod column_cache;
 mod commit;

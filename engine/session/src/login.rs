@@ -60,12 +60,13 @@ pub(crate) fn find(
     registration: &Registration,
     user: &str,
     database: &str,
+    is_admitted: bool,
 ) -> PgResult<Found> {
     let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
     let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
         fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
     })?;
-    if !role.rolcanlogin && !instance.is_migrating() {
+    if !role.rolcanlogin && !is_admitted {
         return Err(fatal(
             code::INVALID_AUTHORIZATION_SPECIFICATION,
             format!("role \"{user}\" is not permitted to log in"),
@@ -86,7 +87,7 @@ pub(crate) fn find(
         let mut activity = registration.activity.lock();
         (activity.database, activity.user) = (row.oid, role.oid);
     }
-    if !row.datallowconn && !instance.is_migrating() {
+    if !row.datallowconn && !is_admitted {
         return Err(fatal(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("database \"{database}\" is not currently accepting connections"),

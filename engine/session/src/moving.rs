@@ -187,8 +187,13 @@ impl Session {
     /// Those of [`Session::start`] and of SET ROLE.
     pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
         let MovedSession { parameters, client_address, server_address, system_user, .. } = moved;
-        let start =
-            SessionStart { parameters, client_address, server_address, system_user, encryption: None };
+        let start = SessionStart {
+            parameters,
+            client_address,
+            server_address,
+            system_user,
+            ..SessionStart::default()
+        };
         let mut session = Session::start_as(instance, start, false, Some(moved.cancel_key))?;
         for (name, value, was_set) in &moved.settings {
             if *was_set || session.settings.show(name)? != *value {

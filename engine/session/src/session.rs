@@ -36,6 +36,8 @@ pub struct SessionStart {
     pub system_user: Option<String>,
     /// How the connection is encrypted, if it is.
     pub encryption: Option<EncryptionFacts>,
+    /// The server's own work, which neither NOLOGIN nor ALLOW_CONNECTIONS keeps out.
+    pub is_admitted: bool,
 }
 
 /// What `pg_stat_ssl` shows of an encrypted connection.
@@ -147,7 +149,8 @@ impl Session {
         let database_name: Arc<str> =
             parameter("database").filter(|name| !name.is_empty()).unwrap_or(&user).into();
         let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
-        let found = crate::login::find(instance, &backend, &registration, &user, &database_name)?;
+        let found =
+            crate::login::find(instance, &backend, &registration, &user, &database_name, start.is_admitted)?;
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_kept(&mut settings);
         apply_startup(&mut settings, &start.parameters, found.superuser)?;

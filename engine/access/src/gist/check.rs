@@ -1,12 +1,14 @@
-//! What must hold in an index that nobody is changing.
+//! Checking a whole index beside writers, and counting its pages.
 
 use std::collections::BTreeSet;
 
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use redoubt_page::{Page, PageId};
 
 use crate::census::{Census, visit_blocks};
-use crate::gist::keys::{GistColumns, united};
+use crate::gist::keys::{GistColumns, payload, united};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT, corrupted};
 use crate::tuple::Tid;
@@ -29,42 +31,88 @@ impl Gist {
         Ok(census)
     }
 
-    /// Reads the whole index, and gives its entries as they come. Every node is reached once, its level is one below
-    /// its parent's, and its parent's key stands for all it has.
+    /// Checks the whole index, and gives its entries as they come.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// As [`Gist::verify`].
     pub fn check(&self, columns: &GistColumns) -> PgResult<Vec<(Vec<u8>, Tid)>> {
         let mut entries = Vec::new();
-        let mut seen: BTreeSet<BlockNo> = BTreeSet::new();
-        // Each with its parent's level, and the key that leads from there to it.
-        let mut nodes = vec![(ROOT, None::<(u16, Vec<u8>)>)];
-        while let Some((block, parent)) = nodes.pop() {
-            let pin = self.pin(block)?;
-            let page = pin.read();
+        self.verify(columns, &mut |key, payload, tid| {
+            entries.push(([key, payload].concat(), tid));
+            Ok(())
+        })?;
+        Ok(entries)
+    }
+
+    /// Shows `visit` the key, payload and row of each entry that a search can reach. Every node is reached once, its level
+    /// is one below its parent's, and its parent's key stands for all it has. The caller holds a snapshot.
+    ///
+    /// # Errors
+    /// `XX002` when the index is damaged, what the volume says, and those of `visit`.
+    pub fn verify(
+        &self,
+        columns: &GistColumns,
+        visit: &mut impl FnMut(&[u8], &[u8], Tid) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let (mut seen, mut page) = (BTreeSet::new(), Page::absent(PageId::new(0)));
+        let mut nodes = vec![(ROOT, None::<Downlink>)];
+        while let Some((block, downlink)) = nodes.pop() {
+            interrupts::check()?;
+            page.copy_from(&self.pin(block)?.read());
+            if page.validate().is_err() {
+                return Err(corrupted(&page, "its slots are malformed"));
+            }
             let node = Node::new(&page)?;
             if !seen.insert(block) {
                 return Err(corrupted(&page, "two entries lead to it"));
             }
-            if node.is_deleted() {
-                return Err(corrupted(&page, "it is in the tree and deleted"));
-            }
-            let level = node.links().level;
-            for slot in 0..node.len() {
-                if let Some((above, key)) = &parent {
-                    if level + 1 != *above {
-                        return Err(corrupted(&page, "it is not on the level below its parent's"));
-                    }
-                    if united(columns, key, node.key(slot)) != *key {
-                        return Err(corrupted(&page, "its parent's key does not stand for all it has"));
-                    }
+            if let Some(downlink) = downlink {
+                // What a parent says holds only until it changes. Replay may be between the two pages.
+                if let Some(fault) = downlink.contradiction(columns, node)
+                    && !self.pool().is_replaying()
+                    && self.pin(downlink.parent)?.read().lsn().get() == downlink.parent_lsn
+                {
+                    return Err(corrupted(&page, fault));
                 }
-                match level {
-                    0 => entries.push((node.key(slot).to_vec(), node.tid(slot))),
-                    _ => nodes.push((node.child(slot), Some((level, node.key(slot).to_vec())))),
+                nodes.extend(node.split_since(downlink.parent_lsn).map(|right| (right, Some(downlink))));
+            }
+            for slot in (0..node.len()).filter(|_| !node.is_deleted()) {
+                let key = node.key(slot);
+                if let Some(level) = node.links().level.checked_sub(1) {
+                    let downlink =
+                        Downlink { parent: block, parent_lsn: page.lsn().get(), level, key: key.to_vec() };
+                    nodes.push((node.child(slot), Some(downlink)));
+                } else {
+                    let (key, payload) = key.split_at(key.len() - payload(columns, key).len());
+                    visit(key, payload, node.tid(slot))?;
                 }
             }
         }
-        Ok(entries)
+        Ok(())
+    }
+}
+
+/// What an inner entry says of its child.
+struct Downlink {
+    parent: BlockNo,
+    parent_lsn: u64,
+    level: u16,
+    key: Vec<u8>,
+}
+
+impl Downlink {
+    fn contradiction(&self, columns: &GistColumns, child: Node<'_>) -> Option<&'static str> {
+        if child.is_deleted() {
+            return Some("it is in the tree and deleted");
+        }
+        if child.links().level != self.level {
+            return Some("it is not on the level below its parent's");
+        }
+        // A union may be written in another form than a single value's key, and take either of two equal bounds.
+        let own = united(columns, &self.key, &self.key);
+        let covers = |key| united(columns, &own, key) == own || united(columns, key, &own) == own;
+        (0..child.len())
+            .any(|slot| !covers(child.key(slot)))
+            .then_some("its parent's key does not stand for all it has")
     }
 }

@@ -9,9 +9,10 @@ use redoubt_txn::{Snapshot, StatusMissing, ViewCache, XidState};
 
 use crate::census::{Census, visit_blocks};
 use crate::heap::Heap;
+use crate::heap::fetch::visible_in_chain;
 use crate::heap::page::{Item, SPECIAL_BYTES, item, tuple};
 use crate::heap::visibility_map::is_all_visible;
-use crate::tuple::{TupleRef, mask};
+use crate::tuple::{Tid, TupleRef, mask};
 use crate::value::{EXTERNAL, Values};
 
 /// What to check.
@@ -64,6 +65,30 @@ impl Heap {
             Ok(())
         })?;
         Ok(found)
+    }
+
+    /// Shows each row that a snapshot sees with its root, in the order of roots: what index entries must lead to.
+    ///
+    /// # Errors
+    /// What the volume says, and those of `visit`.
+    pub fn visit_roots(
+        &self,
+        snapshot: &Snapshot,
+        visit: &mut dyn FnMut(Tid, TupleRef<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let (mut bytes, mut cache) = (Vec::new(), ViewCache::default());
+        visit_blocks(&self.space, &self.main, 0..self.nblocks(), Access::Once, |block, page| {
+            for root in (1..=page.slot_count()).map(|slot| Tid::new(block, slot)) {
+                let seen = self.retry(|| {
+                    visible_in_chain(page, root.slot, |row| snapshot.sees(&row.stamps(), &mut cache))
+                })?;
+                let Some((_, row)) = seen else { continue };
+                row.bytes().clone_into(&mut bytes);
+                self.complete(&mut bytes)?;
+                visit(root, TupleRef::new(&bytes).expect("it has kept its header"))?;
+            }
+            Ok(())
+        })
     }
 
     /// Counts row versions. Those that an open transaction makes or ends are live.

@@ -104,6 +104,20 @@ impl Nearest {
         Ok(true)
     }
 
+    /// As a search does, this leaves out the rows of a node without a vector.
+    pub(super) fn visit_graph_rows(
+        &mut self,
+        visit: &mut impl FnMut(&[u8], Tid) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let mut scan = self.scan(&[ROW]);
+        while let Some(entry) = scan.next(Direction::Forward)? {
+            if let Some(vector) = self.read_node(last_number(entry.key)?)? {
+                visit(vector, entry.tid)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Gives a node its links, then links its neighbours to it. Says on how many levels.
     fn link(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();

@@ -9,7 +9,7 @@ use redoubt_functions::random::Prng;
 
 // The first byte of a key.
 const CENTRE: u8 = b'C';
-const MEMBER: u8 = b'L';
+pub(super) const MEMBER: u8 = b'L';
 
 /// The list of rows that came while there were no centres. Every search reads it.
 const UNASSIGNED: usize = 0xffff;

@@ -393,7 +393,11 @@ pub(crate) struct KeyMaker {
 }
 
 impl KeyMaker {
-    fn new(index: Arc<IndexFacts>, table: &Relation, planner: &PlannerContext<'_>) -> PgResult<KeyMaker> {
+    pub(crate) fn new(
+        index: Arc<IndexFacts>,
+        table: &Relation,
+        planner: &PlannerContext<'_>,
+    ) -> PgResult<KeyMaker> {
         let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
         let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
             (!exprs.is_empty()).then(|| plan_row(exprs, &table.desc, planner).map(RowEvaluator::new))
@@ -406,7 +410,7 @@ impl KeyMaker {
     }
 
     /// Makes the key of a row, and says whether a column of it is NULL; `None` if the index leaves the row out.
-    fn key(
+    pub(crate) fn key(
         &mut self,
         ctx: &ExecContext<'_>,
         tuple: TupleRef<'_>,
@@ -421,7 +425,7 @@ impl KeyMaker {
     }
 
     /// Makes what is stored along with the key that was made last.
-    fn payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
+    pub(crate) fn payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
         let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
         encode_payload(&self.index, values, key, out)
     }
@@ -441,7 +445,11 @@ impl KeyMaker {
     }
 
     /// What the index is over in a row that it has.
-    fn values(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<Option<Vec<Datum>>> {
+    pub(crate) fn values(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        tuple: TupleRef<'_>,
+    ) -> PgResult<Option<Vec<Datum>>> {
         if !self.load(ctx, tuple)? {
             return Ok(None);
         }
@@ -523,19 +531,19 @@ fn duplicated(index: &str, key: &str) -> PgError {
 }
 
 /// Looks for two living rows with one key among pairs that come in order.
-pub(super) struct Duplicates {
+pub(crate) struct Duplicates {
     nulls_not_distinct: bool,
     /// The last living row's key.
     before: Option<Vec<u8>>,
 }
 
 impl Duplicates {
-    pub(super) fn new(nulls_not_distinct: bool) -> Self {
+    pub(crate) fn new(nulls_not_distinct: bool) -> Self {
         Duplicates { nulls_not_distinct, before: None }
     }
 
     /// Whether a row before has the same key. NULLs are no duplicates unless the index says so.
-    pub(super) fn is_duplicate(&mut self, pair: &Pair) -> bool {
+    pub(crate) fn is_duplicate(&mut self, pair: &Pair) -> bool {
         if !pair.live || pair.has_null && !self.nulls_not_distinct {
             return false;
         }

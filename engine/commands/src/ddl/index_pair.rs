@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 /// A row's key, what is stored along, and its place.
-pub(super) struct Pair {
+#[derive(Clone)]
+pub(crate) struct Pair {
     /// The key's first bytes, big-endian: most comparisons end here.
     prefix: u64,
     bytes: SmallVec<[u8; 16]>,
@@ -22,7 +23,7 @@ pub(super) struct Pair {
 const HEADER_BYTES: usize = 12;
 
 impl Pair {
-    pub(super) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
+    pub(crate) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
         let mut bytes = SmallVec::with_capacity(key.len() + payload.len());
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(payload);
@@ -67,16 +68,16 @@ impl Pair {
         Pair { prefix: u64::from_be_bytes(first), bytes, key_bytes: key_bytes as u32, tid, live, has_null }
     }
 
-    pub(super) fn key(&self) -> &[u8] {
+    pub(crate) fn key(&self) -> &[u8] {
         &self.bytes[..self.key_bytes as usize]
     }
 
-    pub(super) fn payload(&self) -> &[u8] {
+    pub(crate) fn payload(&self) -> &[u8] {
         &self.bytes[self.key_bytes as usize..]
     }
 
     /// The tree's order: by key, then by place.
-    pub(super) fn order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
+    pub(crate) fn order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
         Ok(Pair::total_order(a, b))
     }
 

@@ -31,7 +31,7 @@ pub(super) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) ->
     Ok(!run_latest(tx, &dml, 1)?.is_empty())
 }
 
-fn parsed(text: &str) -> PgResult<DmlStatement> {
+pub(crate) fn parsed(text: &str) -> PgResult<DmlStatement> {
     let statements = redoubt_sql::parse(text)?;
     let [statement] = statements.as_slice() else {
         return Err(PgError::internal("an internal query is one statement"));

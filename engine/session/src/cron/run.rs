@@ -51,7 +51,7 @@ fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)>
     Ok((session, Some(xid)))
 }
 
-fn execute(mut session: Session, command: &str) -> PgResult<String> {
+pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
     let mut answer = LastAnswer(Ok(String::new()));
     session.lifeline().attend(|| session.simple_query(command, &mut answer))?;
     match session.transaction_status() {

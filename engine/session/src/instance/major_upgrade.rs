@@ -31,7 +31,6 @@ impl Instance {
         let (engine, (user, _)) = (&self.shared.engine, login::databases(&self, SCHEMA_OWNER)?);
         let databases = login::read_shared(&self, |catalog| catalog.scan::<PgDatabase>())?;
         let first = databases.first().ok_or_else(|| PgError::internal("there is no database"))?;
-        *self.migrating.lock() = Some(std::thread::current().id());
         let mut session = self.migration_session(&user, &first.datname)?;
         session.tx().ensure_transaction()?;
         let scope = StatementScope::current(session.tx())?;

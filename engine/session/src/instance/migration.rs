@@ -38,7 +38,6 @@ impl Instance {
         let databases = login::read_shared(self, |catalog| catalog.scan::<PgDatabase>())?;
         // A prepared transaction may have made definitions that cannot be seen yet.
         let mut is_complete = engine.txns().prepared_transactions().is_empty();
-        *self.migrating.lock() = Some(std::thread::current().id());
         for database in databases.iter().map(|row| &*row.datname) {
             is_complete &= self.bind_database(&user, database).unwrap_or_else(|error| {
                 tracing::warn!(
@@ -49,18 +48,14 @@ impl Instance {
                 false
             });
         }
-        *self.migrating.lock() = None;
         if is_complete { engine.space().set_register(Register::DefinitionsBound, 1) } else { Ok(()) }
-    }
-
-    pub(crate) fn is_migrating(&self) -> bool {
-        *self.migrating.lock() == Some(std::thread::current().id())
     }
 
     pub(super) fn migration_session(self: &Arc<Self>, user: &str, database: &str) -> PgResult<Session> {
         let parameters = [("user", user), ("database", database)].into_iter().chain(SETTINGS);
         let parameters = parameters.map(|(name, value)| (name.into(), value.into())).collect();
-        let session = Session::start(self, SessionStart { parameters, ..SessionStart::default() })?;
+        let session =
+            Session::start(self, SessionStart { parameters, is_admitted: true, ..SessionStart::default() })?;
         session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
         Ok(session)
     }

@@ -1,0 +1,272 @@
+//! `redoubt ctl check` finds each kind of damage, its statements mend it, and a sound database under load passes.
+
+use super::{assert_has, ctl, start, wait, wait_for};
+use redoubt_conformance::{OpenSession, Server, redoubt_binary, scratch_dir, unused_port};
+use serde_json::Value;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The name of each index, and how it is made over `t`.
+const INDEXES: [(&str, &str); 10] = [
+    ("btree", "btree (f(n)) INCLUDE (id)"),
+    ("long", "btree ((repeat('k', CASE WHEN id < 9 THEN 3000 ELSE 1 END) || f(n)))"),
+    ("hash", "hash (f(n))"),
+    ("gin", "gin ((ARRAY[f(n), -1]))"),
+    ("gist", "gist (point(f(n), 0)) INCLUDE (id)"),
+    ("spgist", "spgist (int4range(f(n), f(n) + 1))"),
+    ("brin", "brin (f(n)) WITH (pages_per_range = 1)"),
+    ("bloom", "bloom (f(n))"),
+    (
+        "hnsw",
+        "hnsw ((nullif(ARRAY[f(n)], '{NULL}')::vector(1)) vector_l2_ops) WITH (m = 2, ef_construction = 4)",
+    ),
+    ("ivfflat", "ivfflat ((nullif(ARRAY[f(n)], '{NULL}')::vector(1)) vector_l2_ops) WITH (lists = 3)"),
+];
+
+fn start_as(version: &str) -> Server {
+    Server::start_with(&scratch_dir("check").join("data"), unused_port(), &["--postgres-version", version])
+}
+
+/// `f` is said to be immutable, so replacing it damages what is built on it.
+fn define_f(server: &Server, result: &str) {
+    server.psql(&format!(
+        "CREATE OR REPLACE FUNCTION f(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN {result}; END$$"
+    ));
+}
+
+fn create_indexed_table(server: &Server, predicate: &str) {
+    define_f(server, "n");
+    server.psql(
+        "CREATE EXTENSION vector; CREATE EXTENSION bloom; CREATE TABLE t (id int PRIMARY KEY, n int, other int);
+         INSERT INTO t SELECT n, nullif(n, 300) FROM generate_series(1, 300) n",
+    );
+    server.psql(
+        &INDEXES.map(|(name, how)| format!("CREATE INDEX {name} ON t USING {how} {predicate};")).concat(),
+    );
+}
+
+fn command(server: &Server, arguments: &[&str]) -> Command {
+    let mut command = Command::new(redoubt_binary());
+    command.args(["--detailed-exit-codes", "ctl", "check", "--json", "-d", "postgres", "-D"]);
+    command.arg(&server.dir).args(arguments);
+    command
+}
+
+#[track_caller]
+fn report(server: &Server, arguments: &[&str], exit_code: i32) -> Value {
+    let output = command(server, arguments).output().expect("the binary starts");
+    assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+/// `name: problem` of each finding, without the examples.
+fn summary(findings: &Value) -> Vec<String> {
+    let line = |finding: &Value| {
+        let problems = finding["problem"].as_str().expect("a text").split("; ");
+        let counts = Vec::from_iter(problems.filter_map(|problem| problem.split(", at ").next())).join("; ");
+        format!("{}: {counts}", finding["name"].as_str().or(finding["table"].as_str()).expect("a name"))
+    };
+    findings.as_array().expect("a list").iter().map(line).collect()
+}
+
+/// Finds exactly this damage in `t`, runs the statements for it, and then finds none.
+#[track_caller]
+fn find_and_mend(server: &Server, expected: &[impl AsRef<str>]) {
+    let found = report(server, &["-t", "t"], 16);
+    assert_eq!(summary(&found["damaged"]), Vec::from_iter(expected.iter().map(AsRef::as_ref)), "{found:#}");
+    for finding in found["damaged"].as_array().expect("a list") {
+        server.psql(finding["repair"].as_str().expect("a statement"));
+    }
+    report(server, &["-t", "t"], 0);
+}
+
+#[test]
+fn every_index_method_is_compared_in_both_directions() {
+    let server = start(&[]);
+    create_indexed_table(&server, "WHERE f(n) IS DISTINCT FROM 0");
+    server.psql(
+        "ALTER INDEX bloom SET (length = 160); ALTER INDEX brin SET (pages_per_range = 2);
+         UPDATE t SET n = n + 1 WHERE id > 290; UPDATE t SET other = 1 WHERE id > 280",
+    );
+    assert_eq!(report(&server, &["-t", "t"], 0)["checked"]["indexes"], 11);
+    let (missing, wrong) = ("rows missing from the index: 1", "rows indexed under a wrong key: 1");
+    // A row leaves the predicate, enters it, and gets another key. A summary may stand for more than there is.
+    for (key, problem, of_brin) in [
+        (0, wrong, None),
+        (5000, missing, Some(missing)),
+        (9000, &format!("{missing}; {wrong}"), Some(missing)),
+    ] {
+        define_f(&server, &format!("CASE n WHEN 7 THEN {key} ELSE n END"));
+        let line = |name| Some(format!("{name}: {}", if name == "brin" { of_brin? } else { problem }));
+        find_and_mend(&server, &Vec::from_iter(INDEXES.iter().filter_map(|(name, _)| line(*name))));
+    }
+}
+
+#[test]
+fn stale_values_and_nulls_are_found() {
+    let server = start_as("18");
+    define_f(&server, "1");
+    // 2.0 and 2.00 have one key, so an entry holds the value as well.
+    server.psql(
+        r#"CREATE TABLE t AS SELECT n, nullif(n, 3) AS "A b" FROM generate_series(1, 5) n;
+        CREATE INDEX i ON t (round(n, f(n))); ALTER TABLE t ADD CONSTRAINT given NOT NULL "A b" NOT VALID"#,
+    );
+    report(&server, &["-t", "t"], 0);
+    server.psql("UPDATE pg_constraint SET convalidated = true WHERE conname = 'given'");
+    define_f(&server, "CASE n WHEN 2 THEN 2 ELSE 1 END");
+    let expected =
+        ["i: rows whose entry holds other values: 1", "public.t: rows with NULL in column \"A b\": 1"];
+    find_and_mend(&server, &expected);
+}
+
+#[test]
+fn violated_constraints_are_found_and_mended() {
+    for version in ["15", "18"] {
+        let server = start_as(version);
+        define_f(&server, "n");
+        server.psql(
+            r#"CREATE TABLE t (n int CONSTRAINT positive CHECK (f(n) > 0 AND tableoid <> 0), "A b" text) PARTITION BY RANGE (f(n));
+            CREATE TABLE low PARTITION OF t FOR VALUES FROM (MINVALUE) TO (100); CREATE TABLE rest PARTITION OF t DEFAULT;
+            CREATE UNIQUE INDEX "Once" ON rest (f(n)) NULLS NOT DISTINCT WHERE n < 200;
+            ALTER TABLE rest ADD CONSTRAINT apart EXCLUDE USING gist (int4range(f(n), f(n) + 2) WITH &&) WHERE (n >= 200);
+            INSERT INTO t SELECT n, n FROM unnest('{1,2,4,101,102,103,104,200,210,220}'::int[]) n"#,
+        );
+        // The index has neither of the rows that exclude each other.
+        define_f(
+            &server,
+            "CASE n WHEN 1 THEN -1 WHEN 2 THEN 150 WHEN 102 THEN 101 WHEN 103 THEN NULL WHEN 104 THEN NULL
+             WHEN 210 THEN 500 WHEN 220 THEN 501 ELSE n END",
+        );
+        let expected = [
+            "\"Once\": rows that repeat a unique key: 2",
+            "\"Once\": rows missing from the index: 3; rows indexed under a wrong key: 3",
+            "apart: rows that violate its exclusion constraint: 1",
+            "apart: rows missing from the index: 2; rows indexed under a wrong key: 2",
+            "public.low: rows outside its bounds: 1",
+            "positive: rows that violate it: 1",
+        ];
+        find_and_mend(&server, &expected);
+        assert_eq!(server.psql("SELECT array_agg(n ORDER BY n) FROM t"), "{2,4,101,103,200,210}");
+        define_f(&server, "CASE n WHEN 2 THEN 150 WHEN 103 THEN NULL WHEN 210 THEN 201 ELSE n END");
+        find_and_mend(&server, &[expected[2], &expected[3].replace('2', "1")]);
+        report(&server, &[], 0);
+    }
+}
+
+#[test]
+fn orphans_are_found_whatever_their_owner_may_see() {
+    let server = start_as("18");
+    server.psql(
+        "CREATE SCHEMA closed; CREATE ROLE keeper; CREATE EXTENSION btree_gist;
+         CREATE TABLE closed.p (a int8, b int, PRIMARY KEY (a, b)) PARTITION BY LIST (a);
+         CREATE TABLE closed.p1 PARTITION OF closed.p DEFAULT;
+         CREATE TABLE spans (a int, during int4range, PRIMARY KEY (a, during WITHOUT OVERLAPS));
+         CREATE TABLE t (id int, a int, b int, during int4range, inverse int GENERATED ALWAYS AS (-id) NOT NULL,
+             CONSTRAINT pair FOREIGN KEY (a, b) REFERENCES closed.p MATCH FULL ON DELETE SET NULL,
+             CONSTRAINT period FOREIGN KEY (a, PERIOD during) REFERENCES spans) PARTITION BY LIST (id);
+         CREATE TABLE t1 PARTITION OF t DEFAULT;
+         ALTER TABLE t OWNER TO keeper, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+         INSERT INTO closed.p VALUES (1, 1); INSERT INTO spans VALUES (1, '[1,5)'), (1, '[5,9)');
+         INSERT INTO t VALUES (1, 1, 1, '[2,8)'), (2, NULL, NULL, NULL);
+         SET session_replication_role = replica;
+         INSERT INTO t VALUES (3, 1, 2, NULL), (4, 1, NULL, NULL), (5, 1, 1, '[8,10)')",
+    );
+    assert_has(
+        &ctl(&server, "check -d postgres -t t1"),
+        "DAMAGED: foreign key pair of public.t1 in database postgres: \
+         rows whose key is not in closed.p: 2, at (a, b) = (1, 2), (1, null)\nBEGIN;",
+    );
+    let expected =
+        ["pair: rows whose key is not in closed.p: 2", "period: rows whose key is not in public.spans: 1"];
+    find_and_mend(&server, &expected);
+    assert_eq!(server.psql("SELECT id, a FROM t ORDER BY 1"), "1|1\n2|\n3|\n4|");
+}
+
+#[test]
+fn what_was_not_checked_is_said() {
+    let server = start(&[]);
+    define_f(&server, "n");
+    server.psql(
+        "CREATE ROLE keeper; CREATE TABLE t AS SELECT 1 AS n; CREATE INDEX i ON t (f(n));
+         ALTER TABLE t OWNER TO keeper, ADD CONSTRAINT later CHECK (n < 0) NOT VALID",
+    );
+    assert_eq!(summary(&report(&server, &["-t", "t"], 0)["skipped"]), ["later: it is not valid"]);
+    define_f(&server, "current_user::text::int");
+    let unchecked = |arguments: &[&str]| summary(&report(&server, arguments, 1)["unchecked"]);
+    assert_eq!(unchecked(&["-t", "t"]), ["i: invalid input syntax for type integer: \"keeper\""]);
+    assert_has(&ctl(&server, "check -d nowhere"), "database \"nowhere\" does not exist");
+    assert_has(&ctl(&server, "check -d postgres -t i"), "\"i\" is not a table");
+
+    let mut dropper = OpenSession::start(&server);
+    assert_eq!(dropper.run("BEGIN; DROP TABLE t;"), "00000");
+    assert_eq!(
+        unchecked(&["-t", "t", "--lock-timeout=1"]),
+        ["public.t: canceling statement due to lock timeout"]
+    );
+    let checks = "pg_stat_activity WHERE application_name = 'redoubt ctl check'";
+    let waiting = || {
+        let child = command(&server, &["-t", "t", "--lock-timeout=0"]).stdout(Stdio::piped()).spawn();
+        wait_for(&server, &format!("{checks} AND wait_event_type = 'Lock'"));
+        child.expect("the binary starts")
+    };
+    let mut abandoned = waiting();
+    abandoned.kill().and_then(|()| abandoned.wait()).expect("it ends");
+    wait(|| server.psql(&format!("SELECT count(*) FROM {checks}")) == "0");
+    let mut cancelled = waiting();
+    server.psql(&format!("SELECT pg_cancel_backend(pid) FROM {checks}"));
+    assert_eq!(cancelled.wait().expect("it ends").code(), Some(1));
+    let overtaken = waiting();
+    dropper.run("COMMIT;");
+    let output = overtaken.wait_with_output().expect("it ends");
+    assert!(output.status.success());
+    assert_has(&String::from_utf8_lossy(&output.stdout), "it was dropped or replaced during the check");
+}
+
+#[test]
+fn writers_vacuum_and_migrations_raise_no_alarm() {
+    const CHANGES: &[&str] = &[
+        "UPDATE t SET n = random() * 1000 WHERE id % 30 = (SELECT (random() * 29)::int);",
+        "UPDATE t SET other = random() * 1000 WHERE id % 7 = 0;",
+        "BEGIN; INSERT INTO t SELECT -n, n FROM generate_series(1, 9) n; ROLLBACK;",
+        "BEGIN; DELETE FROM t WHERE id = 5; INSERT INTO t VALUES (5, 5); INSERT INTO child VALUES (5, '[5,6)'); COMMIT;",
+    ];
+    const MIGRATIONS: [&str; 8] = [
+        "VACUUM t;",
+        "CREATE UNIQUE INDEX CONCURRENTLY extra ON t (id, other);",
+        "REINDEX INDEX CONCURRENTLY gist;",
+        "VACUUM FULL child;",
+        "DROP INDEX CONCURRENTLY extra;",
+        "REINDEX INDEX gin;",
+        "ALTER TABLE child ALTER id TYPE int8;",
+        "VACUUM FULL t;",
+    ];
+    let server = start(&["deadlock_timeout=50"]);
+    create_indexed_table(&server, "");
+    server.psql(
+        "CREATE TABLE child (id int REFERENCES t ON DELETE CASCADE, span int4range, EXCLUDE USING gist (span WITH &&));
+         INSERT INTO child SELECT id, int4range(id, id + 1) FROM t",
+    );
+    let is_over = AtomicBool::new(false);
+    let run = |session: &mut OpenSession, sql: &str| {
+        let state = session.run(sql);
+        // A migration and a writer may deadlock.
+        assert!(["00000", "40P01"].contains(&&*state), "{sql}: {state}");
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut session = OpenSession::start(&server);
+            let changes = CHANGES.iter().cycle().take_while(|_| !is_over.load(Ordering::SeqCst));
+            changes.for_each(|sql| run(&mut session, sql));
+        });
+        let checks = scope.spawn(|| {
+            for sql in MIGRATIONS {
+                let migration = scope.spawn(|| run(&mut OpenSession::start(&server), sql));
+                report(&server, &["-t", "t", "-t", "child"], 0);
+                migration.join().expect("the migration succeeds");
+            }
+        });
+        let checked = checks.join();
+        is_over.store(true, Ordering::SeqCst);
+        checked.expect("no alarm");
+    });
+}

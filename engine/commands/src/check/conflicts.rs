@@ -1,0 +1,94 @@
+//! Rows that a unique index or an exclusion constraint should have kept apart.
+
+use super::{Finding, Rows, Tally, repair};
+use crate::ddl::index_build::{Duplicates, KeyMaker};
+use crate::ddl::index_pair::Pair;
+use crate::maintenance::memory_for;
+use redoubt_access::{FetchBuf, Tid};
+use redoubt_error::PgResult;
+use redoubt_exec::{ExecContext, ExternalSort, RivalSearch, excludes};
+use redoubt_functions::Datum;
+use redoubt_plan::facts::IndexFacts;
+
+/// So many rows that the index of an exclusion constraint lacks are compared with each other.
+pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
+
+/// `unindexed` are all rows that a search of the index may miss, in order, if they are known.
+pub(super) fn check(
+    rows: &Rows<'_>,
+    ctx: &ExecContext<'_>,
+    (index, maker): (&IndexFacts, &mut KeyMaker),
+    unindexed: Option<&[Tid]>,
+    findings: &mut Vec<Finding>,
+) -> PgResult<()> {
+    let problem = if index.unique {
+        rows.describe("rows that repeat a unique key", &duplicates(rows, ctx, index, maker)?)?
+    } else if index.exclusion.is_empty() {
+        None
+    } else if let Some(unindexed) = unindexed {
+        let found = exclusions(rows, ctx, (index, maker), unindexed)?;
+        rows.describe("rows that violate its exclusion constraint", &found)?
+    } else {
+        let reason = "the index is too damaged to check its exclusion constraint; REINDEX checks it";
+        findings.push(Finding::Unchecked(reason.into()));
+        None
+    };
+    if let Some(problem) = problem {
+        findings.push(Finding::Damaged { problem, repair: repair::delete_conflicts(rows, index)? });
+    }
+    Ok(())
+}
+
+/// Sorts the keys of the table's rows. The index is not read.
+fn duplicates(
+    rows: &Rows<'_>,
+    ctx: &ExecContext<'_>,
+    index: &IndexFacts,
+    maker: &mut KeyMaker,
+) -> PgResult<Tally> {
+    let (tx, mut key) = (rows.scope.tx, Vec::new());
+    let mut keys = ExternalSort::new(&ctx.storage.work, memory_for(tx));
+    rows.each(|root, tuple| match maker.key(ctx, tuple, &mut key)? {
+        Some(has_null) => keys.push(Pair::new(&key, &[], root, (true, has_null)), &mut Pair::order),
+        None => Ok(()),
+    })?;
+    keys.finish(&mut Pair::order)?;
+    let (mut seen, mut found) = (Duplicates::new(index.nulls_not_distinct), Tally::default());
+    while let Some(pair) = keys.next(&mut Pair::order)? {
+        tx.facts.backend.check_for_interrupts()?;
+        if seen.is_duplicate(pair) {
+            found.add(pair.tid);
+        }
+    }
+    Ok(found)
+}
+
+/// No order brings rivals together, so each row searches the index. Of two rivals one finds the other there, unless both
+/// are `unindexed`.
+fn exclusions(
+    rows: &Rows<'_>,
+    ctx: &ExecContext<'_>,
+    (index, maker): (&IndexFacts, &mut KeyMaker),
+    unindexed: &[Tid],
+) -> PgResult<Tally> {
+    let (mut found, mut buf) = (Tally::default(), FetchBuf::default());
+    let has_no_null = |values: &Vec<Datum>| !values[..index.key_columns].iter().any(Datum::is_null);
+    rows.each(|root, tuple| {
+        let Some(values) = maker.values(ctx, tuple)?.filter(has_no_null) else { return Ok(()) };
+        let mut search = RivalSearch::new(ctx, index, &values[..index.key_columns])?;
+        let mut further = unindexed[..unindexed.binary_search(&root).unwrap_or(0)].iter().copied();
+        while let Some(other) = further.next().map_or_else(|| search.next_tid(), |tid| Ok(Some(tid)))? {
+            rows.scope.tx.facts.backend.check_for_interrupts()?;
+            if other != root
+                && rows.heap.fetch_from_index(other, &rows.scope.snapshot, &mut buf)?.is_some()
+                && let Some(rival) = maker.values(ctx, buf.tuple())?.filter(has_no_null)
+                && excludes(ctx, index, &values, &rival)?
+            {
+                found.add(root);
+                break;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(found)
+}

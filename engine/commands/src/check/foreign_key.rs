@@ -1,0 +1,134 @@
+//! A foreign key is checked by one anti-join of its two tables, which reads no index and heeds no policy.
+
+use super::{DROPPED, EXAMPLES, Finding, NOT_VALID, repair, with_examples};
+use crate::ddl::row_check::parsed;
+use redoubt_analyze::analyze_statement;
+use redoubt_catalog::Relation;
+use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_error::PgResult;
+use redoubt_exec::Execution;
+use redoubt_functions::{Attribute, Datum, Oid, io};
+use redoubt_plan::facts::{ConstraintExclusion, PlannerSettings};
+use redoubt_statement::scope::{PG_CATALOG, StatementScope};
+use redoubt_statement::stored_text::analysis_under;
+
+/// The tables that the join reads.
+pub(super) fn tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
+    let mut all = Vec::new();
+    for table in scope.catalog().constraint_by_oid(key)?.iter().flat_map(|key| [key.conrelid, key.confrelid])
+    {
+        all.extend(scope.catalog().tree_of(table)?.into_iter().map(|(oid, _)| oid));
+    }
+    Ok(all)
+}
+
+pub(super) fn check(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    key: Oid,
+    findings: &mut Vec<Finding>,
+) -> PgResult<()> {
+    let key = match table.foreign_keys().find(|row| row.oid == key) {
+        Some(key) if key.convalidated => key,
+        other => {
+            findings.push(Finding::Skipped(other.map_or(DROPPED, |_| NOT_VALID)));
+            return Ok(());
+        }
+    };
+    let (referenced, own) = (scope.relation(key.confrelid)?, columns(table, key.conkey.as_deref()));
+    let (from, is_orphan) = (repair::rows_of(scope, table)?, is_orphan(scope, key, table, &referenced)?);
+    let query = format!("SELECT {} FROM {from} fk WHERE {is_orphan}", list(&own, ""));
+    let (count, examples) = orphans(scope, table, &query, &own)?;
+    if count == 0 {
+        return Ok(());
+    }
+    let name = scope.catalog().quote_in_schema(Some(referenced.namespace), &referenced.name)?;
+    let label = format!("({}) =", list(&own, ""));
+    let problem = with_examples(&format!("rows whose key is not in {name}"), count, &label, &examples);
+    // What the key does when a referenced row is deleted, if it does anything.
+    let set = columns(table, key.confdelsetcols.as_deref().or(key.conkey.as_deref()));
+    let action = match key.confdeltype {
+        'n' => format!("UPDATE {from} fk SET {}", list(&set, " = NULL")),
+        'd' => format!("UPDATE {from} fk SET {}", list(&set, " = DEFAULT")),
+        _ => format!("DELETE FROM {from} fk"),
+    };
+    let repair = Some(repair::transaction(&format!("{action} WHERE {is_orphan}")));
+    findings.push(Finding::Damaged { problem, repair });
+    Ok(())
+}
+
+/// How many rows a query has, and the first as text.
+fn orphans(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    query: &str,
+    columns: &[&Attribute],
+) -> PgResult<(u64, Vec<String>)> {
+    // The owner may have lost the right to look the names up. That runs no code of users; casts and operators do.
+    let statement = parsed(query)?;
+    let (query, _) = analysis_under(scope, &[PG_CATALOG], |context| analyze_statement(&statement, context))?;
+    let settings = PlannerSettings {
+        enable_indexscan: false,
+        enable_indexonlyscan: false,
+        enable_bitmapscan: false,
+        enable_nestloop: false,
+        constraint_exclusion: ConstraintExclusion::Off,
+        work_mem_kb: scope.tx.planner_settings().work_mem_kb,
+        ..PlannerSettings::default()
+    };
+    scope.tx.as_owner_of(table.oid, || {
+        let plan = scope.tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
+        let (mut execution, mut count, mut examples) = (Execution::new(plan.into(), &[]), 0, Vec::new());
+        scope.with_executor(|ctx| {
+            while execution.next(ctx)? {
+                count += 1;
+                if examples.len() < EXAMPLES {
+                    let texts = execution.row().iter().zip(columns).map(|(value, column)| match value {
+                        Datum::Null => Ok("null".to_owned()),
+                        value => io::output_string(value, column.type_oid, ctx.env),
+                    });
+                    examples.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
+                }
+            }
+            Ok((count, examples))
+        })
+    })
+}
+
+/// The condition that a row `fk` refers to nothing.
+fn is_orphan(
+    scope: &StatementScope<'_>,
+    key: &PgConstraint,
+    table: &Relation,
+    referenced: &Relation,
+) -> PgResult<String> {
+    let (own, other) = (columns(table, key.conkey.as_deref()), columns(referenced, key.confkey.as_deref()));
+    let (mut from, mut tests) = (repair::rows_of(scope, referenced)?, Vec::new());
+    for (at, ((fk, pk), operator)) in own.iter().zip(&other).zip(key.conpfeqop.iter().flatten()).enumerate() {
+        let name = quote_identifier(&pk.name);
+        let (left, right) = (format!("pk.{name}"), format!("fk.{}", quote_identifier(&fk.name)));
+        if key.conperiod && at + 1 == own.len() {
+            // Several rows may cover a period together.
+            let keys = list(&other[..at], "");
+            from = format!(
+                "(SELECT {keys}, pg_catalog.range_agg({name}) AS {name} FROM {from} GROUP BY {keys})"
+            );
+            tests.push(format!("{right} <@ {left} AND {right} && {left}"));
+        } else {
+            tests.push(scope.catalog().key_comparison(*operator, (&left, pk), (&right, fk))?);
+        }
+    }
+    // Unlike IS NULL, this does not look into a composite value.
+    let too_many_nulls = if key.confmatchtype == 'f' { own.len() } else { 1 };
+    let is_set = format!("pg_catalog.num_nulls({}) < {too_many_nulls}", list(&own, ""));
+    Ok(format!("{is_set} AND NOT EXISTS (SELECT FROM {from} pk WHERE {})", tests.join(" AND ")))
+}
+
+fn columns<'a>(table: &'a Relation, attnums: Option<&[i16]>) -> Vec<&'a Attribute> {
+    attnums.unwrap_or_default().iter().map(|attnum| &table.desc.attrs[*attnum as usize - 1]).collect()
+}
+
+fn list(columns: &[&Attribute], suffix: &str) -> String {
+    Vec::from_iter(columns.iter().map(|column| quote_identifier(&column.name) + suffix)).join(", ")
+}

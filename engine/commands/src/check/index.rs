@@ -1,0 +1,203 @@
+//! An index against its table, in both directions: each row has exactly the entries that it would be given now.
+
+use super::entries::{Entries, verified_tree};
+use super::{DROPPED, Finding, NOT_VALID, Rows, Tally, conflicts, repair};
+use crate::ddl::index_build::KeyMaker;
+use crate::ddl::index_pair::Pair;
+use redoubt_access::value::Values;
+use redoubt_access::{Brin, LongKey, Tid, TupleRef, gin_entries};
+use redoubt_buffer::RelNode;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, is_bloom_key_of, value_type};
+use redoubt_functions::{Datum, Oid, io};
+use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerSettings};
+use redoubt_statement::privileges::index_expressions;
+
+/// What a comparison has found.
+#[derive(Default)]
+struct Faults {
+    missing: Tally,
+    wrong_key: Tally,
+    repeated: Tally,
+    wrong_values: Tally,
+    dangling: Tally,
+    /// The first rows of `missing`.
+    unindexed: Vec<Tid>,
+}
+
+/// Checks an index, and the constraint that it enforces.
+pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> PgResult<()> {
+    let scope = rows.scope;
+    let is_valid = scope.catalog().index_by_oid(oid)?.map(|index| index.row.indisvalid);
+    if is_valid != Some(true) {
+        findings.push(Finding::Skipped(is_valid.map_or(DROPPED, |_| NOT_VALID)));
+        return Ok(());
+    }
+    let (index, mut maker) = scope.tx.with_planner(scope, &PlannerSettings::default(), |planner| {
+        let index = planner.catalog.indexes(rows.table.oid)?.into_iter().find(|index| index.oid == oid);
+        let index = index.ok_or_else(|| PgError::internal(format!("the table has no index {oid}")))?;
+        scope.check_may_compute(index_expressions(&index).chain(&index.predicate))?;
+        Ok((index.clone(), KeyMaker::new(index, rows.table, planner)?))
+    })?;
+    scope.with_executor(|ctx| {
+        let (problems, faults) = match compare(rows, ctx, &index, &mut maker) {
+            Ok(faults) => (faults.describe(rows)?, Some(faults)),
+            Err(error) if error.code() == code::INDEX_CORRUPTED => (vec![error.message().to_owned()], None),
+            Err(error) => return Err(error),
+        };
+        let unindexed =
+            faults.as_ref().filter(|faults| faults.unindexed.len() as u64 == faults.missing.count);
+        // Conflicts come first: REINDEX fails until they are mended.
+        let unindexed = unindexed.map(|faults| &faults.unindexed[..]);
+        let conflicts = conflicts::check(rows, ctx, (&index, &mut maker), unindexed, findings);
+        if !problems.is_empty() {
+            // REINDEX of a system catalog only adds what is missing.
+            let can_mend = !redoubt_catalog::is_system_relation(rows.table.oid)
+                || problems.len() == 1 && faults.is_some_and(|faults| faults.missing.count > 0);
+            let repair = can_mend.then(|| repair::reindex(rows, &index)).transpose()?;
+            findings.push(Finding::Damaged { problem: problems.join("; "), repair });
+        }
+        conflicts
+    })
+}
+
+impl Faults {
+    fn describe(&self, rows: &Rows<'_>) -> PgResult<Vec<String>> {
+        let all = [
+            ("rows missing from the index", &self.missing),
+            ("rows indexed under a wrong key", &self.wrong_key),
+            ("rows indexed twice", &self.repeated),
+            ("rows whose entry holds other values", &self.wrong_values),
+            ("entries that lead to no row", &self.dangling),
+        ];
+        all.into_iter().filter_map(|(what, tally)| rows.describe(what, tally).transpose()).collect()
+    }
+
+    /// Compares the keys that a row should have with those of its entries. Both are in order.
+    fn compare_keys(&mut self, root: Tid, expected: &[&[u8]], found: &[Pair]) {
+        if expected.iter().any(|key| found.binary_search_by(|entry| entry.key().cmp(key)).is_err()) {
+            self.missing.add(root);
+            self.unindexed.extend((self.unindexed.len() < conflicts::MAX_UNINDEXED_ROWS).then_some(root));
+        }
+        if found.iter().any(|entry| expected.binary_search(&entry.key()).is_err()) {
+            self.wrong_key.add(root);
+        }
+        if found.windows(2).any(|pair| pair[0].key() == pair[1].key()) {
+            self.repeated.add(root);
+        }
+    }
+
+    /// Most entries without a visible row are of dead or newer rows. A page that everybody sees has neither, and
+    /// index-only scans rely on that.
+    fn note_unseen(&mut self, rows: &Rows<'_>, tid: Tid, visibility_marks: u64) -> PgResult<()> {
+        rows.scope.tx.facts.backend.check_for_interrupts()?;
+        if rows.heap.is_all_visible(tid.block)? && rows.heap.visibility_marks() == visibility_marks {
+            self.dangling.add(tid);
+        }
+        Ok(())
+    }
+}
+
+fn compare(
+    rows: &Rows<'_>,
+    ctx: &ExecContext<'_>,
+    index: &IndexFacts,
+    maker: &mut KeyMaker,
+) -> PgResult<Faults> {
+    let (mut faults, mut key, mut payload) = (Faults::default(), Vec::new(), Vec::new());
+    if let IndexForm::Summarized(layout) = &index.form {
+        let mut summaries = Brin { tree: verified_tree(rows, index)?, layout: layout.clone() }.summaries();
+        rows.each(|root, tuple| {
+            if maker.key(ctx, tuple, &mut key)?.is_some() && !summaries.cover(root.block, &key)? {
+                faults.missing.add(root);
+            }
+            Ok(())
+        })?;
+        return Ok(faults);
+    }
+    let visibility_marks = rows.heap.visibility_marks();
+    let (mut entries, mut found) = (Entries::read(rows, index)?, Vec::new());
+    rows.each(|root, tuple| {
+        while let Some(entry) = entries.next_if(|tid| tid < root)? {
+            faults.note_unseen(rows, entry.tid, visibility_marks)?;
+        }
+        found.clear();
+        while let Some(entry) = entries.next_if(|tid| tid == root)? {
+            found.push(entry);
+        }
+        if maker.key(ctx, tuple, &mut key)?.is_none() {
+            faults.compare_keys(root, &[], &found);
+        } else if matches!(index.form, IndexForm::Inverted(_)) {
+            faults.compare_keys(root, &Vec::from_iter(gin_entries(&key)), &found);
+        } else {
+            as_searches_see(ctx, (index, maker), tuple, &key, &mut found)?;
+            faults.compare_keys(root, &[&key], &found);
+            // Without values in the entry, the table is read.
+            if let Some(entry) = found.iter().find(|entry| entry.key() == key && !entry.payload().is_empty())
+            {
+                maker.payload(&key, &mut payload)?;
+                if entry.payload() != payload && !prints_alike(rows, index, entry.payload(), &payload)? {
+                    faults.wrong_values.add(root);
+                }
+            }
+        }
+        Ok(())
+    })?;
+    while let Some(entry) = entries.next_if(|_| true)? {
+        faults.note_unseen(rows, entry.tid, visibility_marks)?;
+    }
+    Ok(faults)
+}
+
+/// Allows for the methods in which a row's entries count for more or less than their bytes say.
+fn as_searches_see(
+    ctx: &ExecContext<'_>,
+    (index, maker): (&IndexFacts, &mut KeyMaker),
+    tuple: TupleRef<'_>,
+    key: &[u8],
+    found: &mut Vec<Pair>,
+) -> PgResult<()> {
+    match (&index.form, &mut found[..]) {
+        // A concurrent build may put a row into two lists. A search returns it once.
+        (IndexForm::Nearest { .. }, _) => found.dedup_by(|a, b| a.key() == b.key()),
+        // The entry may be from before an ALTER INDEX.
+        (IndexForm::Bloom(layout), [entry]) if entry.key() != key => {
+            let values = maker.values(ctx, tuple)?.unwrap_or_default();
+            if is_bloom_key_of(index, layout, ctx.env, &values, entry.key())? {
+                *entry = Pair::new(key, &[], entry.tid, (true, false));
+            }
+        }
+        // Unique checks look for a long key's digest, which scans pass by.
+        (IndexForm::Ordered, [entry]) if LongKey::new(key).is_some() && entry.key() == key => {
+            let has_digest = ctx.storage.engine.btree(RelNode(index.storage))?.contains(key, entry.tid)?;
+            found.truncate(usize::from(has_digest));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Whether two payloads give a reader the same values. Their bytes differ when a type or the release has changed.
+fn prints_alike(rows: &Rows<'_>, index: &IndexFacts, stored: &[u8], expected: &[u8]) -> PgResult<bool> {
+    let decode = |payload| {
+        let mut values = Values::new(payload);
+        std::iter::from_fn(|| (!values.is_empty()).then(|| values.read())).collect::<PgResult<Vec<_>>>()
+    };
+    let (Ok(stored), expected) = (decode(stored), decode(expected)?) else { return Ok(false) };
+    if stored.len() != expected.len() {
+        // Scans read the table for an entry with too few.
+        return Ok(stored.len() < expected.len());
+    }
+    let (env, returned) = (rows.scope.env(), (0..index.columns.len()).filter(|at| index.returns(*at)));
+    for (at, (stored, expected)) in returned.rev().zip(stored.into_iter().zip(expected).rev()) {
+        let text = |mut value: Datum| {
+            value.conform(&env)?;
+            let type_oid = value_type(&index.columns[at], &rows.table.desc);
+            (!value.is_null()).then(|| io::output_string(&value, type_oid, &env)).transpose()
+        };
+        if text(stored)? != text(expected)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

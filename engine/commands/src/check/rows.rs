@@ -1,0 +1,130 @@
+//! What each row must satisfy by itself. No planner is involved, because it would take the constraints for true.
+
+use super::{DROPPED, EXAMPLES, Finding, Rows, Tally, repair, with_examples};
+use redoubt_access::{HeapCheck, deform};
+use redoubt_analyze::query::{Expr, Var};
+use redoubt_analyze::visit;
+use redoubt_catalog::names::quote_identifier;
+use redoubt_error::PgResult;
+use redoubt_exec::{Relations, RowEvaluator};
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::CatalogFacts;
+use redoubt_statement::stored_text::{read_expression, read_generated, virtual_columns};
+
+/// The number of the one system column that a constraint may read.
+const TABLEOID: i16 = -6;
+
+pub(super) fn check_pages(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
+    let check =
+        HeapCheck { snapshot: &rows.scope.snapshot, columns: rows.table.desc.len(), long_values: true };
+    let (blocks, together) = (rows.heap.nblocks(), rows.heap.most_ahead());
+    let (mut count, mut examples) = (0, Vec::new());
+    for first in (0..blocks).step_by(together) {
+        (rows.progress)(f64::from(first) / f64::from(blocks));
+        for damage in rows.heap.verify(first..blocks.min(first.saturating_add(together as u32)), &check)? {
+            count += 1;
+            if examples.len() < EXAMPLES {
+                examples.push(format!("{} ({})", damage.block, damage.message));
+            }
+        }
+    }
+    if count > 0 {
+        let problem = with_examples("malformed pages or rows", count, "block", &examples);
+        findings.push(Finding::Damaged { problem, repair: None });
+    }
+    Ok(())
+}
+
+pub(super) fn check_not_null(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
+    let (table, mut columns) = (rows.table, Vec::new());
+    for (at, column) in table.desc.attrs.iter().enumerate() {
+        let attnum = at as i16 + 1;
+        if table.is_never_null(attnum) && !column.dropped {
+            let computed = table.default_of(attnum).filter(|_| column.is_virtual()).map(|default| {
+                compile(rows, read_generated(rows.scope, &default.expression, column, table)?)
+            });
+            columns.push((at, computed.transpose()?, Tally::default()));
+        }
+    }
+    let mut values = Vec::new();
+    rows.scope.with_executor(|ctx| {
+        rows.each(|root, tuple| {
+            values.clear();
+            deform(tuple, &table.desc, table.desc.len(), &mut values)?;
+            for (at, computed, nulls) in &mut columns {
+                let value = match computed {
+                    Some(computed) => computed.evaluate(ctx, &values).map(|()| computed.output(0))?,
+                    None => &values[*at],
+                };
+                if value.is_null() {
+                    nulls.add(root);
+                }
+            }
+            Ok(())
+        })
+    })?;
+    for (at, _, nulls) in columns {
+        let column = quote_identifier(&table.desc.attrs[at].name);
+        if let Some(problem) = rows.describe(&format!("rows with NULL in column {column}"), &nulls)? {
+            let repair = repair::delete(rows, &format!("pg_catalog.num_nulls({column}) = 1"))?;
+            findings.push(Finding::Damaged { problem, repair });
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_constraint(
+    rows: &Rows<'_>,
+    constraint: Oid,
+    findings: &mut Vec<Finding>,
+) -> PgResult<()> {
+    let Some(row) = rows.table.checks().find(|row| row.oid == constraint) else {
+        findings.push(Finding::Skipped(DROPPED));
+        return Ok(());
+    };
+    let condition = read_expression(rows.scope, row.conbin.as_deref().unwrap_or_default(), rows.table)?;
+    if let Some(problem) = rows.describe("rows that violate it", &violations(rows, &condition)?)? {
+        let repair = repair::delete(rows, &repair::is_false(rows, &condition)?)?;
+        findings.push(Finding::Damaged { problem, repair });
+    }
+    Ok(())
+}
+
+pub(super) fn check_partition(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
+    let (scope, env) = (rows.scope, rows.scope.env());
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let bounds = facts.partition_conditions(rows.table)?.into_iter();
+    let Some(condition) = bounds.reduce(|outer, inner| Expr::And(vec![outer, inner])) else { return Ok(()) };
+    if let Some(problem) = rows.describe("rows outside its bounds", &violations(rows, &condition)?)? {
+        findings.push(Finding::Damaged { problem, repair: Some(repair::move_rows(rows, &condition)?) });
+    }
+    Ok(())
+}
+
+fn violations(rows: &Rows<'_>, condition: &Expr) -> PgResult<Tally> {
+    let mut condition = compile(rows, virtual_columns(rows.scope, rows.table)?.expand(condition.clone()))?;
+    let (mut values, mut found) = (Vec::new(), Tally::default());
+    rows.scope.with_executor(|ctx| {
+        rows.each(|root, tuple| {
+            values.clear();
+            deform(tuple, &rows.table.desc, rows.table.desc.len(), &mut values)?;
+            values.iter_mut().try_for_each(|value| value.conform(ctx.env))?;
+            condition.evaluate(ctx, &values)?;
+            if matches!(condition.output(0), Datum::Bool(false)) {
+                found.add(root);
+            }
+            Ok(())
+        })
+    })?;
+    Ok(found)
+}
+
+fn compile(rows: &Rows<'_>, mut expr: Expr) -> PgResult<RowEvaluator> {
+    visit::rewrite(&mut expr, 0, &mut |node, _| {
+        if matches!(node, Expr::Var(Var { attno: TABLEOID, .. })) {
+            *node = Expr::Const { value: Datum::Oid(rows.table.oid), ty: node.ty() };
+        }
+        true
+    });
+    rows.scope.compile(&expr, &rows.table.desc)
+}

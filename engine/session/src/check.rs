@@ -1,0 +1,335 @@
+//! A run of `redoubt ctl check`: the sessions and transactions in which `redoubt_commands::check` goes through databases.
+
+use crate::instance::Instance;
+use crate::session::{Session, SessionStart};
+use crate::{Lifeline, login};
+use parking_lot::Mutex;
+use redoubt_catalog::rows::PgDatabase;
+use redoubt_commands::check::{self as work, Table};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_statement::temporary::SCHEMA_OWNER;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::Interrupt;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// These override what has been set for the server, a database or the role.
+const SETTINGS: [(&str, &str); 5] = [
+    ("application_name", "redoubt ctl check"),
+    ("default_transaction_read_only", "on"),
+    ("default_transaction_isolation", "read committed"),
+    ("statement_timeout", "0"),
+    ("transaction_timeout", "0"),
+];
+
+/// What to check.
+#[derive(Serialize, Deserialize)]
+pub struct Request {
+    /// Without one, all.
+    pub database: Option<String>,
+    /// Names as in SQL. Without any, all.
+    pub tables: Vec<String>,
+    /// How long a lock is waited for; 0 is for ever.
+    pub lock_timeout_s: u32,
+}
+
+/// The document of `redoubt ctl check --json`.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Report {
+    /// What was checked to its end, whether sound or damaged.
+    pub checked: Counts,
+    /// In the order in which it can be mended.
+    pub damaged: Vec<Finding>,
+    /// What may be damaged or not.
+    pub unchecked: Vec<Finding>,
+    /// What promises nothing.
+    pub skipped: Vec<Finding>,
+}
+
+/// See [`Report::checked`].
+#[derive(Default, Serialize, Deserialize)]
+pub struct Counts {
+    /// Tables and materialized views.
+    pub tables: u64,
+    /// Each with the constraint that it enforces.
+    pub indexes: u64,
+    /// The others. A table's NOT NULL constraints count as one.
+    pub constraints: u64,
+}
+
+/// Something that was not found sound.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Finding {
+    /// Its database.
+    pub database: String,
+    /// Its table as SQL names it, unless it is the whole database.
+    pub table: Option<String>,
+    /// `database`, `table`, `index`, or a kind of constraint.
+    pub kind: String,
+    /// That of an index or a constraint.
+    pub name: Option<String>,
+    /// What is wrong, or why it was not checked.
+    pub problem: String,
+    /// The SQL that mends it.
+    pub repair: Option<String>,
+}
+
+/// A check as other threads see it.
+#[derive(Default)]
+pub struct Handle {
+    done_pages: AtomicU64,
+    total_pages: AtomicU64,
+    is_cancelled: AtomicBool,
+    session: Mutex<Option<Lifeline>>,
+}
+
+impl Handle {
+    /// How much of how much is done.
+    pub fn progress(&self) -> (u64, u64) {
+        (self.done_pages.load(Ordering::Relaxed), self.total_pages.load(Ordering::Relaxed))
+    }
+
+    /// Ends the check.
+    pub fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::SeqCst);
+        self.session.lock().iter().for_each(|session| session.raise(Interrupt::Terminate));
+    }
+}
+
+/// Runs a check on the calling thread, which needs a session's stack.
+///
+/// # Errors
+/// When the request names what is not there. What goes wrong later is in the report.
+pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgResult<Report> {
+    let mut databases = login::read_shared(instance, |catalog| catalog.scan::<PgDatabase>())?;
+    if let Some(name) = &request.database {
+        databases.retain(|row| *row.datname == **name);
+        if databases.is_empty() {
+            return Err(PgError::new(
+                code::UNDEFINED_DATABASE,
+                format!("database \"{name}\" does not exist"),
+            ));
+        }
+    }
+    // Shared catalogs are checked with the first, which should be one where they can be mended.
+    databases.sort_by_key(|row| (!row.datallowconn, row.oid));
+    let (mut run, mut listed) = (Run { instance, request, handle, report: Report::default() }, Vec::new());
+    for database in databases {
+        let list = |tx: Transaction<'_>| work::tables(tx, &request.tables);
+        match run.connect(database.oid).and_then(|mut session| transaction(&mut session, "tables", list)) {
+            Ok(mut tables) => {
+                tables.retain(|table| listed.is_empty() || !table.is_shared);
+                handle
+                    .total_pages
+                    .fetch_add(tables.iter().map(|table| table.cost_pages).sum(), Ordering::Relaxed);
+                listed.push((database, tables));
+            }
+            Err(error) if request.database.is_some() => return Err(error),
+            Err(error) => drop(run.give_up(&database, error)),
+        }
+    }
+    let (mut done_pages, mut stop) = (0, None);
+    for (database, tables) in listed {
+        let checked = stop.clone().map_or(Ok(()), Err).and_then(|()| {
+            tables.iter().try_for_each(|table| {
+                done_pages += table.cost_pages;
+                run.check_table(database.oid, (table, &tables), done_pages - table.cost_pages)
+            })
+        });
+        stop = stop.or(checked.err().and_then(|error| run.give_up(&database, error)));
+    }
+    // Mending a foreign key may cascade, and cascades go through indexes.
+    run.report.damaged.sort_by_key(|finding| finding.kind != "index");
+    Ok(run.report)
+}
+
+struct Run<'a> {
+    instance: &'a Arc<Instance>,
+    request: &'a Request,
+    handle: &'a Handle,
+    report: Report,
+}
+
+impl Run<'_> {
+    fn connect(&self, database: Oid) -> PgResult<Session> {
+        let row = login::read_shared(self.instance, |catalog| catalog.database_by_oid(database))?;
+        let row = row.ok_or_else(|| PgError::new(code::UNDEFINED_DATABASE, "the database was dropped"))?;
+        let (user, _) = login::databases(self.instance, SCHEMA_OWNER)?;
+        let lock_timeout = format!("{}s", self.request.lock_timeout_s);
+        let own = [("user", &*user), ("database", &*row.datname), ("lock_timeout", &*lock_timeout)];
+        let parameters = own.into_iter().chain(SETTINGS).map(|(name, value)| (name.into(), value.into()));
+        let start =
+            SessionStart { parameters: parameters.collect(), is_admitted: true, ..SessionStart::default() };
+        let mut session = Session::start_as(self.instance, start, true, None)?;
+        session.begin_work();
+        *self.handle.session.lock() = Some(session.lifeline());
+        if self.handle.is_cancelled.load(Ordering::SeqCst) {
+            self.handle.cancel();
+        }
+        Ok(session)
+    }
+
+    /// Reports a database that was not checked to its end. Gives the error back if it ends the whole check.
+    fn give_up(&mut self, database: &PgDatabase, error: PgError) -> Option<PgError> {
+        let about =
+            Finding { database: database.datname.to_string(), kind: "database".into(), ..Finding::default() };
+        // A login waits for a DROP DATABASE that has ended the last session.
+        drop(self.connect(database.oid));
+        if matches!(
+            login::read_shared(self.instance, |catalog| catalog.database_by_oid(database.oid)),
+            Ok(None)
+        ) {
+            self.report.skipped.push(Finding { problem: "it was dropped during the check".into(), ..about });
+            return None;
+        }
+        self.report.unchecked.push(Finding { problem: error.message().into(), ..about });
+        [code::QUERY_CANCELED, code::ADMIN_SHUTDOWN].contains(&error.code()).then_some(error)
+    }
+
+    /// Each table has a session of its own. So its owner's functions leave nothing behind for another's, and whoever copies
+    /// or drops the database waits for one table only.
+    fn check_table(
+        &mut self,
+        database: Oid,
+        (table, all): (&Table, &[Table]),
+        done_pages: u64,
+    ) -> PgResult<()> {
+        let mut session = self.connect(database)?;
+        let about = Finding {
+            database: session.facts.database_name.to_string(),
+            table: Some(table.name.clone()),
+            kind: "table".into(),
+            ..Finding::default()
+        };
+        let subjects = match transaction(&mut session, &table.name, |tx| work::subjects(tx, table.oid, all)) {
+            Ok(subjects) => subjects,
+            Err(error) => return self.note_error(about, error),
+        };
+        for (at, subject) in subjects.iter().enumerate() {
+            let progress = |share: f64| {
+                let pages = table.cost_pages as f64 * (at as f64 + share) / subjects.len() as f64;
+                self.handle.done_pages.fetch_max(done_pages + pages as u64, Ordering::Relaxed);
+            };
+            let (mut found, activity) =
+                (Vec::new(), format!("{}: {} {}", table.name, subject.kind, subject.name));
+            let checked = transaction(&mut session, &activity, |tx| {
+                work::check(tx, (table.oid, subject), &progress, &mut found)
+            });
+            progress(1.0);
+            let name = Some(subject.name.clone()).filter(|name| !name.is_empty());
+            let about = Finding { kind: subject.kind.into(), name, ..about.clone() };
+            let is_complete = checked.is_ok();
+            if let Err(error) = checked {
+                // The rest would wait for the same lock.
+                let is_locked = subject.kind == "table" && error.code() == code::LOCK_NOT_AVAILABLE;
+                self.note_error(about.clone(), error)?;
+                if is_locked {
+                    break;
+                }
+            }
+            self.report.add(&about, found, is_complete);
+        }
+        Ok(())
+    }
+
+    /// Passes on what ends the session or the check.
+    fn note_error(&mut self, about: Finding, error: PgError) -> PgResult<()> {
+        if error.fields().severity == Severity::Fatal || error.code() == code::QUERY_CANCELED {
+            return Err(error);
+        }
+        let is_damage = about.kind == "table" && error.code() == code::DATA_CORRUPTED;
+        let list = if is_damage { &mut self.report.damaged } else { &mut self.report.unchecked };
+        list.push(Finding { problem: error.message().into(), ..about });
+        Ok(())
+    }
+}
+
+impl Report {
+    fn add(&mut self, about: &Finding, found: Vec<work::Finding>, is_complete: bool) {
+        if is_complete && found.iter().all(|finding| matches!(finding, work::Finding::Damaged { .. })) {
+            match &*about.kind {
+                "table" => self.checked.tables += 1,
+                "index" => self.checked.indexes += 1,
+                _ => self.checked.constraints += 1,
+            }
+        }
+        for finding in found {
+            let (list, problem, repair) = match finding {
+                work::Finding::Damaged { problem, repair } => (&mut self.damaged, problem, repair),
+                work::Finding::Unchecked(reason) => (&mut self.unchecked, reason, None),
+                work::Finding::Skipped(reason) => (&mut self.skipped, reason.into(), None),
+            };
+            list.push(Finding { problem, repair, ..about.clone() });
+        }
+    }
+}
+
+/// Runs `work` in a transaction that is rolled back.
+fn transaction<T>(
+    session: &mut Session,
+    activity: &str,
+    work: impl FnOnce(Transaction<'_>) -> PgResult<T>,
+) -> PgResult<T> {
+    session.report_running(&format!("check {}", activity.trim_end()));
+    let result = session.lifeline().attend(|| {
+        session.check_for_interrupts()?;
+        session.tx().ensure_transaction()?;
+        let value = work(session.tx())?;
+        // On a standby, replay may have removed what was being read.
+        session.check_for_interrupts().map(|()| value)
+    });
+    session.abort();
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_access::{Engine, Tid, gist_key};
+    use redoubt_functions::{PlainEnv, gist_class, io, types};
+    use redoubt_statement::scope::StatementScope;
+
+    /// No SQL makes such entries, so they are put into the trees.
+    #[test]
+    fn stray_entries_are_found() -> PgResult<()> {
+        let (engine, _volume) = Engine::in_memory()?;
+        redoubt_catalog::bootstrap(&engine)?;
+        let instance = Instance::offline(&engine);
+        let connect = || {
+            let parameters = vec![("user".into(), "postgres".into())];
+            Session::start(&instance, SessionStart { parameters, ..SessionStart::default() })
+        };
+        for sql in
+            ["CREATE TABLE t AS SELECT point(1, 1) AS p; CREATE INDEX i ON t USING gist (p)", "VACUUM t"]
+        {
+            crate::cron::run::execute(connect()?, sql)?;
+        }
+        let storage_of = |index: &str| {
+            transaction(&mut connect()?, "", |tx| {
+                let scope = StatementScope::latest(tx)?;
+                Ok(scope.relation(io::input(types::REGCLASS, -1, index, &scope.env())?.as_oid()?)?.node)
+            })
+        };
+        let (columns, mut key) = ([gist_class("gist_point_consistent").expect("built in")], Vec::new());
+        gist_key(&columns, [io::input(types::POINT, -1, "(1,1)", &PlainEnv::default())?].iter(), &mut key)?;
+        for slot in [1, 2] {
+            engine.gist(storage_of("i")?)?.insert(&columns, &key, Tid::new(0, slot), 0)?;
+        }
+        engine.btree(storage_of("pg_am_name_index")?)?.insert(b"stray", Tid::new(0, 1), &[])?;
+
+        let tables = vec!["t".into(), "pg_am".into()];
+        let request = Request { database: Some("postgres".into()), tables, lock_timeout_s: 0 };
+        let damaged = run(&instance, &request, &Handle::default())?.damaged;
+        let of_table = "rows indexed twice: 1, at ctid (0,1); entries that lead to no row: 1, at ctid (0,2)";
+        assert_eq!(
+            Vec::from_iter(damaged.iter().map(|finding| (&*finding.problem, finding.repair.as_deref()))),
+            [
+                ("rows indexed under a wrong key: 1, at ctid (0,1)", None),
+                (of_table, Some("REINDEX INDEX CONCURRENTLY public.i;"))
+            ]
+        );
+        Ok(())
+    }
+}

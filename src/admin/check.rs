@@ -1,0 +1,30 @@
+//! `redoubt ctl check`: the writer, or a standby, compares indexes and constraints with the rows.
+
+use crate::cluster::Recipient;
+use crate::datadir::topology::Topology;
+use crate::error::Result;
+use crate::instance::checks::{Answer, Request};
+use crate::progress;
+use redoubt_session::check::{self, Report};
+use std::path::Path;
+use std::time::Duration;
+
+/// How long the server may take to say how far it is.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// From any member's directory.
+pub(crate) fn run(dir: &Path, request: check::Request) -> Result<Report> {
+    Topology::of(dir)?;
+    let mut request = Request::Start(request);
+    progress::show("checking", |show| {
+        loop {
+            match Recipient::Checker.ask(dir, &request, Some(PATIENCE))? {
+                Answer::Running { id, done, total } => {
+                    show(done, total.max(1));
+                    request = Request::Poll { id };
+                }
+                Answer::Ended(report) => return Ok(report),
+            }
+        }
+    })
+}

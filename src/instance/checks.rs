@@ -1,0 +1,96 @@
+//! The server's end of `redoubt ctl check`. Routers carry one answer to a request, so the command starts a check and
+//! then polls it. A check whose command has gone is cancelled.
+
+use crate::datadir::requests::{self, Call};
+use crate::error::{Error, Result};
+use parking_lot::Mutex;
+use redoubt_session::Instance;
+use redoubt_session::check::{self, Handle, Report};
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+pub(crate) const SOCKET: &str = "check";
+/// How long a poll waits for the report.
+const POLL: Duration = Duration::from_millis(500);
+/// How long a check goes on without being polled.
+const ABANDONED: Duration = Duration::from_secs(30);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Request {
+    Start(check::Request),
+    Poll { id: u64 },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Running { id: u64, done: u64, total: u64 },
+    Ended(Report),
+}
+
+/// Where the polls of each running check go.
+type Running = Mutex<HashMap<u64, Sender<Call>>>;
+
+/// Takes requests in the cluster's directory, on the writer or a standby.
+pub(crate) fn serve(directory: &Path, instance: &Arc<Instance>) {
+    let (instance, running) = (Arc::downgrade(instance), Arc::<Running>::default());
+    let handle = move |request, call: Call| match request {
+        Request::Start(request) => match Check::start(&instance, request) {
+            Ok(check) => check.attend(call, &running),
+            Err(error) => call.refuse(error),
+        },
+        Request::Poll { id } => match running.lock().get(&id) {
+            Some(polls) => drop(polls.send(call)),
+            None => call.refuse(Error::Unavailable("the check was broken off; run it again".into())),
+        },
+    };
+    if let Err(error) = requests::serve(directory, SOCKET, handle) {
+        tracing::warn!(%error, "no socket for commands: ctl check will not find this server");
+    }
+}
+
+struct Check {
+    /// Random, so that the next writer takes it for none of its own.
+    id: u64,
+    handle: Arc<Handle>,
+    report: Receiver<Result<Report>>,
+}
+
+impl Check {
+    fn start(instance: &Weak<Instance>, request: check::Request) -> Result<Self> {
+        let instance =
+            instance.upgrade().ok_or_else(|| Error::Unavailable("the server is stopping".into()))?;
+        let ((ended, report), handle) = (mpsc::channel(), Arc::<Handle>::default());
+        let started = Self { id: getrandom::u64()?, handle: handle.clone(), report };
+        let work = move || drop(ended.send(check::run(&instance, &request, &handle).map_err(Error::from)));
+        let thread = std::thread::Builder::new().name("redoubt-check".into());
+        thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::Threads)?;
+        Ok(started)
+    }
+
+    /// Answers the first call and the polls that follow it.
+    fn attend(self, first: Call, running: &Running) {
+        let (sender, polls) = mpsc::channel();
+        running.lock().insert(self.id, sender);
+        for call in std::iter::once(first).chain(std::iter::from_fn(|| polls.recv_timeout(ABANDONED).ok())) {
+            match self.report.recv_timeout(POLL) {
+                Err(RecvTimeoutError::Timeout) => {
+                    let (done, total) = self.handle.progress();
+                    if call.try_answer(Ok(Answer::Running { id: self.id, done, total })).is_ok() {
+                        continue;
+                    }
+                }
+                Err(RecvTimeoutError::Disconnected) => {
+                    call.refuse("the check failed; see the server's log".into())
+                }
+                Ok(report) => call.answer(report.map(Answer::Ended)),
+            }
+            break;
+        }
+        running.lock().remove(&self.id);
+        self.handle.cancel();
+    }
+}
