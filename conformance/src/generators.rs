@@ -2,12 +2,16 @@
 
 mod changes;
 mod interleavings;
+mod migrations;
 mod rephrased;
 mod schemas;
+mod session;
 mod types;
 
 use crate::side_by_side::{SideBySide, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
+
+pub use migrations::replay;
 
 /// Every generator.
 pub const ALL: &[Generator] = &[
@@ -18,6 +22,7 @@ pub const ALL: &[Generator] = &[
     interleavings::GENERATOR,
     rephrased::GENERATOR,
     schemas::GENERATOR,
+    migrations::GENERATOR,
 ];
 
 /// One kind of random work.
@@ -26,8 +31,16 @@ pub struct Generator {
     pub name: &'static str,
     /// How many cases of a seed run by default, and in `make test`.
     pub cases: usize,
-    /// Runs the first cases of a seed. An error when the run cannot go on.
-    pub run: fn(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String>,
+    run: fn(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String>,
+}
+
+impl Generator {
+    /// Runs the first cases of a seed, and checks what they leave. An error when the run cannot go on.
+    pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+        let mut tally = (self.run)(servers, seed, cases)?;
+        servers.record_damage(&mut tally, "after the last case", &[]);
+        Ok(tally)
+    }
 }
 
 /// Two new servers on 127.0.0.1.
@@ -38,6 +51,21 @@ pub struct Servers<'a> {
     pub their_port: u16,
     /// PostgreSQL's programs.
     pub suite: &'a Suite,
+    /// Runs `redoubt ctl check` with these options.
+    pub check_integrity: &'a dyn Fn(&[String]) -> Result<(), String>,
+}
+
+impl Servers<'_> {
+    /// Checks these tables of the database `postgres`; without any, all of it with its catalogs.
+    fn check_tables(&self, tables: &[impl AsRef<str>]) -> Result<(), String> {
+        let tables = tables.iter().map(|table| format!("--table={}", table.as_ref()));
+        (self.check_integrity)(&tables.chain(["--database=postgres".into()]).collect::<Vec<_>>())
+    }
+
+    /// Counts damage as a difference. `case` is what has led to it.
+    fn record_damage(&self, tally: &mut Tally, case: &str, tables: &[&str]) {
+        tally.different.extend(self.check_tables(tables).err().map(|report| (case.into(), report)));
+    }
 }
 
 /// The generator of this name.

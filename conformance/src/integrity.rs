@@ -5,14 +5,14 @@ use crate::server::{Server, redoubt_binary};
 use std::path::Path;
 use std::process::Command;
 
-/// Checks one database, or all, of the cluster that runs in `dir`. Other sessions may go on, but the check waits for
+/// Checks what `options` select of the cluster that runs in `dir`. Other sessions may go on, but the check waits for
 /// one that holds a table exclusively.
 ///
 /// # Errors
 /// What `binary` has printed, if something is damaged or could not be checked.
-pub fn check_integrity(binary: &Path, dir: &Path, database: Option<&str>) -> Result<(), String> {
+pub fn check_integrity(binary: &Path, dir: &Path, options: &[String]) -> Result<(), String> {
     let mut command = Command::new(binary);
-    command.args(["ctl", "check", "-D"]).arg(dir).args(database.map(|name| format!("--database={name}")));
+    command.args(["ctl", "check", "-D"]).arg(dir).args(options);
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     if output.status.success() {
         return Ok(());
@@ -23,7 +23,7 @@ pub fn check_integrity(binary: &Path, dir: &Path, database: Option<&str>) -> Res
 /// Fails the test unless all databases of the cluster that runs in `dir` are sound.
 #[track_caller]
 pub fn assert_integrity(dir: &Path) {
-    if let Err(report) = check_integrity(&redoubt_binary(), dir, None) {
+    if let Err(report) = check_integrity(&redoubt_binary(), dir, &[]) {
         panic!("{}: {report}", dir.display());
     }
 }

@@ -33,6 +33,20 @@ pub enum Answers {
     TimedOut,
     /// What differs.
     Different(String),
+    /// Sessions did not run in the same order on both, so that their answers need not agree.
+    Unordered,
+}
+
+impl Answers {
+    /// Makes this the first outcome of a case that is not `Same`.
+    pub(crate) fn keep_first(&mut self, statement: &str, outcome: Answers) {
+        if *self == Answers::Same {
+            *self = match outcome {
+                Answers::Different(what) => Answers::Different(format!("{statement}: {what}")),
+                other => other,
+            };
+        }
+    }
 }
 
 /// What one seed's queries came to.
@@ -46,6 +60,8 @@ pub struct Tally {
     pub unsupported: usize,
     /// Queries that took too long on either side.
     pub timed_out: usize,
+    /// Cases that were compared only until their sessions ran in different orders.
+    pub unordered: usize,
     /// The others, each with what differs.
     pub different: Vec<(String, String)>,
 }
@@ -58,13 +74,14 @@ impl Tally {
             Answers::Refused => self.refused += 1,
             Answers::Unsupported(_) => self.unsupported += 1,
             Answers::TimedOut => self.timed_out += 1,
+            Answers::Unordered => self.unordered += 1,
             Answers::Different(what) => self.different.push((case.into(), what)),
         }
     }
 
     /// How many comparisons there were.
     pub fn total(&self) -> usize {
-        self.same + self.refused + self.unsupported + self.timed_out + self.different.len()
+        self.same + self.refused + self.unsupported + self.timed_out + self.unordered + self.different.len()
     }
 }
 
@@ -149,6 +166,14 @@ pub fn sorted_rows(messages: &[Message]) -> Vec<String> {
     let mut rows = rows(messages);
     rows.sort_unstable();
     rows
+}
+
+pub fn rows_and_tags(answer: &[Message]) -> Vec<String> {
+    let tags = answer.iter().filter(|message| message.kind == b'C');
+    sorted_rows(answer)
+        .into_iter()
+        .chain(tags.map(|tag| String::from_utf8_lossy(&tag.body).replace('\0', "")))
+        .collect()
 }
 
 fn shown(value: Option<&[u8]>) -> String {

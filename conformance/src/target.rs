@@ -183,10 +183,10 @@ impl Target {
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
-    /// [`crate::check_integrity`] of one database, or all.
-    pub fn check_integrity(&self, database: Option<&str>) -> Result<(), String> {
+    /// [`crate::check_integrity`] of its directory.
+    pub fn check_integrity(&self, options: &[String]) -> Result<(), String> {
         let Kind::Redoubt(binary) = &self.kind else { return Err("PostgreSQL has no ctl check".into()) };
-        crate::check_integrity(binary, &self.data(), database)
+        crate::check_integrity(binary, &self.data(), options)
     }
 
     /// Whether the process still runs.

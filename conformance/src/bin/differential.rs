@@ -3,6 +3,7 @@
 //! `--only a,b` chooses generators. `--seeds a..b` and `--queries n` say how much each does, and `--minutes n` lets each
 //! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
 //! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
+//! `--replay file` plays and shortens a script that the generator `migrations` has printed.
 
 use redoubt_conformance::generators::{self, Generator, Servers};
 use redoubt_conformance::{
@@ -21,6 +22,7 @@ struct Options {
     cases: Option<usize>,
     at_least: Duration,
     in_both_executors: bool,
+    script: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -41,6 +43,7 @@ fn options() -> Result<Options, String> {
         cases: None,
         at_least: Duration::ZERO,
         in_both_executors: false,
+        script: None,
     };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
@@ -56,6 +59,10 @@ fn options() -> Result<Options, String> {
             }
             "--queries" => options.cases = Some(number(&value)? as usize),
             "--minutes" => options.at_least = Duration::from_secs(number(&value)?.saturating_mul(60)),
+            "--replay" => {
+                options.script =
+                    Some(std::fs::read_to_string(&value).map_err(|error| format!("{value}: {error}"))?)
+            }
             "--executor" if value == "datafusion" => options.in_both_executors = true,
             _ => return Err(format!("{option} {value} is not an option")),
         }
@@ -75,19 +82,27 @@ fn run(options: &Options) -> Result<bool, String> {
         .transpose()
         .map_err(|error| format!("the proxy: {error}"))?;
     let our_port = proxy.as_ref().map_or(ours.port, |proxy| proxy.port);
-    let servers = Servers { our_port, their_port: theirs.port, suite: &suite };
     let mut clean = true;
-    for generator in &options.generators {
-        let started = Instant::now();
-        let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
-        for seed in (options.seeds.start..).take_while(is_due) {
-            theirs.start_fresh()?;
-            ours.start_fresh()?;
-            let name = format!("{}, seed {seed}", generator.name);
-            proxy.iter().for_each(|proxy| proxy.begin(&name));
-            let tally = (generator.run)(&servers, seed, options.cases.unwrap_or(generator.cases));
-            clean &=
-                report(&name, &tally.map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))?);
+    let mut on_new_servers = |name: &str, work: &dyn Fn(&Servers) -> Result<Tally, String>| {
+        theirs.start_fresh()?;
+        ours.start_fresh()?;
+        proxy.iter().for_each(|proxy| proxy.begin(name));
+        let check_integrity = &|options: &[String]| ours.check_integrity(options);
+        let tally = work(&Servers { our_port, their_port: theirs.port, suite: &suite, check_integrity });
+        tally
+            .map(|tally| report(name, &tally))
+            .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
+    };
+    if let Some(script) = &options.script {
+        clean = on_new_servers("replay", &|servers| generators::replay(servers, script))?;
+    } else {
+        for generator in &options.generators {
+            let (started, cases) = (Instant::now(), options.cases.unwrap_or(generator.cases));
+            let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
+            for seed in (options.seeds.start..).take_while(is_due) {
+                let name = format!("{}, seed {seed}", generator.name);
+                clean &= on_new_servers(&name, &|servers| generator.run_and_check(servers, seed, cases))?;
+            }
         }
     }
     if let Some(tally) = proxy.map(|proxy| proxy.tally()) {
@@ -107,11 +122,12 @@ fn report(name: &str, tally: &Tally) -> bool {
         println!("{name}: {what}\n  {query}");
     }
     println!(
-        "{name}: {} same, {} refused by both, {} unsupported, {} timed out, {} different",
+        "{name}: {} same, {} refused by both, {} unsupported, {} timed out, {} unordered, {} different",
         tally.same,
         tally.refused,
         tally.unsupported,
         tally.timed_out,
+        tally.unordered,
         tally.different.len()
     );
     tally.different.is_empty()

@@ -3,14 +3,13 @@
 //! Answers, who waits, and the tables afterwards are compared. When a statement waits, the other transaction ends.
 //! So there are no deadlocks, and nothing depends on which rows a plan has locked before it had to wait.
 
-mod session;
 mod statements;
 
+use super::session::Session;
 use super::{Generator, Servers};
 use crate::dice::Dice;
 use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
-use session::Session;
+use crate::side_by_side::{Answers, SideBySide, Tally, compare, rows_and_tags, sorted_rows};
 use statements::Subject;
 
 pub const GENERATOR: Generator = Generator { name: "interleavings", cases: 400, run };
@@ -66,7 +65,7 @@ impl Run {
             self.step(who, "COMMIT", "COMMIT")?;
         }
         let tables = self.observer.ask(&subject.contents(), sorted_rows)?;
-        self.note(&subject.contents(), tables);
+        self.verdict.keep_first(&subject.contents(), tables);
         Ok(())
     }
 
@@ -86,7 +85,7 @@ impl Run {
         // Whether a statement fails before or after it waits depends on the order of its rows.
         if self.compare_answers(who, statement)? && waits[0] != waits[1] {
             let name = if waits[0] { "PostgreSQL" } else { "Redoubt" };
-            self.note(statement, Answers::Different(format!("only {name} waits")));
+            self.verdict.keep_first(statement, Answers::Different(format!("only {name} waits")));
         }
         Ok(has_waited)
     }
@@ -107,17 +106,8 @@ impl Run {
             }
             _ => compare(&theirs, &ours, rows_and_tags),
         };
-        self.note(statement, outcome);
+        self.verdict.keep_first(statement, outcome);
         Ok(states == [None, None])
-    }
-
-    fn note(&mut self, statement: &str, outcome: Answers) {
-        if self.verdict == Answers::Same {
-            self.verdict = match outcome {
-                Answers::Different(what) => Answers::Different(format!("{statement}: {what}")),
-                other => other,
-            };
-        }
     }
 }
 
@@ -125,9 +115,4 @@ fn begin(dice: &mut Dice, level: &str) -> String {
     let disabled = METHODS.iter().filter(|_| dice.in_hundred(20));
     let settings: String = disabled.map(|method| format!("; SET LOCAL enable_{method} = off")).collect();
     format!("BEGIN ISOLATION LEVEL {level}{settings}")
-}
-
-fn rows_and_tags(answer: &[Message]) -> Vec<String> {
-    let tags = answer.iter().filter(|message| message.kind == b'C');
-    sorted_rows(answer).into_iter().chain(tags.map(|tag| tag.body.escape_ascii().to_string())).collect()
 }

@@ -39,6 +39,7 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
             let (asked, answers) = ask(&mut both, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
         }
+        servers.record_damage(&mut tally, &tables, &["a", "b", "c"]);
         both.execute("DROP TABLE a, b, c")?;
     }
     Ok(tally)

@@ -42,6 +42,11 @@ fn schemas() {
 }
 
 #[test]
+fn migrations() {
+    check("migrations");
+}
+
+#[test]
 fn a_slice_of_each_on_18() {
     generators::ALL.iter().for_each(|generator| check_part(generator.name, 18, 5));
 }
@@ -60,10 +65,14 @@ fn check_part(name: &str, major: u32, divisor: usize) {
     theirs.start_fresh().expect("PostgreSQL starts");
     ours.start_fresh().expect("Redoubt starts");
     let generator = generators::named(name).expect("a generator");
-    let servers = Servers { our_port: ours.port, their_port: theirs.port, suite: &suite };
-    let tally = (generator.run)(&servers, SEED, generator.cases / divisor)
+    let check_integrity = &|options: &[String]| ours.check_integrity(options);
+    let servers = Servers { our_port: ours.port, their_port: theirs.port, suite: &suite, check_integrity };
+    let tally = generator
+        .run_and_check(&servers, SEED, generator.cases / divisor)
         .unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
-    assert!(tally.different.is_empty(), "{:#?}", tally.different);
+    let different: Vec<String> =
+        tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
+    assert!(different.is_empty(), "{}", different.join("\n"));
     assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
     // Statements that nobody answers would prove nothing.
     assert!(tally.same > tally.total() * 3 / 4, "{tally:?}");

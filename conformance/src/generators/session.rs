@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const CLOSED: &str = "a server closed the connection";
 
 pub(super) struct Session {
-    pid: String,
+    pub pid: String,
     statements: Sender<String>,
     answers: Receiver<Vec<Message>>,
     /// One that has arrived and was not asked for yet.
@@ -33,17 +33,23 @@ impl Session {
     /// True as soon as the statement waits for a lock, false as soon as it has ended.
     pub(super) fn waits(&mut self, observer: &mut RawClient) -> Result<bool, String> {
         let question = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.pid);
-        while self.answer.is_none() {
-            match self.answers.recv_timeout(POLL_INTERVAL) {
+        while !self.ends_within(POLL_INTERVAL)? {
+            if rows(&observer.query(&question)) == ["t"] {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) fn ends_within(&mut self, limit: Duration) -> Result<bool, String> {
+        if self.answer.is_none() {
+            match self.answers.recv_timeout(limit) {
                 Ok(answer) => self.answer = Some(answer),
-                Err(RecvTimeoutError::Timeout) if rows(&observer.query(&question)) == ["t"] => {
-                    return Ok(true);
-                }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Err(CLOSED.into()),
             }
         }
-        Ok(false)
+        Ok(self.answer.is_some())
     }
 
     pub(super) fn answer(&mut self) -> Result<Vec<Message>, String> {

@@ -1,0 +1,336 @@
+//! Draws a case. Its statements and commands mostly share a table, a column and a row, or they would seldom meet.
+//!
+//! In templates `{a|b}` is one of its alternatives, `<table>` is the stopped statement's table, `<target>` the command's,
+//! and `<leaf>` that or a partition of it. `<stop>` is the condition in which the statement stops at `<row>`.
+//! [`Case::fill`] has the other names.
+
+use super::commands::{FAMILIES, Family};
+use super::schema::{self, COLUMNS, Column, OBJECTS, ROWS, TABLES};
+use super::script::{Role, Step};
+use super::statements::{Access, READ_BACK, SHORT_CHANGES, USES, WIDE_CHANGE};
+use crate::dice::Dice;
+
+/// Where the worker is while the command starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Point {
+    /// Its transaction has a snapshot and no locks.
+    AfterSnapshot,
+    BetweenStatements,
+    BeforeFirstRow,
+    BetweenRows,
+    InCursor,
+    AtTableLock,
+    AtRowLock,
+    InTrigger,
+    InCascade,
+    /// The command has run and is not committed.
+    BehindCommand,
+    /// The command is what stops, at a row whose index entry it computes.
+    InsideCommand,
+}
+
+impl Point {
+    fn draw(dice: &mut Dice, access: Access) -> Point {
+        use Point::*;
+        let of_all = [
+            AfterSnapshot,
+            AfterSnapshot,
+            BetweenStatements,
+            BeforeFirstRow,
+            BetweenRows,
+            BetweenRows,
+            AtTableLock,
+            BehindCommand,
+            BehindCommand,
+        ];
+        let own: &[Point] = match access {
+            Access::Query | Access::Function => &[InCursor, InCursor, InCursor],
+            Access::Update | Access::OtherChange => &[AtRowLock, AtRowLock, InTrigger, InTrigger],
+            Access::Cascade => &[AtRowLock, InTrigger, InCascade, InCascade],
+        };
+        *dice.pick(&[&of_all, own].concat())
+    }
+}
+
+const BEGIN: &str = "BEGIN ISOLATION LEVEL <level>";
+const END: &str = "{COMMIT|COMMIT|COMMIT|COMMIT|COMMIT|ROLLBACK}";
+const SCANS: &str = "{SET enable_seqscan = off; SET enable_bitmapscan = off|SET enable_seqscan = off; SET enable_bitmapscan = off\
+    |SET enable_seqscan = off; SET enable_indexscan = off|SET enable_indexscan = off; SET enable_bitmapscan = off}";
+const STOP_TRIGGER: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|TRIGGER stop <timing> <events>\
+    |CONSTRAINT TRIGGER stop AFTER <events> INITIALLY DEFERRED FOR EACH ROW} EXECUTE FUNCTION stop_trigger(<row>)";
+
+struct Case<'a> {
+    dice: &'a mut Dice,
+    /// Positions in [`TABLES`].
+    table: usize,
+    target: usize,
+    is_partitioned: [bool; 3],
+    column: &'static Column,
+    row: i32,
+    level: &'static str,
+    /// The steps of the command.
+    command: Vec<Step>,
+    steps: Vec<Step>,
+}
+
+pub(super) fn draw(dice: &mut Dice) -> (Point, Vec<Step>) {
+    let families: Vec<&Family> =
+        FAMILIES.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
+    let family = *dice.pick(&families);
+    let access = if dice.in_hundred(50) { family.exposed } else { *dice.pick(Access::ALL) };
+    let (mut point, any) = (Point::draw(dice, access), dice.roll(3));
+    let (table, target) = match access {
+        Access::Cascade => *dice.pick(&[(0, 1), (0, 2), (0, 2), (1, 2)]),
+        Access::Function => (dice.roll(3), any),
+        _ => (if dice.in_hundred(75) { any } else { dice.roll(3) }, any),
+    };
+    let mut is_partitioned = [(); 3].map(|()| dice.in_hundred(12));
+    is_partitioned[target] = family.partitioned.unwrap_or(is_partitioned[target]);
+    let levels = ["REPEATABLE READ", "SERIALIZABLE", "READ COMMITTED", "READ COMMITTED", "READ COMMITTED"];
+    let level = *dice.pick(if point == Point::AfterSnapshot { &levels[..2] } else { &levels });
+    let (column, row) = (dice.pick(COLUMNS), dice.between(1, 4));
+    let mut case = Case {
+        dice,
+        table,
+        target,
+        is_partitioned,
+        column,
+        row,
+        level,
+        command: Vec::new(),
+        steps: Vec::new(),
+    };
+    let template = *case.dice.pick(family.commands);
+    case.command = case.fill(template).split(" THEN ").map(|text| Step::new(family.role, text)).collect();
+    if point == Point::BehindCommand
+        && ["CONCURRENTLY", "VACUUM"].iter().any(|word| names(&case.command, word))
+    {
+        point = Point::InsideCommand;
+    }
+    case.draw_sessions(access, point);
+    (point, case.with_schema())
+}
+
+impl Case<'_> {
+    fn draw_sessions(&mut self, access: Access, point: Point) {
+        self.add(Role::Worker, SCANS);
+        self.add(Role::Third, SCANS);
+        let statement = self.stopped_statement(access, point);
+        self.third(0, 1);
+        if matches!(point, Point::BehindCommand | Point::InsideCommand) {
+            self.command_first(point, &statement);
+        } else {
+            self.worker_first(point, &statement);
+        }
+        self.add(Role::Worker, READ_BACK);
+        if self.dice.in_hundred(40) {
+            let next = self.any_statement();
+            self.add(Role::Worker, next);
+        }
+        self.third(0, 1);
+        self.add(Role::Worker, END);
+        self.add(Role::Third, "COMMIT");
+        if point != Point::InCursor && self.dice.in_hundred(20) {
+            self.add(Role::Worker, &statement);
+        }
+    }
+
+    /// It may be prepared, and may have run before, so that its plans are cached.
+    fn stopped_statement(&mut self, access: Access, point: Point) -> String {
+        let template = self.statement(access);
+        let stop = match point {
+            Point::BeforeFirstRow => "AND (SELECT stop_if(true))",
+            Point::BetweenRows => "AND stop_if(id = <row>)",
+            _ => "",
+        };
+        let mut statement = self.fill(&template.replace("<stop>", stop));
+        if point != Point::InCursor && !statement.starts_with("DO") && self.dice.in_hundred(20) {
+            self.add(Role::Worker, &format!("PREPARE work AS {statement}"));
+            statement = "EXECUTE work".into();
+        }
+        if self.dice.in_hundred(25) {
+            self.add(Role::Worker, &format!("BEGIN; {statement}"));
+            self.add(Role::Worker, "ROLLBACK");
+        }
+        statement
+    }
+
+    fn worker_first(&mut self, point: Point, statement: &str) {
+        match point {
+            Point::BeforeFirstRow | Point::BetweenRows => self.hold_back(Role::Worker),
+            Point::InTrigger => {
+                self.add(Role::Setup, STOP_TRIGGER);
+                self.hold_back(Role::Worker);
+            }
+            Point::AtTableLock => {
+                self.add(Role::Holder, "BEGIN; LOCK {<table>|<target>} {|IN EXCLUSIVE MODE}");
+            }
+            Point::AtRowLock => self.add(
+                Role::Holder,
+                "BEGIN; {SELECT FROM <table> WHERE id = <row> FOR UPDATE|UPDATE <table> SET <change> WHERE id = <row>}",
+            ),
+            Point::InCascade => self.add(Role::Holder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
+            _ => {}
+        }
+        self.add(Role::Worker, BEGIN);
+        match point {
+            Point::AfterSnapshot => self.add(Role::Worker, "SELECT 1"),
+            Point::InCursor => {
+                self.add(Role::Worker, &format!("DECLARE work CURSOR FOR {statement}{{|; FETCH 2 work}}"));
+            }
+            _ => self.add(Role::Worker, statement),
+        }
+        // Whoever queues beside the worker races with it afterwards, and then answers cannot be compared.
+        let has_third = point != Point::AtTableLock || self.dice.in_hundred(20);
+        if matches!(point, Point::AfterSnapshot | Point::BeforeFirstRow | Point::InCursor)
+            && self.dice.in_hundred(60)
+        {
+            self.add(Role::Third, WIDE_CHANGE);
+        } else if has_third {
+            self.third(0, 2);
+        }
+        for step in self.command.clone() {
+            self.steps.push(step);
+            if has_third {
+                self.third(1, 2);
+            }
+        }
+        match point {
+            Point::AfterSnapshot | Point::BetweenStatements => {
+                if self.dice.in_hundred(75) {
+                    self.add(Role::Worker, READ_BACK);
+                }
+                self.add(Role::Worker, statement);
+            }
+            Point::InCursor => self.add(Role::Worker, "FETCH ALL work; CLOSE work"),
+            _ => self.add(Role::Holder, END),
+        }
+    }
+
+    fn command_first(&mut self, point: Point, statement: &str) {
+        let role = self.command[0].role;
+        if point == Point::InsideCommand {
+            self.add(Role::Setup, "CREATE INDEX ON <target> (stop_in_index(id = <id>))");
+            self.hold_back(role);
+        } else {
+            self.add(role, "BEGIN");
+        }
+        self.steps.push(self.command[0].clone());
+        self.add(Role::Worker, BEGIN);
+        self.add(Role::Worker, statement);
+        if point == Point::InsideCommand {
+            self.third(1, 3);
+            self.add(Role::Holder, "COMMIT");
+        } else {
+            self.add(role, END);
+        }
+        self.steps.extend_from_slice(&self.command[1..]);
+    }
+
+    /// Makes a session wait in `stop_if` until the holder's transaction ends.
+    fn hold_back(&mut self, role: Role) {
+        self.add(Role::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
+        self.add(role, "SET application_name = stopped");
+    }
+
+    fn third(&mut self, at_least: i32, at_most: i32) {
+        for _ in 0..self.dice.between(at_least, at_most) {
+            let has_begun =
+                self.steps.iter().any(|step| step.role == Role::Third && step.sql.starts_with("BEGIN"));
+            if !has_begun && self.dice.in_hundred(4) {
+                self.add(Role::Third, BEGIN);
+            }
+            let template =
+                if self.dice.in_hundred(80) { *self.dice.pick(SHORT_CHANGES) } else { self.any_statement() };
+            self.add(Role::Third, template);
+        }
+    }
+
+    fn statement(&mut self, access: Access) -> &'static str {
+        let uses: Vec<_> = USES.iter().filter(|(object, _)| names(&self.command, object)).collect();
+        if !uses.is_empty() && self.dice.in_hundred(60) {
+            return self.dice.pick(&uses).1;
+        }
+        access.statements()[self.dice.roll(access.statements().len())]
+    }
+
+    fn any_statement(&mut self) -> &'static str {
+        let access = *self.dice.pick(Access::ALL);
+        self.statement(access)
+    }
+
+    /// All steps, after those that make the tables and whatever else they name.
+    fn with_schema(mut self) -> Vec<Step> {
+        // With an index on `shelf`, some updates are heap-only and others are not.
+        for (chances, template) in [(80, "CREATE INDEX ON <target> (shelf)"), (15, "ANALYZE <target>")] {
+            if self.dice.in_hundred(chances) {
+                self.add(Role::Setup, template);
+            }
+        }
+        for (name, template) in OBJECTS {
+            if names(&self.steps, name) || ["audited", "old_index"].contains(name) && self.dice.in_hundred(15)
+            {
+                self.add(Role::Setup, template);
+                self.steps.rotate_right(1);
+            }
+        }
+        let rest = std::mem::take(&mut self.steps);
+        for template in schema::tables(self.dice, self.is_partitioned) {
+            self.add(Role::Setup, &template);
+        }
+        self.steps.extend(rest);
+        self.steps.sort_by_key(|step| step.role != Role::Setup);
+        self.steps
+    }
+
+    fn add(&mut self, role: Role, template: &str) {
+        let text = self.fill(template);
+        self.steps.push(Step::new(role, &text));
+    }
+
+    fn fill(&mut self, template: &str) -> String {
+        let (id, late_id) = (self.dice.between(1, ROWS), self.dice.between(self.row + 1, ROWS));
+        // A value may use the names after it.
+        let values = [
+            ("<stop>", ""),
+            ("<rows>", "{id = <row>|id <= 6|id >= <row>|true}"),
+            ("<function>", "{matches|value_of|value_of|summary_of}"),
+            ("<timing>", *self.dice.pick(&["BEFORE", "AFTER"])),
+            ("<events>", "INSERT OR UPDATE OR DELETE ON <table or child>"),
+            ("<table or child>", *self.dice.pick(&["<table>", "<table>", "<child>"])),
+            ("<change>", "<column> = <changed>"),
+            ("<changed>", self.column.changed),
+            ("<column>", self.column.name),
+            ("<condition>", self.column.condition),
+            ("<index>", *self.dice.pick(self.column.indexes)),
+            ("<leaf>", if self.is_partitioned[self.target] { "<target>_low" } else { "<target>" }),
+            ("<table>", TABLES[self.table]),
+            ("<child>", TABLES[(self.table + 1).min(TABLES.len() - 1)]),
+            ("<target>", TABLES[self.target]),
+            ("<any table>", *self.dice.pick(&TABLES)),
+            ("<level>", self.level),
+            ("<row>", &self.row.to_string()),
+            ("<id>", &id.to_string()),
+            ("<late id>", &late_id.to_string()),
+        ];
+        let text = values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value));
+        choose(self.dice, text)
+    }
+}
+
+/// Replaces each `{a|b}` by one alternative. Between blanks, `||` is SQL's operator.
+fn choose(dice: &mut Dice, text: String) -> String {
+    let mut text = text.replace(" || ", "\0");
+    while let Some(start) = text.rfind('{') {
+        let end = start + text[start..].find('}').expect("a template closes its braces");
+        let alternatives: Vec<&str> = text[start + 1..end].split('|').collect();
+        let chosen = dice.pick(&alternatives).to_string();
+        text.replace_range(start..=end, &chosen);
+    }
+    text.replace('\0', " || ")
+}
+
+fn names(steps: &[Step], name: &str) -> bool {
+    let mut words = steps.iter().flat_map(|step| step.sql.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    words.any(|word| word == name)
+}

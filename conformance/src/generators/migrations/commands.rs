@@ -1,0 +1,164 @@
+//! What administrators run. `case.rs` explains the templates; ` THEN ` separates the steps of a recipe.
+
+use super::script::Role;
+use super::statements::Access;
+
+/// Commands of one kind.
+pub(super) struct Family {
+    /// How often it is drawn, relative to the others.
+    pub weight: usize,
+    pub role: Role,
+    /// Whether `<target>` must be partitioned, or must not be.
+    pub partitioned: Option<bool>,
+    /// The statements that its locks keep out least. It meets them in half of its cases.
+    pub exposed: Access,
+    pub commands: &'static [&'static str],
+}
+
+pub(super) const FAMILIES: &[Family] = &[
+    Family {
+        weight: 7,
+        role: Role::Maintenance,
+        partitioned: None,
+        exposed: Access::Update,
+        commands: CONCURRENT,
+    },
+    Family {
+        weight: 2,
+        role: Role::Maintenance,
+        partitioned: None,
+        exposed: Access::Cascade,
+        commands: COMPACTIONS,
+    },
+    Family {
+        weight: 2,
+        role: Role::Maintenance,
+        partitioned: None,
+        exposed: Access::Function,
+        commands: UPKEEP,
+    },
+    Family {
+        weight: 2,
+        role: Role::Migration,
+        partitioned: None,
+        exposed: Access::Cascade,
+        commands: REWRITES,
+    },
+    Family {
+        weight: 3,
+        role: Role::Migration,
+        partitioned: None,
+        exposed: Access::Function,
+        commands: COLUMNS,
+    },
+    Family {
+        weight: 3,
+        role: Role::Migration,
+        partitioned: Some(false),
+        exposed: Access::OtherChange,
+        commands: CONSTRAINTS,
+    },
+    Family {
+        weight: 2,
+        role: Role::Migration,
+        partitioned: Some(true),
+        exposed: Access::Cascade,
+        commands: PARTITIONS,
+    },
+    Family {
+        weight: 1,
+        role: Role::Migration,
+        partitioned: Some(false),
+        exposed: Access::Function,
+        commands: TABLES,
+    },
+    Family {
+        weight: 3,
+        role: Role::Migration,
+        partitioned: None,
+        exposed: Access::OtherChange,
+        commands: OTHER_OBJECTS,
+    },
+];
+
+const CONCURRENT: &[&str] = &[
+    "CREATE INDEX CONCURRENTLY ON <leaf> <index>",
+    "CREATE INDEX CONCURRENTLY ON <leaf> <index> THEN {VACUUM|ANALYZE|REINDEX TABLE CONCURRENTLY} <target>",
+    "REINDEX TABLE CONCURRENTLY <target>",
+    "REINDEX INDEX CONCURRENTLY {<target>_pkey|old_index}",
+    "{CREATE INDEX CONCURRENTLY ON <leaf> <index> THEN |}DROP INDEX CONCURRENTLY old_index",
+];
+
+const COMPACTIONS: &[&str] = &["VACUUM FULL {<target>|<leaf>}", "CLUSTER <leaf> USING <leaf>_pkey"];
+
+/// Without VACUUM FREEZE: PostgreSQL's waits for a stopped scan's page, and names no blocker.
+const UPKEEP: &[&str] = &[
+    "{VACUUM|VACUUM ANALYZE|VACUUM (INDEX_CLEANUP off)|ANALYZE} <target>",
+    "CREATE INDEX ON <target> <index>",
+    "REINDEX {TABLE <leaf>|INDEX <leaf>_pkey|INDEX old_index}",
+    "{DROP INDEX old_index|ALTER INDEX old_index RENAME TO renamed_index|VACUUM FULL summary|VACUUM FULL audit}",
+    "ALTER TABLE <leaf> {SET (fillfactor = 50)|ALTER note SET STORAGE EXTERNAL|ALTER code SET STATISTICS 5|REPLICA IDENTITY FULL}",
+];
+
+const REWRITES: &[&str] = &[
+    "ALTER TABLE <target> ALTER {spare|shelf|parent} TYPE int8 -- or: DO 'BEGIN LOCK <target>; END'",
+    "ALTER TABLE <target> ALTER shelf TYPE numeric USING shelf + 0 -- or: DO 'BEGIN LOCK <target>; END'",
+    "ALTER TABLE <target> ADD added int {DEFAULT 5 + 0 * random()|GENERATED ALWAYS AS (5) STORED}
+     -- or: ALTER TABLE <target> ADD added int DEFAULT 5",
+    "TRUNCATE entry -- or: LOCK entry; DELETE FROM entry",
+    "ALTER TABLE audit SET UNLOGGED -- or: DO 'BEGIN LOCK audit; END'",
+];
+
+const COLUMNS: &[&str] = &[
+    "ALTER TABLE <target> ADD added {int|text DEFAULT 'a'|int NOT NULL DEFAULT 5|state DEFAULT 'open'|int REFERENCES customer}",
+    "ALTER TABLE <target> ADD added int THEN UPDATE <target> SET added = id THEN ALTER TABLE <target> ALTER added SET NOT NULL",
+    "ALTER TABLE <target> DROP {spare|spare|shelf|<column> CASCADE}",
+    "ALTER TABLE <target> DROP spare, ADD spare text DEFAULT 'again'",
+    "ALTER TABLE <target> RENAME {spare|<column>} TO renamed",
+    "ALTER TABLE <target> ALTER note TYPE {text|varchar(80)}",
+    "ALTER TABLE <target> ALTER {shelf SET DEFAULT 9|state DROP DEFAULT|amount SET NOT NULL|<column> SET NOT NULL}",
+];
+
+const CONSTRAINTS: &[&str] = &[
+    "ALTER TABLE <target> ADD {UNIQUE (code)|UNIQUE (code) DEFERRABLE|EXCLUDE USING gist (span WITH &&)|token text UNIQUE}",
+    "CREATE UNIQUE INDEX CONCURRENTLY new_key ON <target> (code){| THEN ALTER TABLE <target> ADD UNIQUE USING INDEX new_key}",
+    "ALTER TABLE <target> ADD CONSTRAINT new_check CHECK ({id < 20|amount % 10 = 0|shelf = 0})
+     {|NOT VALID THEN ALTER TABLE <target> VALIDATE CONSTRAINT new_check}",
+    "ALTER TABLE <target> {VALIDATE|DROP} CONSTRAINT old_check",
+    "ALTER TABLE remark ADD CONSTRAINT new_key FOREIGN KEY (parent) REFERENCES <target> {|ON DELETE CASCADE ON UPDATE CASCADE}
+     {|NOT VALID THEN ALTER TABLE remark VALIDATE CONSTRAINT new_key}",
+    "ALTER TABLE entry DROP CONSTRAINT entry_parent_fkey
+     {|, ADD FOREIGN KEY (parent) REFERENCES invoice ON DELETE SET NULL|THEN ALTER TABLE entry ADD FOREIGN KEY (parent) REFERENCES invoice}",
+    "ALTER TABLE entry ALTER CONSTRAINT entry_parent_fkey {NOT DEFERRABLE|DEFERRABLE INITIALLY DEFERRED}",
+];
+
+const PARTITIONS: &[&str] = &[
+    "CREATE TABLE new_part PARTITION OF <target> {FOR VALUES FROM (200) TO (300)|DEFAULT}",
+    "ALTER TABLE <target> ATTACH PARTITION incoming {FOR VALUES FROM (200) TO (300)|DEFAULT}",
+    "ALTER TABLE <target> DETACH PARTITION <target>_high {|CONCURRENTLY}
+     {||THEN DROP TABLE <target>_high|THEN ALTER TABLE <target> ATTACH PARTITION <target>_high FOR VALUES FROM (9) TO (300)}",
+    "{ALTER TABLE <target> DETACH PARTITION <leaf>|DROP TABLE <target>_high CASCADE}",
+];
+
+const TABLES: &[&str] = &[
+    "ALTER TABLE <target> RENAME TO former{|; CREATE VIEW <target> AS TABLE former}",
+    "ALTER TABLE <target> RENAME TO former; CREATE TABLE <target> (LIKE former INCLUDING ALL); INSERT INTO <target> TABLE former",
+    "DROP TABLE <target> CASCADE",
+    "ALTER TABLE incoming INHERIT <target>{| THEN ALTER TABLE incoming NO INHERIT <target>
+     -- or: LOCK ONLY <target>; ALTER TABLE incoming NO INHERIT <target>}",
+    "CREATE RULE noted AS ON UPDATE TO <target> DO ALSO NOTIFY changed",
+];
+
+const OTHER_OBJECTS: &[&str] = &[
+    "REFRESH MATERIALIZED VIEW summary -- or: REFRESH MATERIALIZED VIEW summary; REFRESH MATERIALIZED VIEW summary",
+    "REFRESH MATERIALIZED VIEW CONCURRENTLY summary",
+    "ALTER TYPE state ADD VALUE 'late' {|BEFORE 'open'} THEN UPDATE <target> SET state = 'late' WHERE id = <late id>",
+    "ALTER TYPE state RENAME VALUE 'open' TO 'sent'",
+    "ALTER TYPE place {ADD ATTRIBUTE z int|DROP ATTRIBUTE x}",
+    "ALTER DOMAIN quantity {ADD CHECK (VALUE > 0)|SET NOT NULL}",
+    "CREATE TRIGGER late AFTER UPDATE OR DELETE ON <target> FOR EACH ROW EXECUTE FUNCTION write_audit()",
+    "{DROP TRIGGER audited ON <target>|ALTER TABLE <target> DISABLE TRIGGER audited}",
+    "CREATE OR REPLACE VIEW listing AS SELECT id, <column>, shelf FROM <target> WHERE id > 4",
+    "ALTER FUNCTION matches {COST 5|STRICT|SET work_mem = '1MB'}",
+    "ALTER SEQUENCE ticket {RESTART 500|INCREMENT 10}",
+];

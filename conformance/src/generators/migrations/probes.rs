@@ -1,0 +1,67 @@
+//! Queries about what a case has left, made from the catalogs. Unlike `ctl check`, they go through the planner and the scans.
+
+use crate::raw_client::RawClient;
+use crate::side_by_side::sorted_rows;
+
+const TABLES: &str = "SELECT format('app.%I', relname) FROM pg_class
+    WHERE relnamespace = 'app'::regnamespace AND relkind IN ('r', 'p', 'm') ORDER BY 1";
+
+const RELATIONS: &str = "SELECT relname, relkind, relispartition, (SELECT indisvalid FROM pg_index WHERE indexrelid = c.oid) \
+    FROM pg_class c WHERE relnamespace = 'app'::regnamespace";
+
+/// For each index, a query that reads it from end to end and looks up each row's key.
+const THROUGH_INDEXES: &str = "
+    SELECT format('SELECT id, key, (SELECT count(*) FROM ONLY %1$s WHERE %2$s %3$s key AND %4$s) '
+                  'FROM (SELECT id, %2$s AS key FROM ONLY %1$s WHERE %4$s ORDER BY 2 OFFSET 0) o',
+                  indrelid::regclass, pg_get_indexdef(indexrelid, 1, false), CASE amname WHEN 'gin' THEN '&&' ELSE '=' END,
+                  coalesce(pg_get_expr(indpred, indrelid), 'true'))
+    FROM pg_class c JOIN pg_index ON indexrelid = c.oid JOIN pg_am a ON a.oid = relam
+    WHERE relnamespace = 'app'::regnamespace AND relkind = 'i' AND indisvalid";
+
+/// For each validated foreign key, a query for the rows that break it.
+const ORPHANS: &str = "
+    SELECT format('SELECT id FROM %s %s WHERE %I NOT IN (SELECT id FROM %s UNION ALL SELECT -1)',
+                  (SELECT 'ONLY' FROM pg_class WHERE oid = conrelid AND relkind = 'r'), conrelid::regclass,
+                  (SELECT attname FROM pg_attribute WHERE attrelid = conrelid AND attnum = conkey[1]), confrelid::regclass)
+    FROM pg_constraint WHERE connamespace = 'app'::regnamespace AND contype = 'f' AND convalidated AND conparentid = 0";
+
+const BY_TABLE: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
+const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off";
+
+/// Queries for the relations and all their rows.
+pub(super) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
+    let rows = tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
+    Ok([RELATIONS.to_owned()].into_iter().chain(rows).collect())
+}
+
+pub(super) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
+    ask(client, TABLES)
+}
+
+/// Fails if an index answers otherwise than its table, or a row has lost its parent.
+pub(super) fn check(client: &mut RawClient) -> Result<(), String> {
+    for query in ask(client, THROUGH_INDEXES)? {
+        let by_table = ask(client, &format!("{BY_TABLE}; {query}"))?;
+        let by_index = ask(client, &format!("{BY_INDEX}; {query}"))?;
+        if by_table != by_index {
+            return Err(format!(
+                "an index differs from its table: {query}: {by_index:?} against {by_table:?}"
+            ));
+        }
+    }
+    for query in ask(client, ORPHANS)? {
+        let orphans = ask(client, &query)?;
+        if !orphans.is_empty() {
+            return Err(format!("orphans: {query}: {orphans:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn ask(client: &mut RawClient, query: &str) -> Result<Vec<String>, String> {
+    let answer = client.query(query);
+    match answer.iter().find(|message| message.kind == b'E') {
+        Some(error) => Err(format!("{query}: {}", error.error())),
+        None => Ok(sorted_rows(&answer)),
+    }
+}

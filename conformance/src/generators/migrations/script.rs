@@ -1,0 +1,81 @@
+//! A case as text: one step a line, `session: statements;`.
+
+use std::fmt;
+
+/// Comes before [`Step::alternative`].
+const ALTERNATIVE: &str = " -- or: ";
+
+/// The sessions of a case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    /// Makes the schema. Its steps must succeed.
+    Setup,
+    /// Holds the lock at which another session stops.
+    Holder,
+    /// Runs the statement that is stopped.
+    Worker,
+    /// Reads and writes meanwhile.
+    Third,
+    /// Runs commands that change what others are answered.
+    Migration,
+    /// Runs commands that must change no answer, whenever they take effect.
+    Maintenance,
+}
+
+impl Role {
+    pub(super) const ALL: [Role; 6] =
+        [Role::Setup, Role::Holder, Role::Worker, Role::Third, Role::Migration, Role::Maintenance];
+
+    pub(super) fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub role: Role,
+    pub sql: String,
+    /// Some commands of PostgreSQL hide rows from older snapshots, or let a statement go by what it saw before a lock wait.
+    /// This has the same effect without that. Redoubt may answer as PostgreSQL does with either.
+    pub alternative: Option<String>,
+}
+
+impl Step {
+    pub(super) fn new(role: Role, text: &str) -> Step {
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let mut forms = text.split(ALTERNATIVE).map(|form| form.trim_end_matches(';').to_owned());
+        Step { role, sql: forms.next().unwrap_or_default(), alternative: forms.next() }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}: {};", self.role.name(), self.sql)?;
+        self.alternative.iter().try_for_each(|sql| write!(out, "{ALTERNATIVE}{sql};"))
+    }
+}
+
+pub(super) fn parse(text: &str) -> Result<Vec<Step>, String> {
+    let step = |line: &str| {
+        let (name, sql) = line.split_once(": ")?;
+        Some(Step::new(Role::ALL.into_iter().find(|role| role.name() == name)?, sql))
+    };
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("--"));
+    lines.map(|line| step(line).ok_or_else(|| format!("this line names no session: {line}"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Dice;
+
+    #[test]
+    fn a_printed_case_is_read_back() {
+        for seed in 0..200 {
+            let (_, steps) = super::super::case::draw(&mut Dice::new(seed));
+            let lines: Vec<String> = steps.iter().map(Step::to_string).collect();
+            assert_eq!(parse(&lines.join("\n  -- a comment\n  ")), Ok(steps));
+        }
+        assert!(parse("nobody: SELECT 1;").is_err());
+    }
+}
