@@ -1,6 +1,7 @@
 //! What statements answer, through real clients.
 
 mod administration;
+mod beside_ddl;
 mod catalog_functions;
 mod concurrency;
 mod concurrent_ddl;

@@ -22,10 +22,10 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
     let (engine, txn) = (store.engine(), store.txn());
     copy_system_relations(engine, txn, template, database)?;
     let session = store.catalog().session(database);
-    let target = PageStore::new(engine, store.catalog(), &session, txn, store.snapshot());
+    let target = PageStore::new(engine, store.catalog(), &session, txn, &store.snapshot());
     let catalog = catalog_of::<PgClass>();
     let forks = engine.space().relation_keys();
-    for (row, node) in user_relations(engine, template, store.snapshot())? {
+    for (row, node) in user_relations(engine, template, &store.snapshot())? {
         let copy = RelNode(store.allocate_oid()?);
         copy_relation(engine, txn, &forks, node, copy)?;
         let found = crate::store::probe_rows::<PgClass>(
@@ -46,7 +46,7 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
 /// # Errors
 /// Those of reading and writing pages.
 pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<()> {
-    for (_, node) in user_relations(store.engine(), database, store.snapshot())? {
+    for (_, node) in user_relations(store.engine(), database, &store.snapshot())? {
         store.drop_storage(node)?;
     }
     for relation in unshared_system_relations() {
@@ -64,7 +64,7 @@ pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
     let space = engine.space();
     let mut nodes: HashSet<RelNode> =
         unshared_system_relations().map(|relation| system_node(database, relation)).collect();
-    nodes.extend(user_relations(engine, database, store.snapshot())?.into_iter().map(|(_, node)| node));
+    nodes.extend(user_relations(engine, database, &store.snapshot())?.into_iter().map(|(_, node)| node));
     let mut pages = 0;
     for key in space.relation_keys().into_iter().filter(|key| nodes.contains(&key.node)) {
         if let Some(relation) = space.relation(key)? {
@@ -79,7 +79,7 @@ pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
 /// # Errors
 /// Those of reading pages.
 pub fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool> {
-    Ok(user_relations(store.engine(), database, store.snapshot())?.is_empty())
+    Ok(user_relations(store.engine(), database, &store.snapshot())?.is_empty())
 }
 
 /// The relations of a database that have storage, other than where bootstrap put the system's, with it.

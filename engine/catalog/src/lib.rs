@@ -59,7 +59,7 @@ pub use relation::{
     ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, missing_value,
     split_expressions,
 };
-pub use store::{RowId, Store, Visit, WriteStore};
+pub use store::{Moment, RowId, Store, Visit, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;

@@ -37,9 +37,10 @@ pub(crate) fn probe(
     let mut scan = BTreeScan::new(tree, KeyRange::prefix(&index_prefix(catalog, index, key)?));
     let mut buf = FetchBuf::default();
     let mut row = Vec::with_capacity(catalog.desc.len());
+    let snapshot = store.snapshot();
     while let Some(entry) = scan.next(Direction::Forward)? {
         // An entry stays as long as any version of its row may be seen: most lead to nothing we see.
-        let Some(tid) = heap.fetch_from_index(entry.tid, store.snapshot(), &mut buf)? else { continue };
+        let Some(tid) = heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else { continue };
         row.clear();
         deform(buf.tuple(), &catalog.desc, catalog.desc.len(), &mut row)?;
         visit(row_id(tid), &row)?;

@@ -5,7 +5,7 @@ use crate::invalidation::keys_of_row;
 use crate::nodes::{NODES_PER_DATABASE, system_node};
 use crate::relation::Index;
 use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
-use crate::store::{RowId, Store, Visit, WriteStore, probe_one};
+use crate::store::{Moment, RowId, Store, Visit, WriteStore, probe_one};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
@@ -16,7 +16,9 @@ use redoubt_access::{
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
+use redoubt_page::Lsn;
 use redoubt_txn::{CommandId, Isolation, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn};
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// The catalogs of a session's database on pages, as one snapshot and its transaction see them.
@@ -28,7 +30,16 @@ pub struct PageStore<'a> {
     catalog: &'a Catalog,
     session: &'a SessionCatalog,
     txn: &'a Txn,
-    snapshot: Snapshot,
+    first: Snapshot,
+    /// Of a store that follows locks.
+    following: Option<Following>,
+}
+
+struct Following {
+    /// [`Txn::relation_locks`] when it last looked for changes.
+    locks: Cell<u32>,
+    /// What has replaced the first snapshot.
+    later: RefCell<Option<Snapshot>>,
 }
 
 impl<'a> PageStore<'a> {
@@ -45,7 +56,47 @@ impl<'a> PageStore<'a> {
         txn: &'a Txn,
         snapshot: &Snapshot,
     ) -> Self {
-        PageStore { engine, catalog, session, txn, snapshot: snapshot.at_command(CommandId::MAX) }
+        PageStore {
+            engine,
+            catalog,
+            session,
+            txn,
+            first: snapshot.at_command(CommandId::MAX),
+            following: None,
+        }
+    }
+
+    /// The same, but whenever the transaction is granted a lock on a relation, it moves on to what others have committed
+    /// by then (PostgreSQL's `AcceptInvalidationMessages`).
+    pub fn following_locks(&self) -> Self {
+        let following = Following { locks: Cell::new(self.txn.relation_locks()), later: RefCell::default() };
+        PageStore { following: Some(following), ..self.at(self.snapshot()) }
+    }
+
+    fn at(&self, snapshot: Snapshot) -> Self {
+        PageStore { first: snapshot, following: None, ..*self }
+    }
+
+    #[inline]
+    fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> T {
+        let Some(Following { locks, later }) = &self.following else { return read(&self.first) };
+        let (later, granted) = (&mut *later.borrow_mut(), self.txn.relation_locks());
+        if locks.replace(granted) != granted {
+            let seen = later.as_ref().unwrap_or(&self.first).lsn();
+            // On a reader only the caches hear of commits.
+            if seen < self.txn.manager().last_catalog_commit()
+                || self.session.view_of(self, seen).state().is_none()
+            {
+                *later = Some(self.txn.catalog_snapshot()).filter(|now| now.lsn() > seen).or(later.take());
+            }
+        }
+        read(later.as_ref().unwrap_or(&self.first))
+    }
+
+    /// What was committed up to here is seen.
+    #[inline]
+    pub fn lsn(&self) -> Lsn {
+        self.with_snapshot(Snapshot::lsn)
     }
 
     /// The engine below.
@@ -69,8 +120,8 @@ impl<'a> PageStore<'a> {
     }
 
     /// What is seen.
-    pub fn snapshot(&self) -> &Snapshot {
-        &self.snapshot
+    pub fn snapshot(&self) -> Snapshot {
+        self.with_snapshot(Snapshot::clone)
     }
 
     /// Whether an index leads to all rows that a snapshot sees, each under its key. One with `indcheckxmin` does only for
@@ -87,7 +138,7 @@ impl<'a> PageStore<'a> {
             // The transaction's one snapshot is older than all its own builds.
             _ => snapshot.at_command(CommandId::FIRST),
         };
-        let (then, key) = (PageStore { snapshot, ..*self }, [Datum::Oid(found.oid)]);
+        let (then, key) = (self.at(snapshot), [Datum::Oid(found.oid)]);
         let flags: Option<PgIndex> = probe_one(&then, index::INDEX_INDEXRELID, &key)?;
         let class: Option<PgClass> = probe_one(&then, index::CLASS_OID, &key)?;
         Ok(flags.is_some_and(|row| row.indisvalid)
@@ -116,6 +167,17 @@ impl<'a> PageStore<'a> {
             _ => None,
         }
         .filter(|table| *table != 0))
+    }
+
+    /// If an object is a partition of this table: the default partition, whose bound widens when the object goes.
+    fn default_beside(&self, object: ObjectAddress, table: Oid) -> PgResult<Option<Oid>> {
+        let view = self.view();
+        if object != ObjectAddress::relation(object.object) || view.index_by_oid(object.object)?.is_some() {
+            return Ok(None);
+        }
+        let default =
+            view.relation_by_oid(table)?.and_then(|table| Some(table.partitioned.as_ref()?.partdefid));
+        Ok(default.filter(|oid| *oid != 0))
     }
 
     fn heap(&self, catalog: &SystemCatalog) -> PgResult<Arc<Heap>> {
@@ -174,7 +236,7 @@ impl<'a> PageStore<'a> {
             return Ok(false);
         }
         // Whoever looks from now on sees it: there is no snapshot to wait for.
-        pending.committed(self.snapshot.lsn());
+        pending.committed(self.lsn());
         // What this transaction answers itself is as old.
         self.session.note_change([]);
         Ok(true)
@@ -248,7 +310,7 @@ pub(crate) fn row_id(tid: Tid) -> RowId {
 
 impl Store for PageStore<'_> {
     fn scan(&self, catalog: &'static SystemCatalog, visit: &mut Visit<'_>) -> PgResult<()> {
-        scan_heap(self.heap(catalog)?, catalog, &self.snapshot, visit)
+        scan_heap(self.heap(catalog)?, catalog, &self.snapshot(), visit)
     }
 
     fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut Visit<'_>) -> PgResult<()> {
@@ -259,7 +321,7 @@ impl Store for PageStore<'_> {
 
 impl WriteStore for PageStore<'_> {
     fn view(&self) -> CatalogView<'_> {
-        self.session.view_of(self, self.snapshot.lsn())
+        self.session.view_of(self, self.lsn())
     }
 
     fn insert(&self, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<RowId> {
@@ -371,13 +433,13 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
-        let now = self.txn.latest_snapshot()?;
-        if now.lsn() == self.snapshot.lsn() {
-            return Ok(None);
-        }
-        // What the transaction has answered itself so far is as old as the snapshot.
-        self.session.note_change([]);
-        Ok(Some(Box::new(PageStore::new(self.engine, self.catalog, self.session, self.txn, &now))))
+        let now = self.txn.latest_snapshot()?.at_command(CommandId::MAX);
+        Ok((now.lsn() != self.first.lsn()).then(|| Box::new(self.at(now)) as _))
+    }
+
+    fn fixed(&self, moment: Moment) -> Option<Box<dyn WriteStore + '_>> {
+        self.following.as_ref()?;
+        Some(Box::new(self.at(if moment == Moment::First { self.first.clone() } else { self.snapshot() })))
     }
 
     fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
@@ -403,6 +465,13 @@ impl WriteStore for PageStore<'_> {
         if let Some(table) = self.table_of(object)? {
             let tag = LockTag::Relation { database, relation: table };
             self.txn.lock(tag, LockMode::AccessExclusive, LockWait::Block)?;
+            if let Some(relation) = self.default_beside(object, table)? {
+                self.txn.lock(
+                    LockTag::Relation { database, relation },
+                    LockMode::AccessExclusive,
+                    LockWait::Block,
+                )?;
+            }
         }
         let tag = if object.class == class::RELATION {
             LockTag::Relation { database, relation: object.object }

@@ -134,13 +134,27 @@ pub trait WriteStore: Store {
         Ok(false)
     }
 
-    /// The catalogs as they are now, if others have committed anything since this store's snapshot.
+    /// The catalogs as they are now, if others have committed anything since this store's first snapshot.
     ///
     /// # Errors
     /// When this instance is fenced.
     fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
         Ok(None)
     }
+
+    /// Of a store that follows locks: one that stays as it was at a moment.
+    fn fixed(&self, _moment: Moment) -> Option<Box<dyn WriteStore + '_>> {
+        None
+    }
+}
+
+/// A moment in the life of a store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// When it was made.
+    First,
+    /// After the locks so far.
+    Now,
 }
 
 /// The system catalog of a row type.

@@ -259,13 +259,6 @@ impl<'a> CatalogView<'a> {
         Some(CatalogState { version: version.max(self.session.shared.version(self.snapshot)?), own_changes })
     }
 
-    /// Whether others may have changed a relation's definition after this view's snapshot.
-    pub fn is_outdated_for(&self, relation: Oid) -> bool {
-        let own = &self.session.own;
-        own.version(self.snapshot).is_none()
-            && !own.is_unchanged(&KeyRef::oid(Lookup::RelationByOid, relation), self.snapshot)
-    }
-
     /// Whether an index's definition may have changed after `lsn`, or in the own transaction.
     pub(crate) fn has_index_changed(&self, index: Oid, lsn: Lsn) -> bool {
         let (key, local) = (KeyRef::oid(Lookup::IndexByOid, index), &self.session.local);

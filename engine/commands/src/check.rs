@@ -167,8 +167,9 @@ pub fn check(
     tx.as_owner_of(table.oid, || {
         // The owner has another search path.
         let scope = StatementScope::latest(tx)?;
-        let table = scope.open_relation(table.oid, LockMode::AccessShare)?;
-        let heap = scope.heap_of(&table)?;
+        let heap = scope.heap_of(&scope.open_relation(table.oid, LockMode::AccessShare)?)?;
+        // A constraint that was validated after the snapshot need not hold for its rows.
+        let table = scope.relation(table.oid)?;
         let rows = Rows { scope: &scope, table: &table, heap, progress };
         match subject.task {
             Task::Pages => rows::check_pages(&rows, findings),

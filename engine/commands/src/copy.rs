@@ -64,17 +64,13 @@ impl Target {
     /// Finds a table by name, locks it, and finds its columns (all that are not generated, if none
     /// is named).
     fn find(
-        tx: Transaction<'_>,
         scope: &StatementScope<'_>,
         name: &ObjectName,
         columns: &[Ident],
         mode: LockMode,
     ) -> PgResult<Target> {
+        scope.lock_listed(mode, || Ok(vec![find_relation(scope, name)?.oid]))?;
         let relation = find_relation(scope, name)?;
-        tx.lock_relation(scope, relation.oid, mode)?;
-        // What the name meant may have changed until the lock was granted.
-        let scope = StatementScope::current(tx)?;
-        let relation = find_relation(&scope, name)?;
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
         let schema = schema.map_or_else(|| "".into(), |row| row.nspname.clone());
         let mut target = Target { relation, schema, columns: Vec::new() };

@@ -47,7 +47,7 @@ pub fn lock_named_tables(
 fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) -> PgResult<()> {
     loop {
         let scope = StatementScope::latest(tx)?;
-        let found = scope.relation_named(&name.name)?;
+        let (seen, found) = (scope.catalog_seen(), scope.relation_named(&name.name)?);
         if !matches!(found.kind, 'r' | 'p' | 'v') {
             let message = format!("cannot lock relation \"{}\"", found.name);
             let detail = format!("This operation is not supported for {}.", kinds(found.kind));
@@ -55,22 +55,27 @@ fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) ->
         }
         lock_one(&scope, &found, tx.facts.user_oid(), wanted)?;
         // The name may have come to mean another table until the lock was granted.
-        let scope = StatementScope::latest(tx)?;
-        if scope.relation_named(&name.name)?.oid != found.oid {
+        if seen != scope.catalog_seen() {
             continue;
         }
-        return match found.kind {
-            'v' => lock_below_view(&scope, &found, wanted),
-            _ if name.inherit => lock_inheriting(&scope, &found, wanted),
-            _ => Ok(()),
-        };
+        match found.kind {
+            'v' => lock_below_view(&scope, &found, wanted)?,
+            _ if name.inherit => lock_inheriting(&scope, &found, wanted)?,
+            _ => {}
+        }
+        // So may what lies below it.
+        if seen == scope.catalog_seen() {
+            return Ok(());
+        }
     }
 }
 
 /// Locks the tables that inherit from one; the privilege for that one is enough.
 fn lock_inheriting(scope: &StatementScope<'_>, table: &Relation, wanted: Wanted) -> PgResult<()> {
     for (oid, _) in &scope.catalog().tree_of(table.oid)?[1..] {
-        lock_table(scope.tx, &*scope.relation(*oid)?, wanted)?;
+        if let Some(child) = scope.catalog().relation_by_oid(*oid)? {
+            lock_table(scope.tx, &child, wanted)?;
+        }
     }
     Ok(())
 }
@@ -100,7 +105,7 @@ fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) 
         if relid == view.oid {
             continue;
         }
-        let relation = scope.relation(relid)?;
+        let Some(relation) = scope.catalog().relation_by_oid(relid)? else { continue };
         if matches!(relation.kind, 'r' | 'p' | 'v') {
             let role = if reads_as == 0 { scope.facts().user_oid() } else { reads_as };
             lock_one(scope, &relation, role, wanted)?;

@@ -3,7 +3,7 @@
 use crate::context::{ExecContext, OpenTable};
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use redoubt_analyze::query::CheckedRow;
+use redoubt_analyze::query::{CheckedRow, Expr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::ModifyTable;
@@ -74,7 +74,7 @@ impl<'a> Exec<'a> {
     /// # Errors
     /// `23514`.
     pub(crate) fn check_partition(&mut self, node: &'a ModifyTable, name: &str) -> PgResult<()> {
-        if self.belongs_to_partition(node)? {
+        if self.belongs_to_partition(node)? && self.fits_narrowed_bound(node)? {
             return Ok(());
         }
         let message = format!("new row for relation \"{name}\" violates partition constraint");
@@ -87,6 +87,24 @@ impl<'a> Exec<'a> {
             Some(condition) => Ok(!matches!(self.value(condition)?, Datum::Bool(false))),
             None => Ok(true),
         }
+    }
+
+    /// The same by the bound of now, if that is no longer the plan's.
+    fn fits_narrowed_bound(&self, node: &ModifyTable) -> PgResult<bool> {
+        let relations = self.ctx.storage.relations;
+        let is_narrowed = node.rules.relation.class.relispartition
+            && relations
+                .writing_plans()
+                .borrow()
+                .last()
+                .is_some_and(|own| own.narrowed.contains(&node.relid));
+        if !is_narrowed {
+            return Ok(true);
+        }
+        let Some(rules) = relations.rules_of(node.relid)? else { return Ok(true) };
+        let mut bound = relations.compile(&Expr::And(rules.partition.clone()), &rules.desc)?;
+        bound.evaluate(self.ctx, &self.frame[node.new_row.index()..][..rules.desc.len()])?;
+        Ok(!matches!(bound.output(0), Datum::Bool(false)))
     }
 
     fn not_null_violation(&self, node: &ModifyTable, table: &OpenTable, at: usize) -> PgError {

@@ -58,6 +58,9 @@ pub trait Relations {
     /// Those of locking and of reading pages.
     fn lock_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
 
+    /// The plans that are changing rows now, one inside the other. DDL in their functions must leave their targets alone.
+    fn writing_plans(&self) -> &RefCell<Vec<WritingPlan>>;
+
     /// Whether others have changed the catalogs since the statement began.
     fn has_old_catalogs(&self) -> bool;
 
@@ -255,7 +258,34 @@ impl OpenTable {
     }
 }
 
-impl ExecContext<'_> {
+/// A plan that is changing rows now.
+pub struct WritingPlan {
+    /// The plan.
+    pub plan: Arc<Plan>,
+    /// Default partitions that have lost values to a partition which one of its functions has added.
+    pub narrowed: Vec<Oid>,
+}
+
+/// Keeps a plan among [`Relations::writing_plans`].
+pub(crate) struct Writing<'a>(&'a RefCell<Vec<WritingPlan>>);
+
+impl Drop for Writing<'_> {
+    fn drop(&mut self) {
+        self.0.borrow_mut().pop();
+    }
+}
+
+impl<'a> ExecContext<'a> {
+    /// To be held while a plan runs.
+    #[inline]
+    pub(crate) fn writing(&self, plan: &Arc<Plan>) -> Option<Writing<'a>> {
+        (!plan.read_only).then(|| {
+            let plans = self.storage.relations.writing_plans();
+            plans.borrow_mut().push(WritingPlan { plan: plan.clone(), narrowed: Vec::new() });
+            Writing(plans)
+        })
+    }
+
     /// Fails if the session was asked to stop. One load when it was not.
     ///
     /// # Errors

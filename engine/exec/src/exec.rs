@@ -327,6 +327,7 @@ impl Execution {
         if self.done {
             return Ok(false);
         }
+        let _writing = ctx.writing(&self.plan);
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
         exec.shared_plan = Some(&self.plan);
         let found = self.root.next(&mut exec).and_then(|found| {

@@ -116,7 +116,7 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
         return Ok(Datum::Null);
     }
     allowed(env, &sequence, privileges)?;
-    let Some(sequence) = env.scope.try_open_relation(sequence.oid, LockMode::AccessShare)? else {
+    let Some(sequence) = env.scope.try_open_relation(sequence.oid, LockMode::RowExclusive)? else {
         return Ok(Datum::Null);
     };
     let row = read_row(env, &sequence)?;
@@ -181,7 +181,7 @@ fn parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 }
 
 fn open(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
-    let relation = env.catalog.relation_by_oid(oid)?.ok_or_else(|| {
+    let relation = env.find(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
         PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
     })?;
     if relation.kind != 'S' {

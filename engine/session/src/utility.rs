@@ -104,14 +104,12 @@ impl Session {
             UtilityStatement::Object(statement) => ddl::object_statement(self.tx(), statement)?,
             UtilityStatement::Copy(copy) => {
                 let tag = copy::copy(self.tx(), copy, client)?;
-                self.tx().txn().advance_command()?;
-                return Ok(tag);
+                return self.end_command(tag);
             }
             UtilityStatement::CreateTableAs(create) => {
                 let tag =
                     ddl::create_table_as(self.tx(), create, bound, None, |execute| self.bind_query(execute))?;
-                self.tx().txn().advance_command()?;
-                return Ok(tag);
+                return self.end_command(tag);
             }
             UtilityStatement::Set(set) => self.set(set)?,
             UtilityStatement::AlterSystem(set) => self.alter_system(set)?,
@@ -277,15 +275,14 @@ impl Session {
             }
             UtilityStatement::Execute(execute) => {
                 let tag = self.execute_named(execute, client)?;
-                self.tx().txn().advance_command()?;
-                return Ok(tag);
+                return self.end_command(tag);
             }
             UtilityStatement::Deallocate { name } => {
                 self.deallocate(name.as_ref())?;
                 return Ok(if name.is_none() { "DEALLOCATE ALL" } else { "DEALLOCATE" }.to_string());
             }
             UtilityStatement::DeclareCursor(declare) => self.declare_cursor(declare, text, bound)?,
-            UtilityStatement::Fetch(fetch) => return self.fetch_cursor(fetch, client),
+            UtilityStatement::Fetch(fetch) => return self.end_command(self.fetch_cursor(fetch, client)?),
             UtilityStatement::ClosePortal { name } => {
                 self.close_cursor(name.as_ref().map(|name| name.as_str()))?;
                 return Ok(if name.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" }.to_string());
@@ -303,10 +300,12 @@ impl Session {
             UtilityStatement::NotYet { what } => return Err(PgError::unsupported(what)),
             other => return Err(PgError::unsupported(other.tag())),
         }
-        if self.txn.get().is_some() {
-            self.tx().txn().advance_command()?;
-        }
-        Ok(utility.tag())
+        self.end_command(utility.tag())
+    }
+
+    /// Lets the next statement see what this one and its functions have written.
+    fn end_command(&self, tag: String) -> PgResult<String> {
+        self.txn.get().map_or(Ok(()), |txn| txn.advance_command()).map(|()| tag)
     }
 
     /// Runs one of an extension's script, whose rows nobody gets.

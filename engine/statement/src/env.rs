@@ -52,7 +52,7 @@ impl StatementEnv<'_> {
 
     /// Looks up what a value names. The value may be newer than the statement's catalogs: it can come from a row that was
     /// waited for, or from a volatile function.
-    fn find<T>(&self, look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>) -> PgResult<Option<T>> {
+    pub fn find<T>(&self, look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>) -> PgResult<Option<T>> {
         match look_up(self.catalog)? {
             None if self.scope.has_old_catalogs() => look_up(StatementScope::latest(self.tx)?.catalog()),
             found => Ok(found),
@@ -135,7 +135,7 @@ impl Env for StatementEnv<'_> {
         {
             self.scope.check_schema_usage(schema)?;
         }
-        self.catalog.reg_lookup(kind, text, self.path)
+        self.find(|catalog| catalog.reg_lookup(kind, text, self.path))
     }
 
     fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
@@ -143,7 +143,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.catalog.reg_name(kind, oid, self.path)
+        self.find(|catalog| catalog.reg_name(kind, oid, self.path))
     }
 
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {

@@ -1,7 +1,7 @@
 //! The one way to open a relation: lock it, take in what others have committed, then read its definition and storage.
 //!
-//! A scope's catalogs are those of the moment when it was made. Whoever held the lock before may have altered, rewritten or
-//! dropped the relation since then.
+//! Whoever held the lock before may have altered, rewritten or dropped the relation. A scope's catalogs take that in when
+//! the lock is granted, but a definition that was read earlier stays what it was.
 
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -13,8 +13,13 @@ use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::OpenTable;
 use redoubt_functions::Oid;
+use redoubt_plan::Plan;
+use redoubt_plan::range::RangeKind;
 use redoubt_txn::{LockMode, LockTag};
 use std::sync::Arc;
+
+/// The classes of SQLSTATEs that depend on definitions: features, data exceptions, syntax and access rules.
+const REFUSALS: [&str; 3] = ["0A", "22", "42"];
 
 /// A relation's definition, read after the transaction had locked it. Only this leads to its rows.
 pub struct LockedRelation(Arc<Relation>);
@@ -47,22 +52,68 @@ impl StatementScope<'_> {
 
     /// The same under whatever lock the transaction has on it, or else ACCESS SHARE.
     fn reopen(&self, oid: Oid) -> PgResult<LockedRelation> {
-        let tag = LockTag::Relation { database: self.facts().database, relation: oid };
-        // System catalogs keep their columns and their storage.
-        if oid >= FIRST_NORMAL_OID
-            && self.engine().locks().strongest_held(&self.facts().backend, tag).is_none()
-        {
-            return self.open_relation(oid, LockMode::AccessShare);
-        }
+        self.ensure_lock(oid)?;
         self.read_locked(oid)?.ok_or_else(|| missing(oid))
     }
 
+    /// Takes ACCESS SHARE on those of a plan's tables that the transaction has no lock on; says whether there were any.
+    ///
+    /// # Errors
+    /// Those of locking.
+    pub fn lock_unlocked_tables(&self, plan: &Plan) -> PgResult<bool> {
+        plan.ranges.iter().try_fold(false, |any_new, range| match range.kind {
+            RangeKind::Relation { relid, .. } => Ok(self.ensure_lock(relid)? || any_new),
+            _ => Ok(any_new),
+        })
+    }
+
+    fn ensure_lock(&self, oid: Oid) -> PgResult<bool> {
+        let tag = LockTag::Relation { database: self.facts().database, relation: oid };
+        // System catalogs keep their columns and their storage.
+        let is_safe = oid < FIRST_NORMAL_OID
+            || self.engine().locks().strongest_held(&self.facts().backend, tag).is_some();
+        Ok(!is_safe && self.tx.lock_relation(self, oid, LockMode::AccessShare)?)
+    }
+
     fn read_locked(&self, oid: Oid) -> PgResult<Option<LockedRelation>> {
-        let found = match self.catalog().is_outdated_for(oid) {
-            true => StatementScope::latest(self.tx)?.catalog().relation_by_oid(oid)?,
-            false => self.catalog().relation_by_oid(oid)?,
+        Ok(self.catalog().relation_by_oid(oid)?.map(LockedRelation))
+    }
+
+    /// Locks the relations that `list` gives, and asks it again if the catalogs have changed meanwhile.
+    ///
+    /// # Errors
+    /// Those of `list` and of locking.
+    pub fn lock_listed(
+        &self,
+        mode: LockMode,
+        mut list: impl FnMut() -> PgResult<Vec<Oid>>,
+    ) -> PgResult<Vec<Oid>> {
+        loop {
+            let (seen, listed) = (self.catalog_seen(), list()?);
+            listed.iter().try_for_each(|oid| self.tx.lock_relation(self, *oid, mode).map(drop))?;
+            if seen == self.catalog_seen() {
+                return Ok(listed);
+            }
+        }
+    }
+
+    /// Analyzes a statement whose relations are not locked yet. If it is refused, a migration that holds their locks may
+    /// be about to make it valid, and is waited for. Nothing is returned when it is to be tried again in a new scope.
+    ///
+    /// # Errors
+    /// Those of `analyze` and of locking.
+    pub fn analyze_unlocked<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
+        let seen = self.catalog_seen();
+        let (error, named) = match self.tx.catalog.noting_names(analyze) {
+            (Err(error), named) if REFUSALS.iter().any(|class| error.code().as_str().starts_with(class)) => {
+                (error, named)
+            }
+            (result, _) => return result.map(Some),
         };
-        Ok(found.map(LockedRelation))
+        for oid in &named {
+            self.tx.lock_relation(self, *oid, LockMode::AccessShare)?;
+        }
+        if seen == self.catalog_seen() { Err(error) } else { Ok(None) }
     }
 
     /// The rows of a table or sequence.

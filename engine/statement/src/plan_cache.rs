@@ -39,7 +39,7 @@ pub struct Circumstances {
 impl Circumstances {
     /// Those of now, with all of the catalogs; `None` while others are changing them.
     pub fn now(scope: &StatementScope<'_>) -> Option<Circumstances> {
-        Some(Circumstances::with(scope, Dependencies::on_all(scope.catalog().state()?)))
+        Some(Circumstances::with(scope, Dependencies::on_all(scope.first_catalog().state()?)))
     }
 
     /// The same with only those lookups that were recorded.

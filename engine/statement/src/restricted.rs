@@ -17,6 +17,7 @@ impl Transaction<'_> {
         let was_for_another = for_another.replace(for_another.get() || owner != self.facts.user_oid());
         let was_restricted = self.state.triggers.deferred.borrow_mut().restrict(true);
         let changes = self.settings.changes();
+        self.state.maintained.borrow_mut().push((table, self.state.call_depth.get()));
         let result = self.as_owner(owner, || {
             if Behavior::MaintainPrivilege.is_on() {
                 self.settings.set(
@@ -29,6 +30,7 @@ impl Transaction<'_> {
             }
             run()
         });
+        self.state.maintained.borrow_mut().pop();
         if self.settings.undo_since(changes) {
             self.host.apply_timeouts();
         }

@@ -82,8 +82,11 @@ impl<'s> Transaction<'s> {
         for _ in 0..MAX_REPLANS {
             let scope = look()?;
             let version = scope.catalog().version();
-            let planned = self.dated(|| make(&scope))?;
-            self.check_privileges(&scope, &planned)?;
+            let allowed = || {
+                let planned = self.dated(|| make(&scope))?;
+                self.check_privileges(&scope, &planned).map(|()| planned)
+            };
+            let Some(planned) = scope.analyze_unlocked(allowed)? else { continue };
             self.check_read_only(&planned.plan)?;
             self.check_views_allowed(&scope, &planned.plan)?;
             let some_new = self.lock_tables(&scope, &planned.plan)?;
@@ -264,11 +267,7 @@ impl<'s> Transaction<'s> {
             any_new |= self.lock_relation(scope, relid, mode)?;
             if let Some(relation) = scope.catalog().relation_by_oid(relid)? {
                 self.check_not_others_temporary(scope, &relation)?;
-                if check_populated(&relation).is_err() {
-                    // The lock may have waited for its first REFRESH.
-                    let now = StatementScope::latest(self)?.catalog().relation_by_oid(relid)?;
-                    now.map_or(Ok(()), |relation| check_populated(&relation))?;
-                }
+                check_populated(&relation)?;
             }
         }
         Ok(any_new)
@@ -287,6 +286,13 @@ impl<'s> Transaction<'s> {
             LockOutcome::Acquired => Ok(true),
             LockOutcome::AlreadyHeld => Ok(false),
         }
+    }
+
+    /// Whether a statement or command is writing to a table, and has called the function that asks.
+    pub fn is_writing_to(self, table: Oid) -> bool {
+        let depth = self.state.call_depth.get();
+        self.state.maintained.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
+            || self.state.writing.borrow().iter().any(|running| writes(&running.plan, table))
     }
 
     /// Runs a statement without RETURNING that rules have rewritten. Each SELECT among the actions sends a result of its
@@ -426,6 +432,16 @@ pub fn reads(plan: &Plan, relation: Oid) -> bool {
     let is_it = |kind: &RangeKind| matches!(kind, RangeKind::Relation { relid, .. } if *relid == relation);
     plan.ranges.iter().any(|range| is_it(&range.kind))
         || plan.others().iter().any(|other| reads(other, relation))
+}
+
+/// Whether a plan may change rows of a table.
+fn writes(plan: &Plan, table: Oid) -> bool {
+    plan.nodes.iter().any(|node| {
+        let NodeKind::ModifyTable(modify) = &node.kind else { return false };
+        modify.relid == table
+            || modify.tree.iter().flat_map(|tree| &tree.tables).any(|member| member.node.relid == table)
+            || modify.routing.iter().flat_map(|routing| &routing.leaves).any(|leaf| leaf.node.relid == table)
+    })
 }
 
 /// Refuses to read a materialized view that has no rows yet.

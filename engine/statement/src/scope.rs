@@ -29,12 +29,13 @@ pub const PG_TEMP: &str = "pg_temp";
 pub struct StatementScope<'a> {
     /// The transaction that it belongs to.
     pub tx: Transaction<'a>,
+    /// Catalogs are read as of now, whatever the isolation level: an older state of them with the
+    /// transaction's own changes on top would contradict itself. Each lock on a relation brings them up to date.
     store: PageStore<'a>,
+    /// The catalogs as they were at first. A running plan's functions go by these, as the plan does.
+    first_store: PageStore<'a>,
     /// Rows are read as of this.
     pub snapshot: Snapshot,
-    /// Catalogs are read as of now, whatever the isolation level: an older state of them with the
-    /// transaction's own changes on top would contradict itself.
-    catalog_snapshot: Snapshot,
     /// The schemas that unqualified names are looked up in, in order.
     pub path: Vec<Oid>,
     /// Where unqualified new objects go.
@@ -96,9 +97,9 @@ impl<'a> StatementScope<'a> {
         );
         let mut scope = StatementScope {
             tx,
-            store,
+            store: store.following_locks(),
+            first_store: store,
             snapshot,
-            catalog_snapshot,
             path: Vec::new(),
             creation: Creation::Nowhere,
             temporary_schema: None,
@@ -111,7 +112,7 @@ impl<'a> StatementScope<'a> {
 
     /// What was committed up to here is seen in the catalogs.
     pub fn catalog_seen(&self) -> Lsn {
-        self.catalog_snapshot.lsn()
+        self.store.lsn()
     }
 
     /// As of now: what a new statement sees.
@@ -137,7 +138,12 @@ impl<'a> StatementScope<'a> {
 
     /// The catalogs.
     pub fn catalog(&self) -> CatalogView<'_> {
-        self.tx.catalog.view_of(&self.store, self.catalog_snapshot.lsn())
+        self.tx.catalog.view_of(&self.store, self.store.lsn())
+    }
+
+    /// The catalogs as they were when the scope was made.
+    pub(crate) fn first_catalog(&self) -> CatalogView<'_> {
+        self.tx.catalog.view_of(&self.first_store, self.first_store.lsn())
     }
 
     /// Tables, indexes and transactions.
@@ -161,7 +167,7 @@ impl<'a> StatementScope<'a> {
             tx: self.tx,
             scope: self,
             facts: self.tx.facts,
-            catalog: self.catalog(),
+            catalog: self.first_catalog(),
             path: &self.path,
             formats: None,
             random: &self.tx.state.random,
@@ -388,7 +394,11 @@ impl Relations for StatementScope<'_> {
     }
 
     fn has_old_catalogs(&self) -> bool {
-        self.catalog().state().is_none()
+        self.first_catalog().state().is_none()
+    }
+
+    fn writing_plans(&self) -> &RefCell<Vec<redoubt_exec::WritingPlan>> {
+        &self.tx.state.writing
     }
 
     fn with_snapshot(

@@ -70,6 +70,10 @@ pub struct StatementState {
     pub call_depth: Cell<u32>,
     /// The client's statements that run now: one, unless functions have cursors.
     pub running: RefCell<Vec<Arc<Plan>>>,
+    /// The plans that change rows now, whoever has started them.
+    pub writing: RefCell<Vec<redoubt_exec::WritingPlan>>,
+    /// The tables that commands are indexing, rewriting or filling, each with the command's call depth.
+    pub(crate) maintained: RefCell<Vec<(Oid, u32)>>,
     /// `LOAD 'auto_explain'` has run.
     pub has_loaded_auto_explain: Cell<bool>,
     /// The generator behind `random()`.
@@ -103,6 +107,8 @@ impl StatementState {
             dropped_notice: Cell::new(None),
             call_depth: Cell::new(0),
             running: RefCell::default(),
+            writing: RefCell::default(),
+            maintained: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),
             random: RefCell::new(Prng::from_entropy()),
             temporary: Temporary::default(),

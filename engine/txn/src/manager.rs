@@ -193,9 +193,14 @@ impl TxnManager {
             return self.take_snapshot(backend, command);
         }
         // Catalogs are read through shared caches, which would not note what they reveal.
-        let catalogs = Lsn::new(self.inner.last_catalog_commit.load(Ordering::Acquire));
+        let catalogs = self.last_catalog_commit();
         self.inner.space.pool().wait_durable(backend.barrier().max(catalogs.min(dependency)))?;
         Ok(self.snapshot_including(backend, command, dependency))
+    }
+
+    /// The last commit on this instance that changed the catalogs.
+    pub fn last_catalog_commit(&self) -> Lsn {
+        Lsn::new(self.inner.last_catalog_commit.load(Ordering::Acquire))
     }
 
     pub(crate) fn snapshot_now(&self, backend: &Arc<Backend>, command: CommandId) -> Snapshot {

@@ -55,6 +55,7 @@ pub struct Txn {
     /// Whether a statement has had a snapshot.
     has_read: AtomicBool,
     has_used_temporary: AtomicBool,
+    relation_locks: AtomicU32,
     state: Mutex<State>,
 }
 
@@ -101,6 +102,7 @@ impl Txn {
             command_used: AtomicBool::new(false),
             has_read: AtomicBool::new(false),
             has_used_temporary: AtomicBool::new(false),
+            relation_locks: AtomicU32::new(0),
             state: Mutex::new(State {
                 levels: vec![top],
                 next_sub: 2,
@@ -377,7 +379,25 @@ impl Txn {
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
     pub fn lock(&self, tag: LockTag, mode: LockMode, wait: LockWait) -> PgResult<LockOutcome> {
         let life = LockLife::Transaction { depth: self.nesting() };
-        self.txns.inner.locks.acquire(&self.backend, tag, mode, life, wait)
+        let outcome = self.txns.inner.locks.acquire(&self.backend, tag, mode, life, wait)?;
+        if outcome == LockOutcome::Acquired && matches!(tag, LockTag::Relation { .. }) {
+            self.relation_locks.store(self.relation_locks().wrapping_add(1), Ordering::Relaxed);
+            let changed = self.txns.last_catalog_commit().min(self.backend.dependency());
+            self.txns.inner.space.pool().wait_durable(changed)?;
+        }
+        Ok(outcome)
+    }
+
+    /// How many locks on relations it has been granted so far.
+    #[inline]
+    pub fn relation_locks(&self) -> u32 {
+        self.relation_locks.load(Ordering::Relaxed)
+    }
+
+    /// A snapshot for the catalogs, with what the earlier holders of its locks on relations have changed there. It need
+    /// not wait, as [`Txn::lock`] has.
+    pub fn catalog_snapshot(&self) -> Snapshot {
+        self.txns.snapshot_now(&self.backend, CommandId::MAX)
     }
 
     /// Waits until `xid` has finished; at once when it has. Not to be called under a latch. What it then

@@ -114,6 +114,10 @@ impl Ddl<'_> {
         kept: Option<ObjectAddress>,
         locked: &FxHashSet<ObjectAddress>,
     ) -> PgResult<Dropped> {
+        // One search must see one state of the catalogs.
+        if let Some(fixed) = self.store.fixed(crate::store::Moment::Now) {
+            return Ddl::new(&*fixed, self.path).drop_set(objects, behavior, kept, locked);
+        }
         let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: objects, locks: true };
         for object in objects {
             self.store.lock_for_drop(*object)?;
@@ -410,6 +414,14 @@ impl Ddl<'_> {
             'i' | 'I' => self.remove_all::<PgIndex>(index::INDEX_INDEXRELID, &key)?,
             'f' => self.remove_all::<PgForeignTable>(index::FOREIGN_TABLE_RELID, &key)?,
             _ => {}
+        }
+        if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
+            && let Some(parent) = self.view().relation_by_oid(*parent)?
+            && parent.partitioned.as_ref().is_some_and(|row| row.partdefid == oid)
+        {
+            self.change::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, parent.oid, |row| {
+                row.partdefid = 0
+            })?;
         }
         self.remove_all::<PgInherits>(index::INHERITS_RELID, &key)?;
         self.remove_all::<crate::rows::PgSubscriptionRel>(index::SUBSCRIPTION_REL_SRRELID, &key)?;

@@ -55,12 +55,17 @@ impl Ddl<'_> {
         if self.store.lock_against_drop(object)?
             && let Some(newer) = self.store.newer()?
             && object_row(&*newer, object)?.is_none()
-            && object_row(self.store, object)?.is_some()
         {
-            return Err(PgError::new(
-                code::UNDEFINED_OBJECT,
-                format!("{} was concurrently dropped", self.describe(object)?),
-            ));
+            let first = self.store.fixed(crate::store::Moment::First);
+            for store in first.as_deref().into_iter().chain([self.store]) {
+                if object_row(store, object)?.is_some() {
+                    let described = Ddl::new(store, self.path).describe(object)?;
+                    return Err(PgError::new(
+                        code::UNDEFINED_OBJECT,
+                        format!("{described} was concurrently dropped"),
+                    ));
+                }
+            }
         }
         Ok(())
     }

@@ -64,6 +64,8 @@ pub(super) struct Recorder {
     is_on: AtomicBool,
     /// Innermost last; `None` for one that depends on all.
     recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
+    /// See [`SessionCatalog::noting_names`].
+    pub(super) named: Mutex<Option<Vec<Oid>>>,
 }
 
 impl Recorder {
@@ -115,6 +117,13 @@ impl SessionCatalog {
         self.recorder.recordings.lock().push(Some(HashSet::default()));
         self.recorder.is_on.store(true, Relaxed);
         Recording { session: self, began_in: state }
+    }
+
+    /// Runs something, and lists the relations that it has found by name, in that order.
+    pub fn noting_names<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
+        let outer = self.recorder.named.lock().replace(Vec::new());
+        let result = run();
+        (result, std::mem::replace(&mut *self.recorder.named.lock(), outer).unwrap_or_default())
     }
 
     fn has_changed_any(&self, keys: &[Key]) -> bool {

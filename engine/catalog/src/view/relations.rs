@@ -56,11 +56,15 @@ impl CatalogView<'_> {
     /// # Errors
     /// Those of reading pages.
     pub fn relation_oid(&self, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
-        self.oid(KeyRef::name(Lookup::RelationByName, schema, name), |store| {
+        let found = self.oid(KeyRef::name(Lookup::RelationByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
             let row: Option<PgClass> = probe_one(store, index::CLASS_NAME, &key)?;
             Ok(row.map(|row| row.oid))
-        })
+        })?;
+        if let Some(named) = &mut *self.session.recorder.named.lock() {
+            named.extend(found);
+        }
+        Ok(found)
     }
 
     /// The first relation of this name in the schemas of `path`, in order.

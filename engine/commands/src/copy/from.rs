@@ -44,7 +44,7 @@ pub(super) fn copy_from(
     client: &mut dyn Client,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
-    let target = Target::find(tx, &scope, name, columns, LockMode::RowExclusive)?;
+    let target = Target::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
         'f' => scope.catalog().check_foreign_changes(&target.relation, "insert into"),
         _ => target.refuse_kinds_to_fill(),

@@ -28,7 +28,7 @@ pub(super) fn copy_to(
     let scope = StatementScope::current(tx)?;
     let (planned, force_quote, relation) = match &copy.source {
         CopySource::Relation { name, columns } => {
-            let target = Target::find(tx, &scope, name, columns, LockMode::AccessShare)?;
+            let target = Target::find(&scope, name, columns, LockMode::AccessShare)?;
             target.refuse_kinds_to_read()?;
             let force_quote = target.flags(&options.force_quote, "FORCE_QUOTE")?;
             (tx.plan(&select_of(&target), &Params::fixed(Vec::new()))?, force_quote, target.relation.oid)

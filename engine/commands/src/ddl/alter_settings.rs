@@ -5,7 +5,7 @@ use super::alter_column::column_number;
 use super::alter_constraint::validate_foreign_key;
 use super::alter_table::current;
 use super::generated::{not_for_virtual, not_generated, remove_expression};
-use super::move_object::owned_sequences;
+use super::move_object::lock_owned_sequences;
 use super::row_check::{check_no_nulls, check_rows_satisfy, schema_of};
 use super::storage_options::{column_options, index_options, table_options, without};
 use super::view::view_options;
@@ -253,7 +253,7 @@ pub(super) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
         }
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let sequences = owned_sequences(&scope, &ddl, &relation)?;
+    let sequences = lock_owned_sequences(&scope, &ddl, &relation)?;
     for oid in std::iter::once(&relation.oid).chain(&relation.indexes).chain(&sequences) {
         ddl.change_relation(*oid, |row| row.relpersistence = persistence)?;
     }

@@ -141,6 +141,10 @@ fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 
 /// DETACH PARTITION: a partition becomes a table by itself.
 pub(super) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
+    // The default partition's bound widens.
+    if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
+        tx.lock_relation(&StatementScope::current(tx)?, row.partdefid, LockMode::AccessExclusive)?;
+    }
     let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
     super::concurrent_detach::check_no_pending_detach(tx, &table)?;
     remove_partition(tx, parent, &table)
@@ -158,6 +162,7 @@ pub(super) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResul
 /// Detaches a partition that is locked.
 pub(super) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     check_is_partition(parent, table)?;
+    super::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
     disinherit_triggers(tx, table)?;
     disinherit_references(tx, table)?;
     let scope = StatementScope::current(tx)?;

@@ -43,6 +43,11 @@ pub fn comment_on(
         _ => address_of(&scope, object, target)?,
     };
     check_may_comment(&scope, address)?;
+    if address.class != class::RELATION
+        && super::lookup::lock_object(tx, address, LockMode::ShareUpdateExclusive)?
+    {
+        return comment_on(tx, object, target, text);
+    }
     Ddl::new(scope.store(), &scope.path).set_comment(address, text)
 }
 
@@ -155,8 +160,7 @@ fn commented_part(
     target: &ObjectRef,
 ) -> PgResult<ObjectAddress> {
     let of = target.of.as_ref().ok_or_else(|| PgError::internal("a part of a relation names it"))?;
-    let relation = lock_existing(scope.tx, of, LockMode::ShareUpdateExclusive)?;
-    let relation = scope.relation(relation.oid)?;
+    let relation = lock_existing(scope.tx, of, LockMode::AccessShare)?;
     let name = target.name.last().as_str();
     let (class, word, whose, oid) = match object {
         ObjectType::Rule => {

@@ -272,8 +272,10 @@ fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult
     let params = Params::named(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
     loop {
         let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
-        let body =
-            with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))?;
+        let analyze = || {
+            with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))
+        };
+        let Some(body) = scope.analyze_unlocked(analyze)? else { continue };
         let referenced: Vec<_> =
             body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
         if !super::view::lock_referenced(scope, &referenced)? {

@@ -33,11 +33,13 @@ pub(super) fn check_rows_of_domain(
     let mut columns = Vec::new();
     let scope = StatementScope::current(tx)?;
     let shown = scope.catalog().format_type(domain, None, &scope.path)?;
-    columns_of_type(&scope, domain, false, &shown, &mut columns)?;
+    scope.lock_listed(LockMode::Share, || {
+        columns.clear();
+        columns_of_type(&scope, domain, false, &shown, &mut columns)?;
+        Ok(columns.iter().map(|column| column.table).collect())
+    })?;
     for column in columns {
-        tx.lock_relation(&scope, column.table, LockMode::Share)?;
-        let scope = StatementScope::current(tx)?;
-        let Some(table) = scope.catalog().relation_by_oid(column.table)? else { continue };
+        let table = scope.relation(column.table)?;
         if !has_storage(table.kind) {
             continue;
         }

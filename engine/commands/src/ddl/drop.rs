@@ -50,11 +50,18 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
             Err(error) => return Err(error),
         }
     }
-    let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let dropped = ddl.drop_objects(&addresses, behavior_of(drop.behavior))?;
-    dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
-    Ok(())
+    drop_and_report(&StatementScope::current(tx)?, &addresses, drop.behavior)
+}
+
+/// Drops objects, and tells the client what has gone with them.
+pub(super) fn drop_and_report(
+    scope: &StatementScope<'_>,
+    objects: &[ObjectAddress],
+    behavior: DropBehavior,
+) -> PgResult<()> {
+    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(objects, behavior_of(behavior))?;
+    dropped.notices.into_iter().for_each(|notice| scope.tx.notice(notice));
+    super::reshape::after_drop(scope.tx, &dropped.objects)
 }
 
 /// Says that a routine or operator does not exist, with the types as the statement has them.

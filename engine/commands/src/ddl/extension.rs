@@ -258,9 +258,11 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
         match member.class {
             _ if ddl.schema_of(member)? != Some(extension.extnamespace) => {}
             class::TYPE => ddl.move_type(member.object, schema)?,
-            class::RELATION => {
-                super::move_object::move_relation(scope, &*scope.relation(member.object)?, schema)?
-            }
+            class::RELATION => super::move_object::move_relation(
+                scope,
+                &scope.open_relation(member.object, LockMode::AccessExclusive)?.clone(),
+                schema,
+            )?,
             _ => ddl.move_object(member, schema)?,
         }
     }

@@ -132,8 +132,8 @@ pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult
     let scope = StatementScope::current(tx)?;
     let row = scope.catalog().constraint_by_oid(constraint)?;
     let row = row.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
-    let (table, referenced) = (scope.relation(row.conrelid)?, scope.relation(row.confrelid)?);
-    tx.lock_relation(&scope, referenced.oid, LockMode::RowShare)?;
+    let (table, referenced) =
+        (scope.relation(row.conrelid)?, scope.open_relation(row.confrelid, LockMode::RowShare)?);
     for index in [scope.catalog().indexes_of(&table)?, scope.catalog().indexes_of(&referenced)?].concat() {
         tx.lock_relation(&scope, index.oid, LockMode::AccessShare)?;
     }

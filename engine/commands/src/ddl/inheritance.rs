@@ -52,18 +52,9 @@ pub(super) fn lock_tree(
     mode: LockMode,
     list: impl Fn(&StatementScope<'_>) -> PgResult<Vec<(Oid, i32)>>,
 ) -> PgResult<Vec<(Oid, i32)>> {
-    let mut locked = Vec::new();
-    loop {
-        let scope = StatementScope::current(tx)?;
-        let tree = list(&scope)?;
-        if tree == locked {
-            return Ok(tree);
-        }
-        for (oid, _) in &tree[1..] {
-            tx.lock_relation(&scope, *oid, mode)?;
-        }
-        locked = tree;
-    }
+    let scope = StatementScope::current(tx)?;
+    scope.lock_listed(mode, || Ok(list(&scope)?[1..].iter().map(|(oid, _)| *oid).collect()))?;
+    list(&scope)
 }
 
 /// The tables that inherit directly from one, locked.
@@ -82,9 +73,9 @@ pub(super) fn children_locked_in(
         return Ok(Vec::new());
     }
     let mut children = Vec::new();
-    for row in scope.catalog().children_of(table)?.iter() {
-        tx.lock_relation(&scope, row.inhrelid, mode)?;
-        let child = scope.relation(row.inhrelid)?;
+    let list = || Ok(scope.catalog().children_of(table)?.iter().map(|row| row.inhrelid).collect());
+    for oid in scope.lock_listed(mode, list)? {
+        let child = scope.relation(oid)?;
         check_not_in_use(tx, &child, "ALTER TABLE")?;
         children.push(child);
     }

@@ -8,7 +8,7 @@ use super::not_null::{NotNullSpec, pass_not_null_on};
 use redoubt_statement::stored_text::copied;
 use redoubt_version::Behavior;
 
-use super::drop::behavior_of;
+use super::drop::drop_and_report;
 use super::inheritance::{locked_children, locked_tree};
 use super::inherited_constraints::pass_check_on;
 use super::partition_foreign_key::share_foreign_key;
@@ -196,13 +196,7 @@ pub(super) fn drop_column_of_tree(
     }
     let mut columns = Vec::new();
     columns_to_drop(tx, table, name, only, &mut columns)?;
-    let scope = StatementScope::current(tx)?;
-    let tables: Vec<Oid> = columns.iter().map(|column| column.object).collect();
-    let dropped = super::reshape::reshaping(tx, &tables, || {
-        Ddl::new(scope.store(), &scope.path).drop_objects(&columns, behavior_of(behavior))
-    })?;
-    dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
-    Ok(())
+    drop_and_report(&StatementScope::current(tx)?, &columns, behavior)
 }
 
 fn columns_to_drop(

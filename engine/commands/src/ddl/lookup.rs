@@ -9,7 +9,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::LockMode;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
@@ -45,6 +45,14 @@ pub(crate) fn lock_existing(
 ) -> PgResult<Arc<Relation>> {
     let found = lock_by_name(tx, name, mode, false)?;
     found.ok_or_else(|| PgError::internal("a relation that must exist was not found"))
+}
+
+/// Locks an object that is no relation; says whether the lock is new. Scopes do not follow such a lock: take a new one.
+pub(super) fn lock_object(tx: Transaction<'_>, address: ObjectAddress, mode: LockMode) -> PgResult<bool> {
+    let is_shared = redoubt_catalog::system_catalog(address.class).is_some_and(|catalog| catalog.shared);
+    let database = if is_shared { 0 } else { tx.facts.database };
+    let tag = LockTag::Object { database, class: address.class, object: address.object, sub: 0 };
+    Ok(tx.txn().lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired)
 }
 
 /// Only its owner may change a relation, and nobody a system catalog.

@@ -44,7 +44,8 @@ pub(super) fn create_materialized_view(
     let dml = DmlStatement::Select(raw.clone());
     let query: Query = loop {
         let scope = StatementScope::current(tx)?;
-        let query = with_analysis(&scope, |context| analyze_statement(&dml, context))?.0;
+        let analyze = || with_analysis(&scope, |context| analyze_statement(&dml, context));
+        let Some((query, _)) = scope.analyze_unlocked(analyze)? else { continue };
         if !lock_referenced(&scope, &references_of_query(&query))? {
             break query;
         }

@@ -71,9 +71,10 @@ pub fn set_schema(
 /// A relation with all that lies in its schema because of it: indexes, constraints, owned sequences.
 pub(super) fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let sequences = owned_sequences(scope, &ddl, relation)?;
+    let sequences = lock_owned_sequences(scope, &ddl, relation)?;
     ddl.move_relation(relation.oid, schema)?;
     for oid in relation.indexes.iter().chain(&sequences) {
+        scope.tx.lock_relation(scope, *oid, LockMode::AccessExclusive)?;
         ddl.move_relation(*oid, schema)?;
     }
     for constraint in &relation.constraints {
@@ -157,8 +158,9 @@ pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleS
 /// Gives a relation, its indexes and its columns' sequences to a role.
 pub(super) fn give_relation(scope: &StatementScope<'_>, relation: &Relation, owner: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
+    scope.lock_listed(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
     ddl.change_relation_owner(relation.oid, owner)?;
-    for sequence in owned_sequences(scope, &ddl, relation)? {
+    for sequence in lock_owned_sequences(scope, &ddl, relation)? {
         ddl.change_relation_owner(sequence, owner)?;
     }
     Ok(())
@@ -195,12 +197,16 @@ fn linked(message: &str, sequence: &Relation, table: &Relation) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail)
 }
 
-/// The sequences that belong to columns of a table.
-pub(super) fn owned_sequences(
+/// The sequences that belong to columns of a table, locked exclusively.
+pub(super) fn lock_owned_sequences(
     scope: &StatementScope<'_>,
     ddl: &Ddl<'_>,
     table: &Relation,
 ) -> PgResult<Vec<Oid>> {
+    scope.lock_listed(LockMode::AccessExclusive, || owned_sequences(scope, ddl, table))
+}
+
+fn owned_sequences(scope: &StatementScope<'_>, ddl: &Ddl<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
     let mut found = Vec::new();
     for row in ddl.dependents_of(ObjectAddress::relation(table.oid))? {
         let is_owned = row.classid == class::RELATION

@@ -1,7 +1,7 @@
 //! REASSIGN OWNED and DROP OWNED: what roles own in this database, and what they have been granted
 //! (PostgreSQL's `shdepReassignOwned` and `shdepDropOwned`).
 
-use super::drop::behavior_of;
+use super::drop::drop_and_report;
 use super::move_object::give_relation;
 use super::role::role_oid;
 use super::schema::check_may_create_in_database;
@@ -69,10 +69,7 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
                 .filter(|object| !matches!(object.class, class::DATABASE | class::TABLESPACE)),
         );
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let done = ddl.drop_objects(&dropped, behavior_of(behavior))?;
-    done.notices.into_iter().for_each(|notice| tx.notice(notice));
-    Ok(())
+    drop_and_report(&scope, &dropped, behavior)
 }
 
 /// Waits for others who act for the same roles, so `scope` may be out of date afterwards.
@@ -114,7 +111,11 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
     match object.class {
         class::RELATION => {
             // A column's sequence may have gone along with its table already.
-            let relation = scope.relation(object.object)?;
+            let Some(relation) =
+                scope.try_open_relation(object.object, redoubt_txn::LockMode::AccessExclusive)?
+            else {
+                return Ok(());
+            };
             if relation.owner == owner { Ok(()) } else { give_relation(scope, &relation, owner) }
         }
         class::NAMESPACE => {

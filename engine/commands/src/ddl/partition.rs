@@ -174,7 +174,10 @@ pub(super) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf:
     let scope = StatementScope::current(tx)?;
     // Who has put rows there that belong elsewhere from now on is waited for, and who is about to waits.
     tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
-    super::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
+    let tree = super::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
+    for running in tx.state.writing.borrow_mut().iter_mut() {
+        running.narrowed.extend(tree.iter().map(|(oid, _)| *oid));
+    }
     drop(scope);
     refuse_foreign_rows(tx, default, |leaf| {
         let name = if names_leaf { leaf } else { &default.name };

@@ -113,6 +113,8 @@ pub(super) fn disinherit_foreign_keys(tx: Transaction<'_>, table: &Relation) -> 
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     for key in table.foreign_keys().filter(|key| key.conparentid != 0) {
+        // The referenced table gets triggers, which a running statement would not fire.
+        tx.lock_relation(&scope, key.confrelid, LockMode::ShareRowExclusive)?;
         let address = ObjectAddress::new(class::CONSTRAINT, key.oid);
         for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
             ddl.forget_dependencies(address, Some(kind), None)?;

@@ -155,10 +155,13 @@ fn take_clauses(
         let Some(raw) = raw else { continue };
         *text = loop {
             let scope = &StatementScope::current(scope.tx)?;
-            let condition = with_analysis(scope, |context| {
-                analyze_condition(raw, Place::Policy, "POLICY", &shape, context)
-            })
-            .map_err(redoubt_analyze::without_position)?;
+            let analyze = || {
+                with_analysis(scope, |context| {
+                    analyze_condition(raw, Place::Policy, "POLICY", &shape, context)
+                })
+                .map_err(redoubt_analyze::without_position)
+            };
+            let Some(condition) = scope.analyze_unlocked(analyze)? else { continue };
             if !super::view::lock_referenced(scope, &references_of_policy(&condition, table.oid))? {
                 scope.check_expression_types(raw, &condition)?;
                 break Some(store_expression(scope, &condition)?);

@@ -42,9 +42,12 @@ impl Recreated {
         if self.addresses.contains(&address) {
             return Ok(());
         }
-        let row = scope.catalog().constraint_by_oid(oid)?;
-        let row =
-            row.ok_or_else(|| PgError::internal(format!("cache lookup failed for constraint {oid}")))?;
+        // The definition is kept as text, in which both tables must keep their names.
+        scope.lock_listed(redoubt_txn::LockMode::AccessExclusive, || {
+            let key = scope.catalog().constraint_by_oid(oid)?.filter(|row| row.contype == 'f');
+            Ok(key.map_or_else(Vec::new, |row| vec![row.conrelid, row.confrelid]))
+        })?;
+        let Some(row) = scope.catalog().constraint_by_oid(oid)? else { return Ok(()) };
         if row.conrelid == 0 {
             let shape = domain_shape(&scope.catalog().type_must(row.contypid)?.row, &scope.catalog())?;
             let expr = read_over(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;

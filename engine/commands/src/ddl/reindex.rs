@@ -36,7 +36,7 @@ pub fn reindex(
         }
         ReindexKind::Table => {
             tx.ensure_transaction()?;
-            let table = lock_existing(tx, name, LockMode::Share)?;
+            let table = lock_for_reindex(tx, name)?;
             if !matches!(table.kind, 'r' | 'm' | 'p') {
                 let message = format!("\"{}\" is not a table or materialized view", table.name);
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -63,6 +63,17 @@ pub fn reindex(
             reindex_each(tx, options, tables_to_reindex(tx, kind, name)?)
         }
     }
+}
+
+/// Takes the final lock at once: two that had to raise theirs would deadlock.
+fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::sync::Arc<Relation>> {
+    let scope = StatementScope::current(tx)?;
+    let seen = scope.relation_named(name)?;
+    if !matches!(seen.kind, 'r' | 'm') {
+        return lock_existing(tx, name, LockMode::Share);
+    }
+    check_may_maintain(&scope, &seen)?;
+    lock_existing(tx, name, lock_for(seen.oid))
 }
 
 /// What REINDEX names; without a name, the current database.
@@ -94,10 +105,11 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
     }
     // Whoever uses an index has locked its table alone.
     tx.lock_relation(&scope, index.table, lock_for(index.table))?;
-    let found = lock_existing(tx, name, LockMode::AccessExclusive)?;
-    if found.oid != seen.oid {
-        let message = format!("relation \"{}\" was replaced while it was waited for", seen.name);
-        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    if lock_existing(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
+        return reindex_index(tx, options, name);
+    }
+    if tx.is_writing_to(index.table) {
+        return Err(super::truncate::in_use("REINDEX INDEX", &seen.name));
     }
     options.rebuild(tx, index.table, index.oid)
 }

@@ -3,9 +3,9 @@
 
 use super::alter_table::current;
 use super::rewrite::{Versions, rebuild_index, rebuild_indexes, rewrite_rows};
-use super::row_type::{indexes_of_rows, stored_columns};
+use super::row_type::{indexes_of_rows, lock_row_types, stored_columns};
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Ddl, ObjectAddress};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, RecordValue};
 use redoubt_statement::scope::StatementScope;
@@ -14,7 +14,7 @@ use redoubt_txn::LockMode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Runs `change`, which adds or drops columns of these relations.
+/// Runs `change`, which adds columns to these relations.
 pub(super) fn reshaping<T>(
     tx: Transaction<'_>,
     relations: &[Oid],
@@ -26,12 +26,24 @@ pub(super) fn reshaping<T>(
     Ok(result)
 }
 
+/// The same when objects have been dropped: a cascade may take columns from any relation.
+pub(super) fn after_drop(tx: Transaction<'_>, dropped: &[ObjectAddress]) -> PgResult<()> {
+    let columns = dropped.iter().filter(|object| object.class == class::RELATION && object.sub > 0);
+    for oid in BTreeSet::from_iter(columns.map(|column| column.object)) {
+        let relation = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
+        relation.map_or(Ok(()), |relation| conform_tables(tx, &relation))?;
+    }
+    Ok(())
+}
+
 fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
+    lock_row_types(tx, before)?;
     let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
+    scope.lock_listed(LockMode::AccessExclusive, || {
+        Ok(stored_columns(&scope, before)?.iter().map(|(table, _)| table.oid).collect())
+    })?;
     for (table, attnum) in stored_columns(&scope, before)? {
-        tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
         super::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
-        let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).forget_statistics(ObjectAddress::column(table.oid, attnum))?;
         tables.insert(table.oid);
     }
@@ -49,10 +61,13 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
 /// Builds the indexes again whose keys are rows of a relation that has other columns now.
 pub(super) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    for index in indexes_of_rows(&scope, &*scope.relation(relation)?)? {
+    let indexes = || indexes_of_rows(&scope, &*scope.relation(relation)?);
+    scope.lock_listed(LockMode::AccessExclusive, || {
+        Ok(indexes()?.iter().map(|index| index.table).collect())
+    })?;
+    for index in indexes()? {
         let table = scope.relation(index.table)?;
         if table.kind != 'p' && index.row.indisready {
-            tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
             super::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
             rebuild_index(tx, table.oid, index.oid)?;
         }

@@ -16,6 +16,7 @@ use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogFacts, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
 use redoubt_txn::progress::Param;
 
 /// Which versions of its rows a rewritten table gets.
@@ -185,6 +186,7 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
             rebuild_index(tx, table, *index)?;
         } else {
             // A failed concurrent build has left it. Nobody keeps it up, and the rows may not fit it.
+            tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
             Ddl::new(scope.store(), &scope.path).replace_storage(*index)?;
         }
         tx.facts.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
@@ -199,6 +201,7 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 pub(super) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
+    tx.lock_relation(&scope, index, LockMode::AccessExclusive)?;
     ddl.replace_storage(index)?;
     ddl.change_index(index, |row| row.indcheckxmin = false)?;
     drop(scope);

@@ -41,10 +41,16 @@ pub(crate) fn parsed(text: &str) -> PgResult<DmlStatement> {
 
 fn run_latest(tx: Transaction<'_>, dml: &DmlStatement, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
     const PG_CATALOG: Oid = 11;
-    let mut scope = StatementScope::new(tx, tx.txn().latest_snapshot()?)?;
-    scope.path = vec![PG_CATALOG];
-    scope.validates = true;
-    let planned = tx.plan_under(&scope, dml, &Params::fixed(Vec::new()), Origin::Server)?;
+    let (scope, planned) = loop {
+        let mut scope = StatementScope::latest(tx)?;
+        scope.path = vec![PG_CATALOG];
+        scope.validates = true;
+        let planned = tx.plan_under(&scope, dml, &Params::fixed(Vec::new()), Origin::Server)?;
+        // Partitions of a referenced table may not be locked yet.
+        if !scope.lock_unlocked_tables(&planned.plan)? {
+            break (scope, planned);
+        }
+    };
     scope.check_may_call(&planned.guarded_functions)?;
     let env = scope.env();
     let storage = scope.storage();

@@ -1,11 +1,14 @@
 //! What hangs on the row type of a table: columns of other tables, whose values are whole rows of it
 //! (PostgreSQL's `find_composite_type_dependencies` and `CheckAttributeType`).
 
+use super::lookup::lock_object;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
 use std::collections::BTreeSet;
 
 /// Refuses to change the rows of a table that are stored in columns of other tables, too.
@@ -24,6 +27,19 @@ pub(super) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: 
         table.name, other.name
     );
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}
+
+/// Waits for the open transactions that have made something of a type that holds rows of `table`, and keeps others from that.
+pub(super) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    loop {
+        let mut any_new = false;
+        for oid in users_of(&StatementScope::current(tx)?, table)?.types.into_iter().filter(|oid| *oid != 0) {
+            any_new |= lock_object(tx, ObjectAddress::type_(oid), LockMode::AccessExclusive)?;
+        }
+        if !any_new {
+            return Ok(());
+        }
+    }
 }
 
 /// The columns of tables whose values are, or contain, rows of `table`.

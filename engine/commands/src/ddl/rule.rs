@@ -26,7 +26,8 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
     let table = lock_table(tx, &create.relation)?;
     let (scope, rule, references) = loop {
         let scope = StatementScope::current(tx)?;
-        let rule = with_analysis(&scope, |context| Rule::analyze(create, &table, context))?;
+        let analyze = || with_analysis(&scope, |context| Rule::analyze(create, &table, context));
+        let Some(rule) = scope.analyze_unlocked(analyze)? else { continue };
         let references = rule.references(table.oid);
         if !lock_referenced(&scope, &references)? {
             scope.check_referenced_types(&references)?;

@@ -79,9 +79,10 @@ pub(crate) fn make_sequence(
     Ok((oid, owned_by))
 }
 
-/// Writes the row of a sequence into new storage.
+/// Writes the row of a sequence into new storage. All snapshots see it, as they see its later values.
 fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
-    let tid = scope.open(oid)?.heap.insert(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
+    let tid =
+        scope.open(oid)?.heap.insert_frozen(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
     assert_eq!(tid, ROW, "a sequence's row is the first of its storage");
     Ok(())
 }
@@ -101,6 +102,10 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
+    if tx.lock_relation(&scope, sequence.oid, LockMode::ShareRowExclusive)? {
+        // The name may mean another by now.
+        return alter_sequence(tx, alter);
+    }
     redefine_sequence(&scope, sequence.oid, &alter.options, false)
 }
 
@@ -113,8 +118,6 @@ pub(crate) fn redefine_sequence(
     for_identity: bool,
 ) -> PgResult<()> {
     let sequence = scope.open_relation(oid, LockMode::ShareRowExclusive)?;
-    // The lock may have had to wait for another ALTER.
-    let scope = &StatementScope::current(scope.tx)?;
     let old = sequence.sequence.as_ref().ok_or_else(|| PgError::internal(format!("{oid} is no sequence")))?;
     let row = sequence_row(scope, &sequence)?;
     let new =
@@ -137,8 +140,6 @@ pub(crate) fn redefine_sequence(
 
 /// Sets a sequence to its start, as TRUNCATE ... RESTART IDENTITY does.
 pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) -> PgResult<()> {
-    let sequence = scope.open_relation(sequence.oid, LockMode::AccessExclusive)?;
-    let scope = &StatementScope::current(scope.tx)?;
     let start = sequence.sequence.as_ref().map_or(1, |parameters| parameters.seqstart);
     Ddl::new(scope.store(), &scope.path).replace_storage(sequence.oid)?;
     write_sequence_row(scope, sequence.oid, SequenceRow::starting_at(start))
@@ -188,8 +189,11 @@ fn owning_column(
         return Err(PgError::new(code::SYNTAX_ERROR, "invalid OWNED BY option")
             .hint("Specify OWNED BY table.column or OWNED BY NONE."));
     }
-    let table: Arc<Relation> = scope.relation_named(&ObjectName { parts: qualifiers.to_vec() })?;
-    scope.tx.lock_relation(scope, table.oid, LockMode::AccessShare)?;
+    let table: Arc<Relation> = super::lookup::lock_existing(
+        scope.tx,
+        &ObjectName { parts: qualifiers.to_vec() },
+        LockMode::AccessShare,
+    )?;
     if !matches!(table.kind, 'r' | 'f' | 'v' | 'p') {
         let message = format!("sequence cannot be owned by relation \"{}\"", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)

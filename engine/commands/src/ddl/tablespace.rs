@@ -167,7 +167,9 @@ pub(super) fn move_all(
             let message = format!("aborting because lock on relation \"{}\" is not available", row.relname);
             return Err(PgError::new(code::OBJECT_IN_USE, message));
         }
-        place(tx, row.oid, Some(to))?;
+        if scope.catalog().relation_by_oid(row.oid)?.is_some() {
+            place(tx, row.oid, Some(to))?;
+        }
     }
     Ok(())
 }

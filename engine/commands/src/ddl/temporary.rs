@@ -75,8 +75,8 @@ pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let Some(row) = scope.catalog().namespace_by_name(&name)? else { return Ok(()) };
     let schema = ObjectAddress::new(class::NAMESPACE, row.oid);
-    Ddl::new(scope.store(), &scope.path).drop_dependents(schema, Behavior::Cascade)?;
-    Ok(())
+    let dropped = Ddl::new(scope.store(), &scope.path).drop_dependents(schema, Behavior::Cascade)?;
+    super::reshape::after_drop(tx, &dropped.objects)
 }
 
 /// Empties every temporary schema of the database.

@@ -2,7 +2,7 @@
 //! (PostgreSQL's `ExecuteTruncate`).
 
 use super::lookup::{check_not_system, lock_existing};
-use super::move_object::owned_sequences;
+use super::move_object::lock_owned_sequences;
 use super::owner::check_object_owner;
 use super::sequence::restart_sequence;
 use redoubt_catalog::acl::Privileges;
@@ -85,10 +85,9 @@ fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerT
 fn restart_sequences_of(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    for sequence in owned_sequences(&scope, &ddl, table)? {
+    for sequence in lock_owned_sequences(&scope, &ddl, table)? {
         let address = redoubt_catalog::ddl::ObjectAddress::relation(sequence);
         check_object_owner(&scope, address, false)?;
-        tx.lock_relation(&scope, sequence, LockMode::AccessExclusive)?;
         restart_sequence(&scope, &*scope.relation(sequence)?)?;
     }
     Ok(())
@@ -226,6 +225,7 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     ddl.replace_storage(table)?;
     tx.count_truncate(table);
     for index in &relation.indexes {
+        tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
         ddl.replace_storage(*index)?;
         // Nothing is in it, so nothing is missing for older snapshots; they see the table empty as well.
         ddl.change_index(*index, |row| row.indcheckxmin = false)?;
@@ -238,12 +238,16 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement: &str) -> PgResult<()> {
     let is_running =
         tx.state.running.borrow().iter().any(|plan| redoubt_statement::run::reads(plan, table.oid));
-    if !is_running && !tx.host.has_portal_on(table.oid) {
-        return tx.check_no_pending_events(table, statement);
+    if is_running || tx.host.has_portal_on(table.oid) || tx.is_writing_to(table.oid) {
+        return Err(in_use(statement, &table.name));
     }
+    tx.check_no_pending_events(table, statement)
+}
+
+/// `55006`.
+pub(super) fn in_use(statement: &str, relation: &str) -> PgError {
     let message = format!(
-        "cannot {statement} \"{}\" because it is being used by active queries in this session",
-        table.name
+        "cannot {statement} \"{relation}\" because it is being used by active queries in this session"
     );
-    Err(PgError::new(code::OBJECT_IN_USE, message))
+    PgError::new(code::OBJECT_IN_USE, message)
 }

@@ -18,6 +18,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
 /// CREATE TYPE.
@@ -91,6 +92,9 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{shown} is not an enum")));
     }
     check_object_owner(&scope, address, false)?;
+    if super::lookup::lock_object(tx, address, LockMode::Exclusive)? {
+        return alter_enum(tx, alter);
+    }
     let ddl = Ddl::new(scope.store(), &scope.path);
     match alter {
         AlterEnum::RenameValue { old, new, .. } => ddl.rename_enum_label(address.object, old, new),
@@ -139,6 +143,9 @@ fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -
         if relation.kind != 'c' {
             let message = format!("{shown} is a table's row type");
             return refuse(message, "Use ALTER TABLE instead.".into());
+        }
+        if scope.tx.lock_relation(scope, relation.oid, LockMode::AccessExclusive)? {
+            return own_type(scope, object, name);
         }
     }
     Ok(address.object)
@@ -253,7 +260,6 @@ fn rename_attribute(
         return Err(PgError::new(code::DUPLICATE_COLUMN, message));
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
-    tx.lock_relation(&scope, relation.oid, redoubt_txn::LockMode::AccessExclusive)?;
     for table in super::typed_table::tables_of(tx, &relation, cascade)? {
         super::inherited_columns::rename_column_in_tree(tx, table, old, new.as_str(), false)?;
     }

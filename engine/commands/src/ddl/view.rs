@@ -31,7 +31,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     let raw = if create.recursive { recursive_query(create)? } else { create.query.clone() };
     let query = loop {
         let scope = StatementScope::current(tx)?;
-        let query = analyzed(&scope, raw.clone())?;
+        let Some(query) = scope.analyze_unlocked(|| analyzed(&scope, raw.clone()))? else { continue };
         // What is read must not be renamed or dropped before the view says that it depends on it. A lock that is
         // new may have been waited for: names may mean something else by then.
         if !lock_referenced(&scope, &references_of_query(&query))? {
@@ -60,7 +60,14 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     }
     let place = place_for(&scope, &create.name, persistence)?;
     let existing = match create.or_replace {
-        true => scope.catalog().relation_by_name(place.namespace, &place.name)?,
+        true => {
+            let find = || Ok(Vec::from_iter(scope.catalog().relation_oid(place.namespace, &place.name)?));
+            scope
+                .lock_listed(LockMode::AccessExclusive, find)?
+                .pop()
+                .map(|oid| scope.relation(oid))
+                .transpose()?
+        }
         false => None,
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -111,7 +118,6 @@ fn replace_view(
     columns: &[NewColumn],
     options: Option<Vec<Arc<str>>>,
 ) -> PgResult<()> {
-    scope.tx.lock_relation(scope, view.oid, LockMode::AccessExclusive)?;
     if view.kind != 'v' {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", view.name)));
     }

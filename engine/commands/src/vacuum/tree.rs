@@ -28,9 +28,9 @@ pub(super) fn analyze_tree(
     options: Options,
 ) -> PgResult<f64> {
     let mut tables = Vec::new();
-    let tree = scope.catalog().tree_of(root.oid)?;
-    for (oid, _) in &tree {
-        scope.tx.lock_relation(scope, *oid, LockMode::AccessShare)?;
+    let list = || Ok(scope.catalog().tree_of(root.oid)?.iter().map(|(oid, _)| *oid).collect());
+    let tree = scope.lock_listed(LockMode::AccessShare, list)?;
+    for oid in &tree {
         let table = scope.relation(*oid)?;
         let others = table.persistence == 't' && scope.own_temporary_schema() != Some(table.namespace);
         if table.has_storage() && !others {

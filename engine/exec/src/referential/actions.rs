@@ -173,6 +173,7 @@ impl Firing<'_> {
             }
             return execution.next(ctx).map(|_| false);
         }
+        let _writing = ctx.writing(plan);
         let mut x = Exec::resume(plan, ctx, execution.into_runtime());
         (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
         let found = PlanState::new(plan, plan.root).next(&mut x)?;

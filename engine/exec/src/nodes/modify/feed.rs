@@ -94,6 +94,7 @@ impl Feed {
     /// Those of the source, and of inserting rows.
     pub fn run(self, ctx: &ExecContext<'_>, source: &mut dyn RowSource) -> PgResult<u64> {
         let plan = self.plan;
+        let _writing = ctx.writing(&plan);
         let runtime = Execution::new(plan.clone(), &[]).into_runtime();
         let mut x = Exec::resume(&plan, ctx, runtime);
         let node = modify_table(&x, plan.root);

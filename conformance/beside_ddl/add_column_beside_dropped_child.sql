@@ -1,0 +1,10 @@
+create table t (a int, b int);
+insert into t values (1, 1), (2, 2);
+create table c () inherits (t);
+insert into c values (3, 3);
+\! psql -Xq -c "drop table c; select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+alter table t add z int;
+select tick() \gset
+call await(3);

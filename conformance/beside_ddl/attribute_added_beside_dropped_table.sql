@@ -1,0 +1,8 @@
+create type c as (x int, y int);
+create table t (v c);
+\! psql -Xq -c "drop table t; select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+alter type c add attribute z int;
+select tick() \gset
+call await(3);

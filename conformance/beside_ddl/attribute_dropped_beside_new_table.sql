@@ -1,0 +1,11 @@
+create type c as (x int, y int);
+\! psql -Xq -c "create table t (v c); insert into t values ('(1,2)'); select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+alter type c drop attribute x;
+select tick() \gset
+call await(3);
+select v, (v).y, v = '(2)'::c from t;
+create unique index on t (v);
+insert into t values ('(2)');
+select count(distinct v) from t;

@@ -1,0 +1,11 @@
+create table p (a int, b int) partition by list (a);
+create table p1 partition of p for values in (1);
+create table p2 partition of p for values in (2);
+insert into p values (1, 1), (2, 2);
+create table pd partition of p default;
+\! psql -Xq -c "alter table p detach partition p1; select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+insert into pd values (1, 1);
+select tick() \gset
+call await(3);

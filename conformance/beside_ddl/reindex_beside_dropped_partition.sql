@@ -1,0 +1,11 @@
+create table p (a int, b int) partition by list (a);
+create table p1 partition of p for values in (1);
+create table p2 partition of p for values in (2);
+insert into p values (1, 1), (2, 2);
+create index i on p (a);
+\! psql -Xq -c "drop table p1; select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+reindex index i;
+select tick() \gset
+call await(3);

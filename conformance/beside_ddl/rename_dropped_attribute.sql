@@ -1,0 +1,7 @@
+create type c as (x int, y int);
+\! psql -Xq -c "alter type c drop attribute x; select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+alter type c rename attribute x to z;
+select tick() \gset
+call await(3);

@@ -1,0 +1,8 @@
+create table t (a int, b int);
+insert into t values (1, 1), (2, 2);
+\! psql -Xq -c "alter table t add unique (a); select tick(); call await(2, 1)" -c "select tick()" >/dev/null 2>&1 &
+call await(1);
+\set VERBOSITY terse
+insert into t values (1, 1) on conflict (a) do nothing;
+select tick() \gset
+call await(3);
