@@ -28,6 +28,7 @@ fn a_reader_takes_over_with_its_sessions() {
     back.check(&format!("{WHO}, count(*) FROM t"), "instance-1|t|3002");
     back.check("SELECT pg_promote()", "t");
     back.check("DELETE FROM t WHERE id < 0 RETURNING id", "-1");
+    cluster.server.assert_integrity();
 }
 
 #[test]

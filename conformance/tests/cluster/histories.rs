@@ -211,4 +211,5 @@ fn everybody_sees_one_history() {
         Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
     cluster.writer().after("SET synchronous_commit = remote_apply").run(SCHEMA);
     History::default().suffer(&cluster, &ACCIDENTS);
+    cluster.server.assert_integrity();
 }

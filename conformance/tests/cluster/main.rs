@@ -3,6 +3,7 @@
 mod addresses;
 mod archive;
 mod aurora_drivers;
+mod beside_ddl;
 mod configuration;
 mod divided;
 mod extensions;
@@ -13,6 +14,7 @@ mod import;
 mod index_upkeep;
 mod machines;
 mod maintenance;
+mod migrations;
 mod network;
 mod pgbench;
 mod readers;

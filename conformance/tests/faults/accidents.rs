@@ -223,4 +223,5 @@ fn acknowledged_rows_survive() {
         cluster.wait_until_whole();
         check_noted(&cluster.server, &noted, &format!("after round {round}"));
     }
+    cluster.server.assert_integrity();
 }

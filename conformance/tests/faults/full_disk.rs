@@ -53,7 +53,9 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
     wait_until("it is ready again", || readiness().contains(" 200 OK"));
     wait_until("writes resume", || session.run("INSERT INTO t VALUES (501);") == "00000");
     assert_eq!(server.stop(), Some(0));
-    assert_eq!(start(disk, 1, mode).psql("SELECT sum(n), (SELECT count(*) FROM ballast) FROM t"), "1001|0");
+    let server = start(disk, 1, mode);
+    assert_eq!(server.psql("SELECT sum(n), (SELECT count(*) FROM ballast) FROM t"), "1001|0");
+    server.assert_integrity();
 }
 
 #[test]
@@ -108,6 +110,7 @@ fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
     assert_eq!(server.psql("SELECT count(*) FROM ballast"), acknowledged.to_string());
     drop(filling);
     wait_until("writes resume", || server.try_psql(insert).is_ok());
+    server.assert_integrity();
 }
 
 fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
@@ -123,6 +126,7 @@ fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
     let refill = "SELECT pg_sleep(0.2); CREATE TABLE IF NOT EXISTS again AS SELECT bytes FROM noise, generate_series(1, 20)";
     wait_until("writes resume", || server.try_psql(refill).is_ok());
     assert_eq!(server.psql("SELECT count(*) FROM again JOIN noise USING (bytes)"), "20020");
+    server.assert_integrity();
 }
 
 #[test]

@@ -275,6 +275,17 @@ impl Campaign {
             });
         }
         self.check_instances(self.rows.acknowledged());
+        self.check_integrity(*at, &self.site.node(*id));
+    }
+
+    /// A check that a failover has broken off is repeated. Damage fails at once.
+    fn check_integrity(&self, machine: usize, directory: &str) {
+        wait_for("ctl check", || {
+            let words = format!("ctl check -D {directory}");
+            let said = self.site.redoubt(machine, &words).output().expect("the binary starts");
+            assert!(!String::from_utf8_lossy(&said.stdout).contains("DAMAGED"), "{said:?}");
+            said.status.success().then_some(()).ok_or(format!("{said:?}"))
+        });
     }
 
     fn check_instances(&self, acknowledged: Acknowledged) {
@@ -299,6 +310,7 @@ impl Campaign {
         self.site.start_all();
         self.site.wait_until_whole(3);
         self.check_instances(self.archived);
+        self.check_integrity(3, &instance(3));
     }
 }
 

@@ -85,6 +85,7 @@ fn a_zone_and_a_third_node_lost() {
     let server = Server::start_with(&dir, redoubt_conformance::unused_port(), &["--processes"]);
     check_noted(&server, &noted, "after a restart");
     assert_eq!(server.psql("SELECT count(*) FROM kept WHERE client = 9"), "2");
+    server.assert_integrity();
     assert_eq!(server.stop(), Some(0));
     let exit = Server::start_that_fails(&dir, redoubt_conformance::unused_port(), &[]);
     assert!(exit.code.is_some_and(|code| code != 0), "{}", exit.stderr);

@@ -1,0 +1,214 @@
+//! Migrations under load at each isolation level, with a reader and failovers. Every snapshot on every instance has all
+//! the money, whole invoices and no orphans, and the same rows through indexes as without.
+//!
+//! Each recipe runs once, and more often for `REDOUBT_MIGRATION_SECONDS`.
+
+mod index_builds;
+mod recipes;
+
+use crate::histories::ACCIDENTS;
+use crate::{Client, Cluster, local, wait};
+use recipes::RECIPES;
+use redoubt_conformance::Dice;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+
+const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+/// Has no factor in common with the number of recipes, so that a long run interrupts each.
+const RECIPES_PER_FAILOVER: usize = 5;
+const BY_INDEX: &str =
+    "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = on; SET LOCAL enable_bitmapscan = off";
+const BY_TABLE: &str =
+    "SET LOCAL enable_seqscan = on; SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
+/// After these a client tries again: conflicts, and what a failover does to a session.
+const TRANSIENT: &[&str] = &["40001", "40P01", "closed", "57P0", "72000", "57014 this reader"];
+
+/// Queries, and what they answer in every snapshot.
+const INVARIANTS: &[(&str, &str)] = &[
+    ("SELECT count(state::text), sum(balance) FROM account WHERE id > 0", "100|10000"),
+    ("SELECT count(*), sum(balance) FROM account WHERE branch >= 0", "100|10000"),
+    ("SELECT count(*), sum(balance) FROM account WHERE balance > -1000000000", "100|10000"),
+    ("SELECT sum(balance_of(id)) FROM generate_series(1, 100) id", "10000"),
+    ("SELECT count(*), sum(balance) FROM statement WHERE id > 0", "100|10000"),
+    ("SELECT * FROM invoice WHERE NOT EXISTS (SELECT FROM customer WHERE id = invoice.customer)", ""),
+    ("SELECT * FROM line WHERE NOT EXISTS (SELECT FROM invoice WHERE id = line.invoice)", ""),
+    // A rewriting ALTER TABLE is not MVCC-safe. The locks come before the snapshot, so that none lies in between.
+    (
+        "LOCK invoice, line IN ACCESS SHARE MODE;
+         SELECT * FROM invoice WHERE total IS DISTINCT FROM (SELECT sum(amount) FROM line WHERE line.invoice = id)",
+        "",
+    ),
+];
+
+/// The statements of a transaction at an isolation level.
+type Work = fn(&mut Client, &mut Dice, &str) -> Result<(), String>;
+
+struct Load {
+    /// How many transactions each client has committed.
+    commits: Vec<AtomicUsize>,
+    recipes_done: AtomicUsize,
+    is_over: AtomicBool,
+}
+
+/// Ends the other clients when one ends.
+struct Ending<'a>(&'a Load);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, SeqCst);
+    }
+}
+
+#[test]
+fn invariants_hold_through_migrations_and_failovers() {
+    let length = Duration::from_secs(number_from("REDOUBT_MIGRATION_SECONDS", 0));
+    let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=250", "deadlock_timeout=100ms"]);
+    cluster.writer().after("SET synchronous_commit = remote_apply").run(include_str!("migrations/shop.sql"));
+    let port = cluster.server.port;
+    let on_writer =
+        LEVELS.iter().flat_map(|level| [transfer, reorder, audit].map(|work| (port, *level, work)));
+    let on_reader = LEVELS[..2].iter().map(|level| (port + 1, *level, audit as Work));
+    let clients: Vec<(u16, &str, Work)> = on_writer.chain(on_reader).collect();
+    let commits = clients.iter().map(|_| AtomicUsize::new(0)).collect();
+    let load = &Load { commits, recipes_done: AtomicUsize::new(0), is_over: AtomicBool::new(false) };
+    let (started, mut failovers) = (Instant::now(), 0);
+    std::thread::scope(|scope| {
+        let _ending = Ending(load);
+        for (number, client) in clients.into_iter().enumerate() {
+            scope.spawn(move || load.serve(number, client));
+        }
+        scope.spawn(|| load.repeat(port, |client| load.migrate(client)));
+        for done in (1..).take_while(|done| *done <= RECIPES.len() || started.elapsed() < length) {
+            wait("a recipe ends", || load.is_over() || load.recipes_done.load(SeqCst) >= done);
+            assert!(!load.is_over(), "a client has failed");
+            if done % RECIPES_PER_FAILOVER == 0 {
+                ACCIDENTS[failovers % 2].1(&cluster);
+                failovers += 1;
+                load.wait_for_commits();
+                cluster.wait_until_whole();
+            }
+        }
+    });
+    for mut client in [cluster.writer(), cluster.reader()] {
+        for (query, expected) in INVARIANTS {
+            client.check(&format!("{BY_INDEX}; {query}"), expected);
+            client.check(&format!("{BY_TABLE}; {query}"), expected);
+        }
+    }
+    cluster.server.assert_integrity();
+    println!("{:?} recipes, {failovers} failovers, commits by client: {:?}", load.recipes_done, load.commits);
+}
+
+impl Load {
+    fn is_over(&self) -> bool {
+        self.is_over.load(SeqCst)
+    }
+
+    /// Repeats a step, in a new session whenever an accident has ended the last.
+    fn repeat(&self, port: u16, mut step: impl FnMut(&mut Client) -> Result<(), String>) {
+        let _ending = Ending(self);
+        let check = |error: &str| assert!(TRANSIENT.iter().any(|start| error.starts_with(start)), "{error}");
+        while !self.is_over() {
+            let session = Client::connect_at(local(port), "postgres").and_then(|mut client| {
+                // Sessions end now and then, or those of a promoted reader would stay on the writer.
+                for _ in (0..100).take_while(|_| !self.is_over()) {
+                    if let Err(error) = step(&mut client) {
+                        check(&error);
+                        client.attempt("ROLLBACK")?;
+                    }
+                }
+                Ok(())
+            });
+            if let Err(error) = session {
+                check(&error);
+                std::thread::park_timeout(Duration::from_millis(10));
+            }
+        }
+    }
+
+    fn serve(&self, number: usize, (port, level, work): (u16, &str, Work)) {
+        let mut dice = Dice::new(number as u64);
+        self.repeat(port, |client| {
+            let scans = dice.pick(&[BY_INDEX, BY_INDEX, BY_INDEX, BY_TABLE]);
+            ask(client, &format!("BEGIN ISOLATION LEVEL {level}; {scans}"))?;
+            work(client, &mut dice, level)?;
+            ask(client, "COMMIT")?;
+            self.commits[number].fetch_add(1, SeqCst);
+            Ok(())
+        });
+    }
+
+    fn migrate(&self, client: &mut Client) -> Result<(), String> {
+        // An interrupted build leaves an index that is not valid.
+        for index in ask(client, "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid")?.lines() {
+            ask(client, &format!("DROP INDEX CONCURRENTLY {index}"))?;
+        }
+        let done = self.recipes_done.load(SeqCst);
+        for step in RECIPES[done % RECIPES.len()] {
+            ask(client, &step.replace("<round>", &done.to_string()))?;
+            self.wait_for_commits();
+        }
+        self.recipes_done.fetch_add(1, SeqCst);
+        Ok(())
+    }
+
+    fn wait_for_commits(&self) {
+        let before: Vec<usize> = self.commits.iter().map(|count| count.load(SeqCst)).collect();
+        let all_went_on =
+            || self.commits.iter().zip(&before).all(|(count, before)| count.load(SeqCst) > *before);
+        wait("every client commits", || self.is_over() || all_went_on());
+    }
+}
+
+/// Above READ COMMITTED it writes back what it has read, so that a missed conflict changes the sum.
+fn transfer(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
+    // The snapshot is older than the locks.
+    ask(client, "SELECT 1")?;
+    let (first, amount) = (dice.between(1, 99), dice.between(-9, 9));
+    for (id, amount) in [(first, amount), (dice.between(first + 1, 100), -amount)] {
+        let old = if level == LEVELS[0] {
+            "balance".into()
+        } else {
+            ask(client, &format!("SELECT balance_of({id})"))?
+        };
+        let moved = dice.roll(2);
+        let update = format!(
+            "UPDATE account SET balance = {old} + {amount}, branch = branch + {moved} WHERE id = {id} RETURNING id"
+        );
+        assert_eq!(ask(client, &update)?, id.to_string(), "{level}: {update}");
+    }
+    Ok(())
+}
+
+/// Deletes a customer with all that refers to it, or makes it again. Each level has customers of its own.
+fn reorder(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
+    let id = dice.roll(10) * LEVELS.len() + LEVELS.iter().position(|other| *other == level).expect("a level");
+    if ask(client, &format!("DELETE FROM customer WHERE id = {id} RETURNING id"))?.is_empty() {
+        let [a, b] = [(); 2].map(|()| dice.between(1, 50));
+        ask(
+            client,
+            &format!(
+                "INSERT INTO customer VALUES ({id}); INSERT INTO invoice VALUES ({id}, {id}, {a} + {b})"
+            ),
+        )?;
+        ask(client, &format!("INSERT INTO line VALUES ({id}, 1, {a}), ({id}, 2, {b})"))?;
+    }
+    Ok(())
+}
+
+fn audit(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
+    let (query, expected) = *dice.pick(INVARIANTS);
+    if !query.starts_with("LOCK") {
+        ask(client, "SELECT 1")?;
+    }
+    assert_eq!(ask(client, query)?, expected, "{level} on {:?}: {query}", client.attempt(crate::WHO));
+    Ok(())
+}
+
+fn ask(client: &mut Client, sql: &str) -> Result<String, String> {
+    client.attempt(sql).map_err(|error| format!("{error}: {sql}"))
+}
+
+fn number_from(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
+}
