@@ -15,18 +15,21 @@ ifeq ($(origin VERSION),command line)
 export SUITE_VERSION := $(VERSION)
 endif
 
-BIN := $(CARGO_TARGET_DIR)/release/redoubt
+# Cargo's profile. Unless it is given, tests use `dev`, which is quicker to build, and everything else `release`.
+PROFILE :=
+BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability test check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console advisories
+.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
-	@echo "make test           everything that must hold, in an hour or more on two slow cores"
+	@echo "make test           the gate: format, clippy and all but the long tests, in 15 minutes once built"
+	@echo "make test-all       the long tests, which make test leaves out  (AREA=sql,server,storage,simulator,cluster,backup,faults; PROFILE=release)"
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
 	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
-	@echo "make campaigns      the long runs of which make test has a slice, one after the other: several hours"
+	@echo "make campaigns      the long runs of which the tests have a slice, one after the other: several hours"
 	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors)"
-	@echo "make ratchet        all that passed of those suites, on both versions; make test has a slice of 18"
+	@echo "make ratchet        all that passed of those suites, on both versions; make test-all has a slice of 18"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
 	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
@@ -43,7 +46,7 @@ help:
 	@echo "make faults         thirty minutes of accidents under load on one machine, thirty of pairs on three; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
-	@echo "make build          the binary alone: $(BIN)"
+	@echo "make build          the binary alone: $(BIN)  (PROFILE=dev, also for run and docs, is the build of make test)"
 	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
 	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
 	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=; PGO=1 packs make optimize's binary; REDOUBT_BIN= packs that binary)"
@@ -52,7 +55,7 @@ help:
 
 build:
 	@started=$$(date +%s); \
-	tools/reuse-build cargo build --release --package redoubt; \
+	tools/reuse-build cargo build --profile $(or $(PROFILE),release) --package redoubt; \
 	echo "built $(BIN) in $$(( $$(date +%s) - started )) s"
 
 run:
@@ -86,22 +89,29 @@ test-install:
 	@tools/install-client
 	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
-	REDOUBT_BIN=$$root/bin/redoubt cargo test --release --package redoubt-conformance --test server package::
+	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
 advisories:
 	@tools/check-dependencies --fetch
+
+check test test-all test-install: export RUSTC_WRAPPER := $(CURDIR)/tools/rustc-for-tests
 
 check:
 	@tools/install-test-tools
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo test --workspace --lib --bins
-	cargo test --package redoubt-conformance --test tidy
+	cargo test --workspace --test tidy
 
 test:
 	@tools/install-client
 	@tools/install-test-tools
-	@tools/reuse-build tools/run-tests
+	@PROFILE=$(PROFILE) tools/reuse-build tools/run-tests
+
+test-all:
+	@tools/install-client
+	@tools/install-test-tools
+	@PROFILE=$(PROFILE) tools/reuse-build tools/run-tests --long "$(AREA)"
 
 conformance: build
 	@tools/install-client

@@ -28,7 +28,7 @@ use std::process::ExitCode;
 
 /// A PostgreSQL-compatible database whose log is the database.
 #[derive(Parser)]
-#[command(name = "redoubt", version = program::VERSION)]
+#[command(name = "redoubt", version = program::version())]
 #[command(
     after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
 )]

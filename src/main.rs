@@ -1,17 +1,4 @@
-//! `redoubt`: the one binary. `ARCHITECTURE.md` gives the order of its layers.
-
-mod admin;
-mod backup;
-mod cli;
-mod cluster;
-mod datadir;
-mod error;
-mod import;
-mod instance;
-mod launch;
-mod program;
-mod progress;
-mod signals;
+//! `redoubt`: the one binary. Only this file knows the commit, so a commit compiles nothing else again.
 
 /// Pages and answers are allocated by one thread and freed by another. The C library's allocator kept 400 MiB for what
 /// takes 170 in this one.
@@ -19,7 +6,5 @@ mod signals;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
-    program::raise_open_file_limit();
-    redoubt_extensions::register();
-    cli::run()
+    redoubt_server::run(concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")"))
 }

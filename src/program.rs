@@ -8,9 +8,18 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")");
+static VERSION: OnceLock<&str> = OnceLock::new();
 /// Set in the environment of a process that has started itself again.
 const RESTARTED: &str = "REDOUBT_RESTARTED";
+
+pub(crate) fn set_version(version: &'static str) {
+    VERSION.set(version).expect("a process runs one command line");
+}
+
+/// The release and its commit. Unit tests have no commit.
+pub(crate) fn version() -> &'static str {
+    VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
+}
 
 /// Replaces this process by a new run of its command line. Returns only if that fails.
 pub(crate) fn start_again() -> Result<()> {

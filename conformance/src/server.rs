@@ -127,8 +127,7 @@ impl Server {
 
     fn wait_until_ready(&mut self) {
         let deadline = Instant::now() + READY_LIMIT;
-        // pg_isready has no waiting mode, so it is asked again, with a growing patience of its own:
-        // its connection attempt is what takes the time while the server is not listening yet.
+        // pg_isready has no waiting mode, so it is asked again. The pause leaves the processor to the server.
         while Instant::now() < deadline {
             let ended =
                 self.child.as_mut().map(|child| child.try_wait().expect("the child can be waited for"));
@@ -138,7 +137,7 @@ impl Server {
             if self.is_ready() && self.try_psql("SELECT 1").is_ok() {
                 return;
             }
-            std::thread::yield_now();
+            std::thread::park_timeout(Duration::from_millis(20));
         }
         panic!("the server was not ready within {READY_LIMIT:?}:\n{}", self.log_tail());
     }

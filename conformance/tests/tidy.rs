@@ -46,12 +46,14 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// The modules of the binary, from the bottom. Each may import those before it.
 const BINARY_LAYERS: &str =
-    "error program progress signals import datadir instance backup cluster admin launch cli main";
+    "error program progress signals import datadir instance backup cluster admin launch cli lib main";
 
 /// Longest source file.
 const MAX_LINES: usize = 600;
 /// Longest function, apart from those named in `conformance/long_functions.txt`.
 const MAX_FUNCTION_LINES: usize = 80;
+/// How often code downcasts to the session. It may only fall.
+const MAX_SESSION_DOWNCASTS: usize = 93;
 
 fn root() -> PathBuf {
     redoubt_conformance::project_path("")
@@ -71,17 +73,20 @@ fn read(path: &Path) -> String {
     std::fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Workspace packages with their normal (non-dev, non-build) dependencies.
-fn packages() -> BTreeMap<String, BTreeSet<String>> {
+fn metadata() -> Value {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version", "1", "--offline"])
         .current_dir(root())
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON");
+    serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON")
+}
+
+/// Workspace packages with their normal (non-dev, non-build) dependencies.
+fn packages() -> BTreeMap<String, BTreeSet<String>> {
     let text = |value: &Value| value.as_str().expect("a string").to_string();
-    metadata["packages"]
+    metadata()["packages"]
         .as_array()
         .expect("packages")
         .iter()
@@ -104,7 +109,7 @@ fn imports_point_one_way() {
     let mut wrong = Vec::new();
     for (name, dependencies) in packages() {
         // The binary joins everything; it may import whatever it starts.
-        if name == "redoubt" {
+        if name == "redoubt" || name == "redoubt-server" {
             continue;
         }
         let short = name.strip_prefix("redoubt-").expect("our crates are named redoubt-*");
@@ -314,7 +319,7 @@ fn built_with(selection: &str) -> BTreeMap<String, String> {
 }
 
 /// A dependency that tests need with another feature than the server would be built twice, and all that stand on it:
-/// minutes for whoever types `make run` after `make test`.
+/// minutes for whoever types `make try` after `make test`.
 #[test]
 fn run_and_test_build_the_same_dependencies() {
     let (server, all) = (built_with("--package=redoubt"), built_with("--workspace"));
@@ -327,4 +332,97 @@ fn run_and_test_build_the_same_dependencies() {
         })
         .collect();
     assert!(differ.is_empty(), "name these features in the workspace's Cargo.toml:\n{}", differ.join("\n"));
+}
+
+#[test]
+fn downcasts_to_the_session_do_not_spread() {
+    let downcast = concat!("Session", "::of(");
+    let count: usize = tracked("*.rs").iter().map(|path| read(path).matches(downcast).count()).sum();
+    assert!(count <= MAX_SESSION_DOWNCASTS, "{count} uses of {downcast}): take what you need as an argument");
+}
+
+/// Whether a doc comment has a fenced block that rustdoc would run.
+fn has_doctest(text: &str) -> bool {
+    let comments =
+        text.lines().map(str::trim).filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    let mut languages = comments.filter_map(|line| line.trim().strip_prefix("```")).step_by(2);
+    languages.any(|language| !["text", "sql", "sh"].contains(&language))
+}
+
+/// `make test` has no pass for them.
+#[test]
+fn there_are_no_doctests() {
+    assert!(has_doctest("/// ```\n/// ```") && !has_doctest("//! ```text\n//! ```"));
+    let found = Vec::from_iter(tracked("*.rs").into_iter().filter(|path| has_doctest(&read(path))));
+    assert!(found.is_empty(), "mark the block as text, or make it a unit test: {found:?}");
+}
+
+/// Every target of the workspace: its package's name, cargo's description, and its first file within the checkout.
+fn targets() -> Vec<(String, Value, PathBuf)> {
+    let (metadata, mut targets) = (metadata(), Vec::new());
+    let text = |value: &Value| value.as_str().expect("a string").to_string();
+    for package in metadata["packages"].as_array().expect("packages") {
+        for target in package["targets"].as_array().expect("targets") {
+            let file = PathBuf::from(text(&target["src_path"]));
+            let file = file.strip_prefix(text(&metadata["workspace_root"])).expect("it is in the checkout");
+            targets.push((text(&package["name"]), target.clone(), file.into()));
+        }
+    }
+    targets
+}
+
+#[test]
+fn no_test_is_in_a_target_whose_tests_are_off() {
+    for (package, _, file) in targets().into_iter().filter(|(_, target, _)| target["test"] == false) {
+        let modules =
+            if file.ends_with("lib.rs") { file.with_file_name("") } else { file.with_extension("") };
+        for path in tracked(&modules.join("*.rs").to_string_lossy()).into_iter().chain([file]) {
+            let has_tests = ["#[test]", "::test]"].iter().any(|mark| read(&path).contains(mark));
+            assert!(!has_tests, "{} has tests: remove `test = false` from {package}", path.display());
+        }
+    }
+}
+
+/// Otherwise a test that is renamed would enter or leave the gate unnoticed.
+#[test]
+fn long_tests_are_integration_tests_that_exist() {
+    let (targets, mut main) = (targets(), PathBuf::new());
+    for line in read(Path::new(".config/long-tests")).lines().filter(|line| !line.trim().starts_with('#')) {
+        if !line.starts_with(' ')
+            && let Some((_area, binary)) = line.split_once(' ')
+        {
+            let (package, name) = binary.split_once("::").expect("unit tests stay in the gate");
+            let found = targets
+                .iter()
+                .find(|(of, target, _)| *of == format!("redoubt-{package}") && target["name"] == name);
+            main.clone_from(&found.unwrap_or_else(|| panic!("there is no test binary {binary}")).2);
+            continue;
+        }
+        for name in line.split_whitespace().map(|name| name.trim_start_matches('!')) {
+            let (module, test) = name.rsplit_once("::").unwrap_or(("main", name));
+            let text = read(&main.with_file_name(module.replace("::", "/") + ".rs"));
+            assert!(test.is_empty() || text.contains(&format!("fn {test}()")), "there is no test {name}");
+        }
+    }
+}
+
+/// A definition from before its lock may name storage that has been replaced.
+#[test]
+fn heaps_are_opened_in_one_place() {
+    // System catalogs keep their storage, and a reader's part of a query runs under its leader's locks.
+    const ALLOWED: [&str; 3] = [
+        "engine/catalog/src/pages.rs",
+        "engine/columnar/src/distributed/codec.rs",
+        "engine/statement/src/open.rs",
+    ];
+    let opens = |path: &PathBuf| {
+        let code: String = read(path).split_whitespace().collect();
+        code.contains("engine.heap(") || code.contains("engine().heap(")
+    };
+    let sources = [tracked("engine/*/src/*.rs"), tracked("src/*.rs")].concat();
+    assert_eq!(
+        Vec::from_iter(sources.into_iter().filter(opens)),
+        ALLOWED.map(PathBuf::from),
+        "use open_relation"
+    );
 }

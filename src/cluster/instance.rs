@@ -165,7 +165,7 @@ impl Run {
             durability,
         )?;
         server.instance.join_cluster(self.state.clone());
-        server.instance.share_queries(self.state.clone(), program::VERSION);
+        server.instance.share_queries(self.state.clone(), program::version());
         self.state.server.get_or_init(|| (server.instance.clone(), server.host.clone()));
         Ok(server)
     }

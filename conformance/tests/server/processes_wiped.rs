@@ -121,6 +121,7 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
     }
     check_noted(&server, &noted, "after a recovery without zone a");
     check_balances("after a recovery without zone a");
+    server.assert_integrity();
     drop((writer, back));
     assert_eq!(server.stop(), Some(0));
 }

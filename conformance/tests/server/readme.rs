@@ -33,6 +33,9 @@ impl MakeRun {
         let mut words = command.split(' ');
         let mut make = Command::new(words.next().expect("a command has a name"));
         make.args(words).arg(format!("PORT={port}")).arg(format!("DATA={}", data.display()));
+        // The profile that is built already.
+        let test = std::env::current_exe().expect("the test has a path");
+        make.args(test.parent().is_some_and(|dir| dir.ends_with("debug/deps")).then_some("PROFILE=dev"));
         make.current_dir(root()).stdin(Stdio::null()).stdout(Stdio::piped());
         // As a shell does, so that an interrupt reaches all of it and not the test.
         make.process_group(0);

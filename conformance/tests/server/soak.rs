@@ -1,7 +1,7 @@
 //! TPC-B for a long time: memory stays below `shared_buffers` and a stated bound, and the directory stops growing but for
 //! the rows that are added.
 //!
-//! In `make test` so many transactions that a small log goes round twice. `make soak` runs thirty minutes at scale 10 with
+//! In `make test-all` so many transactions that a small log goes round twice. `make soak` runs thirty minutes at scale 10 with
 //! the settings that a user has.
 
 use redoubt_conformance::{Server, metrics, pgbench, scratch_dir, unused_port};

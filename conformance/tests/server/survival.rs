@@ -37,6 +37,9 @@ fn survive(name: &str, mode: &[&str], rounds: u64) {
         noted.extend(clients.finish());
         let server = start(&["-c", "redoubt.shards=1"]);
         check_noted(&server, &noted, &format!("after round {turn}"));
+        if turn + 1 == rounds {
+            server.assert_integrity();
+        }
         kill(server);
     }
     if !Server::log(&dir).contains("device=io_uring") {

@@ -54,6 +54,7 @@ fn check(name: &str, arguments: &[&str]) {
     let more = ["-c", "redoubt.shards=2", "-c", "redoubt.log_lazy_size=16MB"];
     let server = Server::start_with(&dir, unused_port(), &[arguments, &more].concat());
     assert_eq!(server.psql("SELECT count(*) FROM shop.customers"), "41");
+    server.assert_integrity();
     assert_eq!(server.stop(), Some(0));
 }
 
@@ -176,7 +177,9 @@ fn a_standby_of_format_3_is_marked_and_reads_definitions_that_are_not_bound() {
     assert!(restore.status().expect("the binary starts").success());
     let version = new.join("REDOUBT_VERSION");
     fs::write(&version, "3\nembedded\n").expect("written");
-    assert_eq!(Server::start(&new).psql("SELECT n FROM lists WHERE pg_catalog.cardinality(a) = 1"), "1");
+    let standby = Server::start(&new);
+    assert_eq!(standby.psql("SELECT n FROM lists WHERE pg_catalog.cardinality(a) = 1"), "1");
+    standby.assert_integrity();
     assert_eq!(fs::read_to_string(version).expect("a cluster"), "4\nembedded\n");
 }
 

@@ -49,9 +49,21 @@ fn run(script: &Path, settings: &[&str]) -> String {
     text.replace(&format!("{}/", dir.display()), "")
 }
 
-#[test]
-fn psql_prints_what_postgresql_makes_it_print() {
-    check(scripts(), &[]);
+/// Deals the scripts out to tests of these names, which run side by side.
+macro_rules! parts {
+    ($($name:ident)*) => {
+        const PARTS: &[&str] = &[$(stringify!($name)),*];
+        $(#[test]
+        fn $name() {
+            check_part(stringify!($name));
+        })*
+    };
+}
+parts!(part_1 part_2 part_3 part_4 part_5 part_6 part_7 part_8);
+
+fn check_part(name: &str) {
+    let dealt = scripts().into_iter().zip(PARTS.iter().cycle());
+    check(dealt.filter(|(_, part)| **part == name).map(|(script, _)| script).collect(), &[]);
 }
 
 #[test]

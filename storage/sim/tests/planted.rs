@@ -5,9 +5,9 @@ use std::ops::Range;
 use redoubt_protocol::Planted;
 use redoubt_sim::{FlushBug, Options, Script, Trace, Wrong, run, run_leases, run_readers};
 
-/// The first of the seeds that `tests/clean.rs` finds nothing in.
+/// The first of the seeds that `tests/sim/clean.rs` finds nothing in.
 const SEEDS: Range<u64> = 0..40;
-/// Those of every script that `tests/scripts.rs` finds nothing in.
+/// Those of every script that `tests/sim/scripts.rs` finds nothing in.
 const SCRIPT_SEEDS: Range<u64> = 0..20;
 
 /// The first seed of the range that fails with this wrong on purpose. None of these ranges holds one that fails without.

@@ -13,6 +13,7 @@ mod print;
 mod printed;
 mod recorded;
 mod schema;
+mod suite;
 mod system_views;
 mod trees;
 

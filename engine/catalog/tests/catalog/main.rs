@@ -1,0 +1,5 @@
+//! The catalogs, in memory and on pages.
+
+mod ddl;
+mod lookups;
+mod pages;

@@ -1,0 +1,136 @@
+//! What bootstrap writes is what the facts say, in every database, whenever it is interrupted.
+
+use super::*;
+use redoubt_buffer::Register;
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::CATALOGS;
+use redoubt_catalog::rows::{PgCast, PgProc, PgRewrite};
+use redoubt_catalog::{MemoryCatalog, POSTGRES, Store, TEMPLATE0, TEMPLATE1, system_catalog};
+use std::time::{Duration, Instant};
+
+/// All rows of all catalogs, one line each, sorted.
+fn contents(store: &dyn Store) -> Vec<String> {
+    let mut lines = Vec::new();
+    for catalog in CATALOGS {
+        let catalog = system_catalog(catalog.oid).unwrap();
+        store
+            .scan(catalog, &mut |_, row| {
+                lines.push(format!("{} {row:?}", catalog.name));
+                Ok(())
+            })
+            .unwrap();
+    }
+    lines.sort();
+    lines
+}
+
+fn assert_is_like_new(server: &Server) {
+    let expect = contents(&MemoryCatalog::new());
+    for database in [TEMPLATE1, TEMPLATE0, POSTGRES] {
+        let mut session = server.connect(database);
+        session.begin(Isolation::ReadCommitted);
+        session.read(|store| {
+            let found = contents(store);
+            assert_eq!(found.len(), expect.len());
+            for (found, expect) in found.iter().zip(&expect) {
+                assert_eq!(found, expect);
+            }
+            assert_indexes_agree(store);
+        });
+        session.abort();
+    }
+}
+
+#[test]
+fn every_database_has_the_facts() {
+    let started = Instant::now();
+    let server = Server::new();
+    let (elapsed, log_bytes) = (started.elapsed(), server.volume.log_bytes());
+    println!("bootstrap took {elapsed:?} and {log_bytes} bytes of log");
+    assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
+    assert_is_like_new(&server);
+    server.volume.assert_pool_matches(server.engine.pool());
+}
+
+#[test]
+fn the_log_alone_rebuilds_them() {
+    let server = Server::new();
+    assert_is_like_new(&server.crash());
+}
+
+#[test]
+fn an_interrupted_bootstrap_starts_over() {
+    let (engine, volume) = Engine::in_memory().unwrap();
+    bootstrap(&engine).unwrap();
+    let cpls = volume.cpls();
+    let whole = cpls.len();
+    // In the middle of the rows, in the middle of the copies, before the commit, the checksum, the version.
+    for at in [whole / 5, whole / 2, whole - 4, whole - 3, whole - 2] {
+        assert_is_like_new(&Server::open(volume.crashed_at(cpls[at])));
+    }
+}
+
+#[test]
+fn another_version_is_refused() {
+    let (engine, _) = Engine::in_memory().unwrap();
+    bootstrap(&engine).unwrap();
+    let register = redoubt_buffer::Register::CatalogVersion;
+    engine.space().set_register(register, redoubt_catalog::CATALOG_VERSION + 1).unwrap();
+    let error = bootstrap(&engine).unwrap_err();
+    assert!(error.message().starts_with("the catalogs are of version"), "{error}");
+}
+
+/// Takes built-in objects out of a database and changes a view, as if an earlier release had made it.
+fn make_old(server: &Server, database: Oid) {
+    server.connect(database).run(|ddl| {
+        let view = |name| ddl.view().relation_by_name(11, name).unwrap().unwrap();
+        ddl.drop_objects(&[ObjectAddress::relation(view("pg_tables").oid)], Behavior::Cascade).unwrap();
+        let rule = view("pg_views").rules[0].oid;
+        ddl.change::<PgRewrite>(index::REWRITE_OID, rule, |row| row.ev_action = "SELECT".into()).unwrap();
+        let (id, row) = ddl.find_oid::<PgProc>(index::PROC_OID, LOWER).unwrap();
+        ddl.remove(id, &row).unwrap();
+    });
+}
+
+/// `pg_proc.oid` of `lower(text)`.
+const LOWER: Oid = 870;
+
+#[test]
+fn new_facts_reach_every_database_of_an_old_volume() {
+    let server = Server::new();
+    [TEMPLATE1, TEMPLATE0, POSTGRES].into_iter().for_each(|database| make_old(&server, database));
+    // While the checksum is the same, nothing is compared or written.
+    let before = server.volume.log_bytes();
+    bootstrap(&server.engine).unwrap();
+    assert_eq!(server.volume.log_bytes(), before);
+
+    server.engine.space().set_register(Register::CatalogFacts, 0).unwrap();
+    let upgraded = server.crash();
+    assert_is_like_new(&upgraded);
+    let cpls = upgraded.volume.cpls();
+    assert_is_like_new(&Server::open(upgraded.volume.crashed_at(cpls[cpls.len() - 10])));
+}
+
+#[test]
+fn what_users_have_changed_survives_new_facts() {
+    let server = Server::new();
+    let all_rows = |server: &Server| {
+        let mut session = server.connect(POSTGRES);
+        session.begin(Isolation::ReadCommitted);
+        session.read(|store| contents(store))
+    };
+    server.connect(POSTGRES).run(|ddl| {
+        for name in ["public", "information_schema"] {
+            let schema = ddl.view().namespace_by_name(name).unwrap().unwrap().oid;
+            ddl.drop_objects(&[ObjectAddress::new(class::NAMESPACE, schema)], Behavior::Cascade).unwrap();
+        }
+        ddl.change::<PgProc>(index::PROC_OID, LOWER, |row| row.procost = 7.0).unwrap();
+        // A user's cast where the facts have one of their own.
+        let by_oid = system_catalog(class::CAST).unwrap().oid_index().unwrap().oid;
+        let cast = ddl.view().cast(20, 21).unwrap().unwrap().oid;
+        ddl.change::<PgCast>(by_oid, cast, |row| row.oid = 20_000).unwrap();
+    });
+    let before = all_rows(&server);
+    server.engine.space().set_register(Register::CatalogFacts, 0).unwrap();
+    assert!(all_rows(&server.crash()) == before);
+}

@@ -1,0 +1,22 @@
+//! All of the binary but its `main`. `ARCHITECTURE.md` gives the order of its layers.
+
+mod admin;
+mod backup;
+mod cli;
+mod cluster;
+mod datadir;
+mod error;
+mod import;
+mod instance;
+mod launch;
+mod program;
+mod progress;
+mod signals;
+
+/// Runs the process's command line. `version` is what `--version` prints and members compare.
+pub fn run(version: &'static str) -> std::process::ExitCode {
+    program::set_version(version);
+    program::raise_open_file_limit();
+    redoubt_extensions::register();
+    cli::run()
+}

@@ -1,0 +1,153 @@
+//! Seeds in which nothing is wrong on purpose: nothing may be found, and every fault must really have happened.
+
+use std::ops::Range;
+
+use redoubt_protocol::Copies;
+use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Script, Trace, run};
+
+/// What `make test` runs of the longer ranges below.
+#[test]
+fn a_few_seeds_of_each_kind_find_nothing() {
+    for seed in 0..2 {
+        for options in [
+            Options::default(),
+            Options { has_tails: true, ..Options::default() },
+            Options { has_discards: true, ..Options::default() },
+            Options { copies: Copies::One, ..Options::default() },
+            Options { copies: Copies::Three, ..Options::default() },
+            Options { shares_log: true, shares_work: seed == 0, has_discards: true, ..Options::default() },
+        ] {
+            assert_eq!(run(seed, &options, Trace::Off).failure, None, "seed {seed}, {options:?}");
+        }
+        assert_eq!(redoubt_sim::run_store(seed, None).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_first_250_seeds_find_nothing() {
+    check_seeds(0..250);
+}
+
+#[test]
+fn the_next_250_seeds_find_nothing() {
+    check_seeds(250..500);
+}
+
+fn check_seeds(seeds: Range<u64>) {
+    let mut total = Coverage::default();
+    for seed in seeds {
+        let outcome = run(seed, &Options::default(), Trace::Off);
+        assert!(outcome.failure.is_none(), "make sim SEED={seed}: {}", outcome.failure.unwrap_or_default());
+        total.merge(&outcome.coverage);
+    }
+    let absent: Vec<&str> = MUST_HAPPEN.iter().copied().filter(|what| total.count(what) == 0).collect();
+    assert!(absent.is_empty(), "never happened: {absent:?}");
+}
+
+#[test]
+fn a_seed_is_the_same_run_again() {
+    for seed in [3, 8] {
+        let [first, again] = [(); 2].map(|()| run(seed, &Options::default(), Trace::keep(100_000)));
+        assert_eq!(first.events, again.events, "seed {seed}");
+        assert!(first.trace == again.trace, "seed {seed} did not say the same");
+    }
+}
+
+#[test]
+fn tail_segments_lose_nothing() {
+    let mut total = Coverage::default();
+    let wiped = (0..4).map(|seed| (seed, Some(Script::WipedWhileTwoLag)));
+    for (seed, script) in (0..20).map(|seed| (seed, None)).chain(wiped) {
+        let outcome = run(seed, &Options { has_tails: true, script, ..Options::default() }, Trace::Off);
+        assert_eq!(outcome.failure, None, "redoubt-sim --tails --seed {seed}, script {script:?}");
+        total.merge(&outcome.coverage);
+    }
+    for event in ["read refused: a bare tail", "segment replaced"] {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}
+
+#[test]
+fn discards_lose_nothing_else() {
+    let mut total = Coverage::default();
+    for (seed, has_tails) in (0..60).map(|seed| (seed, seed >= 50)) {
+        let outcome = run(seed, &Options { has_discards: true, has_tails, ..Options::default() }, Trace::Off);
+        assert_eq!(outcome.failure, None, "redoubt-sim --discards --seed {seed}, tails: {has_tails}");
+        total.merge(&outcome.coverage);
+    }
+    for event in ["disk full", "damage repaired", "log recycled", "flush failed"] {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}
+
+#[test]
+fn one_copy_and_three_lose_nothing() {
+    for copies in [Copies::One, Copies::Three] {
+        for seed in 0..20 {
+            let outcome = run(seed, &Options { copies, ..Options::default() }, Trace::Off);
+            assert_eq!(outcome.failure, None, "redoubt-sim --copies {} --seed {seed}", copies.count());
+        }
+    }
+}
+
+#[test]
+fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
+    let mut total = Coverage::default();
+    for copies in [Copies::One, Copies::Three, Copies::Six] {
+        for seed in 0..8 {
+            let options = Options {
+                copies,
+                shares_log: true,
+                shares_work: seed % 2 == 0,
+                has_discards: true,
+                ..Options::default()
+            };
+            let outcome = run(seed, &options, Trace::Off);
+            assert_eq!(outcome.failure, None, "seed {seed}, {options:?}");
+            total.merge(&outcome.coverage);
+        }
+    }
+    for event in ["host killed with writes in flight", "sector rotted", "disk full", "log recycled"] {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}
+
+#[test]
+fn growth_and_surveys_survive_a_failing_store() {
+    // In 598 the store offers a repair the numbers of a new group.
+    for seed in (0..400).chain([598]) {
+        assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
+    }
+}
+
+/// `STORE_SEEDS` asks for more seeds.
+#[test]
+fn page_stores_lose_nothing() {
+    let (mut total, mut failed) = (Coverage::default(), Vec::new());
+    for seed in 0..std::env::var("STORE_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number")) {
+        match redoubt_sim::run_store(seed, None) {
+            Ok(coverage) => total.merge(&coverage),
+            Err(error) => failed.push((seed, error)),
+        }
+    }
+    assert_eq!(failed, []);
+    let kills = [
+        "killed while merging",
+        "killed while discarding",
+        "killed while cleaning",
+        "killed while migrating",
+    ];
+    for event in [
+        "delta merged",
+        "disk full",
+        "full while migrating",
+        "rot while migrating",
+        "sector rotted",
+        "index rotted",
+    ]
+    .iter()
+    .chain(&kills)
+    {
+        assert!(total.count(event) > 0, "{event}");
+    }
+}

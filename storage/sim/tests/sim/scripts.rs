@@ -1,0 +1,100 @@
+//! Scripts in which nothing is wrong on purpose: whatever falls together, nothing may be lost and nothing stand still.
+
+use redoubt_sim::{Options, Script, Trace, run};
+
+/// Runs seeds of a script, and returns what the first one that fails found.
+fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option<String> {
+    let options = Options { script: Some(script), ..Options::default() };
+    seeds.into_iter().find_map(|seed| {
+        let failure = run(seed, &options, Trace::Off).failure?;
+        Some(format!("redoubt-sim --seed {seed} --script {}: {failure}", script.word()))
+    })
+}
+
+/// Seeds above the first ones that found something once: logs that were full of what no recovery had vouched for.
+const FOUND_SOMETHING_ONCE: [u64; 5] = [62, 133, 200, 308, 355];
+
+/// What `make test` runs of the longer ranges below.
+#[test]
+fn one_seed_of_each() {
+    for script in Script::ALL {
+        assert_eq!(first_failure(*script, [0]), None);
+    }
+}
+
+#[test]
+fn one_wiped_while_two_lag() {
+    assert_eq!(first_failure(Script::WipedWhileTwoLag, (0..20).chain(FOUND_SOMETHING_ONCE)), None);
+}
+
+/// Who catches up with pages is fed by what the disk has for that, so that no commit waits behind the reads.
+#[test]
+fn images_for_peers_are_read_by_the_reader_for_peers() {
+    let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
+    let runs: Vec<_> = (0..8).map(|seed| run(seed, &options, Trace::Off).coverage).collect();
+    // How far somebody lags behind is up to the seed.
+    for event in ["pages given in the place of records", "image read for a peer"] {
+        assert!(runs.iter().any(|coverage| coverage.count(event) > 0), "{event}: {runs:?}");
+    }
+}
+
+#[test]
+fn three_and_three() {
+    assert_eq!(first_failure(Script::ThreeAndThree, 0..20), None);
+}
+
+#[test]
+fn sealed_while_slow() {
+    assert_eq!(first_failure(Script::SealedWhileSlow, 0..20), None);
+}
+
+#[test]
+fn replaced_while_one_pauses() {
+    assert_eq!(first_failure(Script::ReplacedWhileOnePauses, 0..20), None);
+}
+
+#[test]
+fn full_segments_away() {
+    assert_eq!(first_failure(Script::FullSegmentsAway, 0..20), None);
+}
+
+#[test]
+fn leaders_fall_silent() {
+    assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
+}
+
+#[test]
+fn zone_plus_one_lost() {
+    assert_eq!(first_failure(Script::ZonePlusOneLost, 0..20), None);
+}
+
+#[test]
+fn given_up_come_back() {
+    assert_eq!(first_failure(Script::GivenUpComeBack, 0..8), None);
+}
+
+#[test]
+fn deposed_while_replacing() {
+    assert_eq!(first_failure(Script::DeposedWhileReplacing, 0..6), None);
+}
+
+#[test]
+fn too_many_given_up() {
+    assert_eq!(first_failure(Script::TooManyGivenUp, 0..4), None);
+}
+
+#[test]
+fn spares_take_over() {
+    assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
+}
+
+/// Nothing that a run does may depend on anything but its seed: a script keeps logs full, where it did once.
+#[test]
+fn a_script_is_the_same_run_again() {
+    let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
+    for seed in [0, 1] {
+        let [first, again] = [(); 2].map(|()| run(seed, &options, Trace::keep(200_000)));
+        assert_eq!(first.events, again.events, "seed {seed}");
+        assert!(first.trace == again.trace, "seed {seed} did not say the same");
+    }
+}
