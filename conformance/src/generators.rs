@@ -29,7 +29,7 @@ pub const ALL: &[Generator] = &[
 pub struct Generator {
     /// What `--only` calls it.
     pub name: &'static str,
-    /// How many cases of a seed run by default, and in `make test`.
+    /// How many cases of a seed run by default, and in `make test-all`.
     pub cases: usize,
     run: fn(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String>,
 }

@@ -183,6 +183,22 @@ fn orphans_are_found_whatever_their_owner_may_see() {
 }
 
 #[test]
+fn owners_neither_steer_nor_stop_it() {
+    let server = start(&[]);
+    define_f(&server, "length(n::text)");
+    server.psql(
+        "CREATE FUNCTION stop() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN true; END';
+         CREATE TABLE t (n int CONSTRAINT a CHECK (stop()) CHECK (f(n) = 1), at timestamptz CONSTRAINT coming CHECK (at >= now()));
+         INSERT INTO t VALUES (1, now());
+         CREATE OR REPLACE FUNCTION stop() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE query_canceled; END';
+         CREATE FUNCTION length(text) RETURNS int RETURN 0; ALTER DATABASE postgres SET search_path = public, pg_catalog",
+    );
+    let found = report(&server, &["-t", "t"], 1);
+    assert_eq!(summary(&found["unchecked"]), ["a: query_canceled"]);
+    assert_eq!(summary(&found["skipped"]), ["coming: rows violate it now, but it is not immutable"]);
+}
+
+#[test]
 fn what_was_not_checked_is_said() {
     let server = start(&[]);
     define_f(&server, "n");

@@ -1,7 +1,7 @@
 //! Statements beside other sessions' schema changes answer as on PostgreSQL, and leave nothing damaged.
 //!
 //! psql reads `conformance/beside_ddl/sessions.psql` and then `<case>.sql` from its standard input, in an empty database.
-//! `<case>.out` is what PostgreSQL 15 and 18 both print. `SCRIPT=case` selects one.
+//! `<case>.out` is what PostgreSQL 15 and 18 both print, unless the case says otherwise. `SCRIPT=case` selects one.
 
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs::{self, File};

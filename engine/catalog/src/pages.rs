@@ -421,7 +421,7 @@ impl WriteStore for PageStore<'_> {
         self.engine.drop_storage(node, self.txn.xid()?)
     }
 
-    fn lock_against_drop(&self, object: ObjectAddress) -> PgResult<bool> {
+    fn lock_against_drop(&self, object: ObjectAddress, mode: LockMode) -> PgResult<bool> {
         let shared = system_catalog(object.class).is_some_and(|catalog| catalog.shared);
         let tag = LockTag::Object {
             database: if shared { 0 } else { self.session.database() },
@@ -429,7 +429,7 @@ impl WriteStore for PageStore<'_> {
             object: object.object,
             sub: 0,
         };
-        Ok(self.txn.lock(tag, LockMode::AccessShare, LockWait::Block)? == LockOutcome::Acquired)
+        Ok(self.txn.lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired)
     }
 
     fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {

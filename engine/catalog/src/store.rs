@@ -130,7 +130,7 @@ pub trait WriteStore: Store {
     ///
     /// # Errors
     /// Deadlock, `lock_timeout` or an interrupt while waiting.
-    fn lock_against_drop(&self, _object: ObjectAddress) -> PgResult<bool> {
+    fn lock_against_drop(&self, _object: ObjectAddress, _mode: redoubt_txn::LockMode) -> PgResult<bool> {
         Ok(false)
     }
 

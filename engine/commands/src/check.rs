@@ -165,7 +165,8 @@ pub fn check(
         return foreign_key::check(&scope, &table, key, findings);
     }
     tx.as_owner_of(table.oid, || {
-        // The owner has another search path.
+        // The database's owner must not choose which functions another owner's expressions call.
+        tx.settings.set("search_path", Some("pg_catalog, pg_temp"), true, tx.setting_level(), true)?;
         let scope = StatementScope::latest(tx)?;
         let heap = scope.heap_of(&scope.open_relation(table.oid, LockMode::AccessShare)?)?;
         // A constraint that was validated after the snapshot need not hold for its rows.

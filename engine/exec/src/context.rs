@@ -148,8 +148,8 @@ pub trait Relations {
     ///
     /// # Errors
     /// `0A000` where that is not provided; those of analyzing and planning.
-    fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<Plan>> {
-        let _ = (text, param_types);
+    fn plan_internal(&self, text: &str, param_types: &[Oid], side: KeySide) -> PgResult<Arc<Plan>> {
+        let _ = (text, param_types, side);
         Err(PgError::unsupported("changing rows that foreign keys refer to"))
     }
 
@@ -294,4 +294,14 @@ impl<'a> ExecContext<'a> {
     pub(crate) fn check_for_interrupts(&self) -> PgResult<()> {
         self.storage.txn.backend().check_for_interrupts()
     }
+}
+
+/// Which of a foreign key's tables a statement is about. A partition whose detach is pending still refers to rows, but
+/// its own cannot be referred to any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeySide {
+    /// The table that has the key.
+    Referencing,
+    /// The table that it refers to.
+    Referenced,
 }

@@ -17,7 +17,7 @@ pub(crate) use queue::EventQueue;
 use crate::context::ExecContext;
 use crate::exec::Exec;
 use crate::triggers::{RowPlaces, Touched};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{ForeignAction, ForeignKey, PgTrigger, Relation, TableRules};
 use redoubt_txn::LockMode;
@@ -113,6 +113,15 @@ impl Firing<'_> {
         }
         relations.with_snapshot(txn.statement_snapshot()?, &mut |ctx| {
             let Some(rules) = ctx.storage.relations.rules_of(event.rules.relid)? else { return Ok(()) };
+            if let (Source::Trigger(oid), Some(_)) = (event.source, event.other_table())
+                && trigger_of(&rules, oid).is_none()
+            {
+                let message = format!(
+                    "a foreign key of \"{}\" was altered while a statement was changing the table",
+                    rules.relation.name
+                );
+                return Err(PgError::new(code::OBJECT_IN_USE, message));
+            }
             let mut current = Firing {
                 ctx,
                 events: std::mem::take(&mut self.events),

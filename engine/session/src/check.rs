@@ -185,7 +185,7 @@ impl Run<'_> {
             return None;
         }
         self.report.unchecked.push(Finding { problem: error.message().into(), ..about });
-        [code::QUERY_CANCELED, code::ADMIN_SHUTDOWN].contains(&error.code()).then_some(error)
+        (error.code() == code::ADMIN_SHUTDOWN).then_some(error)
     }
 
     /// Each table has a session of its own. So its owner's functions leave nothing behind for another's, and whoever copies
@@ -223,7 +223,8 @@ impl Run<'_> {
             let is_complete = checked.is_ok();
             if let Err(error) = checked {
                 // The rest would wait for the same lock.
-                let is_locked = subject.kind == "table" && error.code() == code::LOCK_NOT_AVAILABLE;
+                let is_locked = subject.kind == "table"
+                    && [code::LOCK_NOT_AVAILABLE, code::QUERY_CANCELED].contains(&error.code());
                 self.note_error(about.clone(), error)?;
                 if is_locked {
                     break;
@@ -234,9 +235,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Passes on what ends the session or the check.
+    /// Passes on what ends the session. A table's own functions may raise any other error.
     fn note_error(&mut self, about: Finding, error: PgError) -> PgResult<()> {
-        if error.fields().severity == Severity::Fatal || error.code() == code::QUERY_CANCELED {
+        if error.fields().severity == Severity::Fatal {
             return Err(error);
         }
         let is_damage = about.kind == "table" && error.code() == code::DATA_CORRUPTED;

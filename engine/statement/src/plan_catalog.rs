@@ -31,7 +31,7 @@ impl FactsHost for StatementScope<'_> {
     }
 
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool> {
-        Ok(!self.for_constraint && self.sees_attached(partition)?)
+        self.keeps_pending.map_or_else(|| self.sees_attached(partition), Ok)
     }
 
     fn function(&self, source: &str) -> Option<ScalarFn> {

@@ -6,6 +6,7 @@ use crate::index_oids as index;
 use crate::rows::{PgDepend, PgShdepend};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
+use redoubt_txn::LockMode;
 
 /// `pg_shdepend.deptype` for the owner.
 const OWNER: char = 'o';
@@ -37,6 +38,10 @@ impl Ddl<'_> {
         }
         if kind == DependencyKind::Normal && referenced.class != class::RELATION {
             self.hold(referenced)?;
+            // What may store values of a row type also keeps its attributes from changing.
+            if referenced.class == class::TYPE && [class::RELATION, class::TYPE].contains(&dependent.class) {
+                self.store.lock_against_drop(referenced, LockMode::RowShare)?;
+            }
         }
         self.insert(&PgDepend {
             classid: dependent.class,
@@ -52,7 +57,7 @@ impl Ddl<'_> {
 
     /// Whoever drops an object does not see what open transactions have built on it: one of the two has to wait.
     fn hold(&self, object: ObjectAddress) -> PgResult<()> {
-        if self.store.lock_against_drop(object)?
+        if self.store.lock_against_drop(object, LockMode::AccessShare)?
             && let Some(newer) = self.store.newer()?
             && object_row(&*newer, object)?.is_none()
         {

@@ -9,7 +9,7 @@ use redoubt_error::PgResult;
 use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogFacts;
-use redoubt_statement::stored_text::{read_expression, read_generated, virtual_columns};
+use redoubt_statement::stored_text::{read_generated, read_over, shape_of, virtual_columns};
 
 /// The number of the one system column that a constraint may read.
 const TABLEOID: i16 = -6;
@@ -82,8 +82,13 @@ pub(super) fn check_constraint(
         findings.push(Finding::Skipped(DROPPED));
         return Ok(());
     };
-    let condition = read_expression(rows.scope, row.conbin.as_deref().unwrap_or_default(), rows.table)?;
+    let condition =
+        read_over(rows.scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape_of(rows.table)))?;
     if let Some(problem) = rows.describe("rows that violate it", &violations(rows, &condition)?)? {
+        if !redoubt_analyze::is_immutable(&condition) {
+            findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
+            return Ok(());
+        }
         let repair = repair::delete(rows, &repair::is_false(rows, &condition)?)?;
         findings.push(Finding::Damaged { problem, repair });
     }

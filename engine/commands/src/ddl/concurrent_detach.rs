@@ -61,6 +61,10 @@ fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<
         found.ok_or_else(|| not_ready(format!("{kind} \"{}\" was removed concurrently", known.name)))
     };
     let parent = lock_again(parent, LockMode::ShareUpdateExclusive, "partitioned table")?;
+    // In the order of cascades, which reach the partition to the last.
+    for key in parent.foreign_keys() {
+        tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
+    }
     let table = lock_again(table, LockMode::AccessExclusive, "partition")?;
     // Another session may have finalized it meanwhile, and even attached it again.
     check_pending(tx, &parent, &table)?;

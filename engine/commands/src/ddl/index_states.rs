@@ -75,8 +75,14 @@ impl<'a> Operation<'a> {
         match self {
             Operation::Create => build(Fill::Missing).into(),
             Operation::Replace(old) => {
-                // Snapshots that read through the old storage go on through the new.
-                let fill = if old.row.indisvalid { Fill::MissingForAll } else { Fill::Missing };
+                // Snapshots that read through the old storage go on through the new, unless its expressions might
+                // fail for dead rows that it never had.
+                let computes = old.predicate.is_some() || old.columns.iter().any(|column| column.attnum == 0);
+                let fill = if old.row.indisvalid && !(computes && old.row.indcheckxmin) {
+                    Fill::MissingForAll
+                } else {
+                    Fill::Missing
+                };
                 [&build(fill)[..], &[Step::ExchangeWith(old)], &retire].concat()
             }
             Operation::Drop => retire.into(),

@@ -195,6 +195,7 @@ fn listed_schemas(scope: &StatementScope<'_>, members: &[Published]) -> PgResult
             redoubt_catalog::WriteStore::lock_against_drop(
                 scope.store(),
                 ObjectAddress::new(class::NAMESPACE, oid),
+                redoubt_txn::LockMode::AccessShare,
             )?;
             schemas.push(oid);
         }

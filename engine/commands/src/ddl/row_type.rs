@@ -29,12 +29,12 @@ pub(super) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: 
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// Waits for the open transactions that have made something of a type that holds rows of `table`, and keeps others from that.
+/// Waits for the open transactions that have made a column or type of one that holds rows of `table`, and keeps others from that.
 pub(super) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     loop {
         let mut any_new = false;
         for oid in users_of(&StatementScope::current(tx)?, table)?.types.into_iter().filter(|oid| *oid != 0) {
-            any_new |= lock_object(tx, ObjectAddress::type_(oid), LockMode::AccessExclusive)?;
+            any_new |= lock_object(tx, ObjectAddress::type_(oid), LockMode::Exclusive)?;
         }
         if !any_new {
             return Ok(());

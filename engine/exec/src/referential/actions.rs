@@ -1,7 +1,7 @@
 //! What happens to referencing rows when the row they refer to is deleted or gets another key.
 
 use super::Firing;
-use crate::context::ExecContext;
+use crate::context::{ExecContext, KeySide};
 use crate::exec::{Exec, Execution};
 use crate::node::PlanState;
 use redoubt_error::{PgError, PgResult, code};
@@ -105,7 +105,7 @@ impl Firing<'_> {
         types: &[Oid],
         params: &[Datum],
     ) -> PgResult<bool> {
-        self.run_at(key.table, Txn::latest_snapshot, text, types, params)
+        self.run_at((key.table, KeySide::Referencing), Txn::latest_snapshot, text, types, params)
     }
 
     /// Whether the referenced table has a row that satisfies a condition on these values; locks it.
@@ -125,13 +125,13 @@ impl Firing<'_> {
             true => format!("SELECT 1 WHERE {}", is_covered(key, &format!("${}", values.len()), condition)),
             false => referenced_rows(key, "1", condition),
         };
-        self.run_at(key.referenced, snapshot, &text, types, values)
+        self.run_at((key.referenced, KeySide::Referenced), snapshot, &text, types, values)
     }
 
     /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after its locks.
     fn run_at(
         &mut self,
-        table: Oid,
+        (table, side): (Oid, KeySide),
         take_snapshot: fn(&Txn) -> PgResult<Snapshot>,
         text: &str,
         types: &[Oid],
@@ -141,7 +141,7 @@ impl Firing<'_> {
         let mut found = false;
         // Who may delete a row need not have any privilege on what refers to it.
         relations.as_owner_of(table, &mut || {
-            let plan = relations.plan_internal(text, types)?;
+            let plan = relations.plan_internal(text, types, side)?;
             relations.with_snapshot(take_snapshot(txn)?, &mut |ctx| {
                 found = self.run_plan(ctx, table, &plan, params)?;
                 Ok(())
