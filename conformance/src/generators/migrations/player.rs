@@ -188,6 +188,8 @@ impl<'a> Player<'a> {
             Some("what SERIALIZABLE takes for a conflict depends on the plan")
         } else if theirs.iter().any(|error| error.starts_with(INTERNAL_ERROR)) {
             Some("PostgreSQL has an internal error")
+        } else if self.is_detaching_referencing_table() {
+            Some("in PostgreSQL, foreign keys do not act on a half-detached partition")
         } else if !waiters(&self.theirs.waits).eq(waiters(&self.ours.waits)) {
             Some("other sessions wait")
         } else if are_reversed(&self.theirs.waits, &self.ours.waits) {
@@ -195,6 +197,15 @@ impl<'a> Player<'a> {
         } else {
             None
         }
+    }
+
+    fn is_detaching_referencing_table(&self) -> bool {
+        let waiting = self.theirs.waits.keys().filter_map(|role| self.running.get(role));
+        let mut detaches = waiting.filter_map(|step| step.sql.split_once(" DETACH "));
+        detaches.any(|(alter, rest)| {
+            let key = format!("{alter} ADD FOREIGN KEY");
+            rest.contains("CONCURRENTLY") && self.trace.iter().any(|line| line.contains(&key))
+        })
     }
 
     fn compare_answers(&mut self, role: Role) {

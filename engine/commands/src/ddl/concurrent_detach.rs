@@ -22,7 +22,7 @@ use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{printing, shape_of};
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::LockMode;
+use redoubt_txn::{LockMode, LockTag};
 
 pub(super) const STATEMENT: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
 const FINALIZE_HINT: &str =
@@ -49,12 +49,12 @@ pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResul
     steps.commit()?;
     let tx = steps.tx();
     tx.ensure_transaction()?;
+    wait_for_lockers(tx, parent.oid, LockMode::AccessExclusive)?;
     finish(tx, &parent, &table).map(|()| true)
 }
 
 /// From pending to detached, once those have ended who may use the table as a partition.
 fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
-    wait_for_lockers(tx, parent.oid, LockMode::AccessExclusive)?;
     let lock_again = |known: &Relation, mode, kind: &str| {
         tx.lock_relation(&StatementScope::current(tx)?, known.oid, mode)?;
         let found = StatementScope::current(tx)?.catalog().relation_by_oid(known.oid)?;
@@ -75,6 +75,14 @@ fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<
 pub(super) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
     let table = lock_existing(tx, name, LockMode::AccessShare)?;
     check_pending(tx, parent, &table)?;
+    // Whoever has no snapshot now will see the mark.
+    let held =
+        (LockTag::Relation { database: tx.facts.database, relation: parent.oid }, LockMode::AccessExclusive);
+    tx.facts
+        .shared
+        .engine
+        .locks()
+        .wait_for_some_holders(&tx.facts.backend, held, &|other| other.xmin().is_some())?;
     finish(tx, parent, &table)
 }
 

@@ -268,6 +268,19 @@ impl LockManager {
     /// # Errors
     /// As [`LockManager::acquire`].
     pub fn wait_for_holders(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> PgResult<()> {
+        self.wait_for_some_holders(backend, (tag, mode), &|_| true)
+    }
+
+    /// The same for those that `matters` selects.
+    ///
+    /// # Errors
+    /// Those of waiting for a lock.
+    pub fn wait_for_some_holders(
+        &self,
+        backend: &Arc<Backend>,
+        (tag, mode): (LockTag, LockMode),
+        matters: &dyn Fn(&Backend) -> bool,
+    ) -> PgResult<()> {
         if mode == LockMode::AccessExclusive {
             // Holders on readers are waited for there, before the next commit is shown.
             backend.effects.lock().locks.push(tag);
@@ -277,7 +290,7 @@ impl LockManager {
             let mut holders = Vec::new();
             self.backends.for_each(|other| {
                 let is_next = other.id() != backend.id() && other.has_session() == has_session;
-                if is_next && other.held.lock().is_in_the_way(tag, mode) {
+                if is_next && matters(other) && other.held.lock().is_in_the_way(tag, mode) {
                     holders.push((other.clone(), other.local_xid()));
                 }
             });
