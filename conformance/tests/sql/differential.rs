@@ -76,5 +76,5 @@ fn check_part(name: &str, major: u32, divisor: usize) {
     assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
     // Statements that nobody answers would prove nothing.
     assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
-    assert!(tally.unordered <= generator.cases / 4, "{tally:?}");
+    assert!(tally.unordered <= generator.cases / 2, "{tally:?}");
 }

@@ -192,6 +192,8 @@ impl<'a> Player<'a> {
             Some("in PostgreSQL, foreign keys do not act on a half-detached partition")
         } else if !waiters(&self.theirs.waits).eq(waiters(&self.ours.waits)) {
             Some("other sessions wait")
+        } else if !held_up_by_maintenance(&self.theirs.waits).eq(held_up_by_maintenance(&self.ours.waits)) {
+            Some("maintenance holds up other sessions")
         } else if are_reversed(&self.theirs.waits, &self.ours.waits) {
             Some("sessions are queued in another order")
         } else {
@@ -239,6 +241,10 @@ fn error_of(answer: &[Message]) -> Option<String> {
 /// The waiting sessions whose place in the order matters.
 fn waiters(waits: &Waits) -> impl Iterator<Item = Role> {
     waits.keys().copied().filter(|role| *role != Role::Maintenance)
+}
+
+fn held_up_by_maintenance(waits: &Waits) -> impl Iterator<Item = Role> {
+    waiters(waits).filter(|role| waits[role].contains(&Role::Maintenance))
 }
 
 fn are_reversed(theirs: &Waits, ours: &Waits) -> bool {
