@@ -1,4 +1,4 @@
-//! Window functions: a partition at a time, its rows kept while each gets its results.
+//! Window functions: a partition at a time, read as far ahead as the next result needs. Its rows are kept to its end.
 
 mod frame;
 mod functions;
@@ -14,6 +14,9 @@ use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
 use redoubt_plan::window::{Bound, WindowFunction, Windowing};
 use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
+
+/// A partition is read in steps that double, from so many rows.
+const FIRST_ROWS: usize = 64;
 
 pub(crate) struct WindowState {
     id: NodeId,
@@ -31,6 +34,8 @@ pub(crate) struct WindowState {
 /// The rows of one partition.
 pub(crate) struct Partition {
     rows: TupleStore,
+    /// The row read last; none once all are read.
+    last: Option<Vec<Datum>>,
     /// Per row, the number of its peer group.
     group_of: Vec<u32>,
     /// Per peer group, its first row; then the number of rows.
@@ -81,20 +86,15 @@ impl WindowState {
         }
     }
 
-    /// Reads the next partition; false if there is none.
+    /// Begins the next partition; false if there is none.
     fn read_partition(&mut self, x: &mut Exec<'_>, node: &Windowing) -> PgResult<bool> {
         if self.slots.is_empty() {
             self.slots = kept_slots(x, node, self.child.id());
         }
         let work = &x.ctx.storage.work;
         let mut rows = TupleStore::new(work, self.slots.len());
-        let mut held = work.reserve();
         let first = match self.pending.take() {
-            Some(row) => {
-                // The input goes on from the row that it left in the slots.
-                self.slots.iter().zip(&row).for_each(|(slot, value)| x.set(*slot, value.clone()));
-                row
-            }
+            Some(row) => row,
             None => {
                 if self.input_done || !self.child.next(x)? {
                     self.input_done = true;
@@ -104,41 +104,70 @@ impl WindowState {
             }
         };
         rows.push_row(work, first.iter().cloned())?;
-        // Without ORDER BY all rows are peers.
-        let (mut group_of, mut group_starts) = (vec![0], vec![0]);
-        let mut last = first.clone();
-        while !self.input_done {
-            x.ctx.check_for_interrupts()?;
-            if !self.child.next(x)? {
-                self.input_done = true;
-                break;
-            }
-            let row: Vec<Datum> = self.slots.iter().map(|slot| x.get(*slot).clone()).collect();
-            if !self.same(x, &node.partition, &first, &row)? {
-                self.pending = Some(row);
-                break;
-            }
-            if !self.same(x, &node.order, &last, &row)? {
-                group_starts.push(rows.len());
-            }
-            group_of.push(group_starts.len() as u32 - 1);
-            held.add(size_of::<u32>() + size_of::<usize>())?;
-            rows.push_row(work, row.iter().cloned())?;
-            last = row;
-        }
-        group_starts.push(rows.len());
         self.partition = Some(Partition {
             rows,
-            group_of,
-            group_starts,
+            last: Some(first),
+            group_of: vec![0],
+            group_starts: vec![0, 1],
             next: 0,
             frame: (0, 0),
             aggregates: node.calls.iter().map(|_| None).collect(),
-            held,
+            held: work.reserve(),
             ntile: vec![None; node.calls.len()],
             is_spent: false,
         });
         Ok(true)
+    }
+
+    /// Reads more of a partition; false if all was read before.
+    fn read_more(&mut self, x: &mut Exec<'_>, node: &Windowing, partition: &mut Partition) -> PgResult<bool> {
+        let Some(mut last) = partition.last.take() else { return Ok(false) };
+        // The input goes on from the row that it left in the slots.
+        self.slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
+        let Partition { rows, group_of, group_starts, held, .. } = partition;
+        for _ in 0..rows.len().max(FIRST_ROWS) {
+            x.ctx.check_for_interrupts()?;
+            if !self.child.next(x)? {
+                self.input_done = true;
+                return Ok(true);
+            }
+            let row: Vec<Datum> = self.slots.iter().map(|slot| x.get(*slot).clone()).collect();
+            if !self.same(x, &node.partition, &last, &row)? {
+                self.pending = Some(row);
+                return Ok(true);
+            }
+            // Without ORDER BY all rows are peers.
+            if self.same(x, &node.order, &last, &row)? {
+                group_starts.pop();
+            }
+            group_of.push(group_starts.len() as u32 - 1);
+            held.add(size_of::<u32>() + size_of::<usize>())?;
+            rows.push_row(&x.ctx.storage.work, row.iter().cloned())?;
+            group_starts.push(rows.len());
+            last = row;
+        }
+        partition.last = Some(last);
+        Ok(true)
+    }
+
+    /// The frame of a row, once a row beyond all that its functions look at has been read, or the partition's end.
+    fn read_for<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        partition: &mut Partition,
+        offsets: &(Datum, Datum),
+        row: usize,
+    ) -> PgResult<(usize, usize)> {
+        let node = windowing(x, self.id);
+        let needs_frame = node.calls.iter().any(|call| functions::looks_at_frame(&call.function));
+        loop {
+            let cx = functions::Window { node, slots: &self.slots, offsets };
+            let frame = if needs_frame { cx.frame(x, partition, row)? } else { (0, 0) };
+            if partition.last.is_none() || frame.1.max(cx.reach(x, partition, row)?) < partition.len() {
+                return Ok(frame);
+            }
+            self.read_more(x, node, partition)?;
+        }
     }
 
     fn same(&self, x: &Exec<'_>, keys: &[GroupKey], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
@@ -215,9 +244,8 @@ impl WindowState {
         let offsets = self.offsets.clone().expect("computed");
         let row = partition.next;
         partition.next += 1;
+        let frame = self.read_for(x, &mut partition, &offsets, row)?;
         let cx = functions::Window { node, slots: &self.slots, offsets: &offsets };
-        let needs_frame = node.calls.iter().any(|call| functions::looks_at_frame(&call.function));
-        let frame = if needs_frame { cx.frame(x, &mut partition, row)? } else { (0, 0) };
         let mut results = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
             results.push(match &call.function {
@@ -250,7 +278,9 @@ impl Node for WindowState {
             if !partition.is_spent || !node.is_top {
                 return Ok(true);
             }
-            self.partition = None;
+            let mut spent = self.partition.take().expect("it has just given a row");
+            self.input_done |= node.partition.is_empty();
+            while !self.input_done && self.read_more(x, node, &mut spent)? {}
         }
         Ok(false)
     }

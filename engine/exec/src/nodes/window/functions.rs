@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 use redoubt_plan::aggregate::AggCall;
-use redoubt_plan::program::Program;
+use redoubt_plan::program::{Program, Step};
 use redoubt_plan::window::{BuiltinWindow, WindowFunction, Windowing};
 
 /// What computing a row's results works with.
@@ -29,6 +29,31 @@ pub(super) fn looks_at_frame(function: &WindowFunction) -> bool {
 }
 
 impl<'a> Window<'a, '_> {
+    /// Before which row the functions of this one stop looking, its frame aside.
+    pub(super) fn reach(&self, x: &mut Exec<'a>, partition: &mut Partition, row: usize) -> PgResult<usize> {
+        use BuiltinWindow::{CumeDist, Lag, Lead, Ntile, PercentRank};
+        let mut ahead = 0;
+        for call in &self.node.calls {
+            let WindowFunction::Builtin { kind, each, args, .. } = &call.function else { continue };
+            match (kind, each.get(1)) {
+                (Lead, None) => ahead = ahead.max(1),
+                // An offset that is computed might be another the next time.
+                (Lag | Lead, Some(offset))
+                    if offset.steps.iter().all(|step| matches!(step, Step::Copy { .. })) =>
+                {
+                    partition.rows.load(x, self.slots, row)?;
+                    x.run(offset)?;
+                    if let Datum::Int4(offset) = x.get(args.plus(1)) {
+                        ahead = ahead.max(offset.unsigned_abs() as usize);
+                    }
+                }
+                (Lag | Lead, Some(_)) | (PercentRank | CumeDist | Ntile, _) => return Ok(usize::MAX),
+                _ => {}
+            }
+        }
+        Ok(row + 1 + ahead)
+    }
+
     /// An aggregate over the frame. Rows that enter it are added; those that leave it are taken out, if the
     /// aggregate has an inverse.
     pub(super) fn aggregate(
