@@ -249,6 +249,20 @@ fn an_unnamed_statement_is_read_anew_at_each_parse() {
 }
 
 #[test]
+fn an_unnamed_statement_is_planned_for_values_that_matter() {
+    let server = start("values", &[]);
+    server.psql(
+        "CREATE TABLE t AS SELECT id, (id > 2)::int AS state FROM generate_series(1, 10000) id;
+         CREATE INDEX by_id ON t (id); CREATE INDEX ON t (state); ANALYZE t",
+    );
+    let (client, last) = (&mut RawClient::session(server.port), b"SELECT max(id) FROM t WHERE state = $1");
+    ask(client, "BEGIN");
+    (0..9).for_each(|_| assert_eq!(run(client, last, 0, &[b"1"]), "10000"));
+    assert_eq!(run(client, last, 0, &[b"0"]), "2");
+    assert_eq!(ask(client, "SELECT pg_stat_get_xact_tuples_returned('by_id'::regclass)"), "9");
+}
+
+#[test]
 fn a_session_loses_superuser_when_another_takes_it() {
     let server = start("nosuperuser", &[]);
     let client = &mut RawClient::session(server.port);

@@ -60,8 +60,9 @@ fn same_uncommon(a: &Expr, b: &Expr) -> bool {
             Expr::Array { elements: a, ty: ta, multidim: ma, .. },
             Expr::Array { elements: b, ty: tb, multidim: mb, .. },
         ) => ta == tb && ma == mb && same_all(a, b),
-        (Expr::Row { fields: a, ty: ta, .. }, Expr::Row { fields: b, ty: tb, .. }) => {
-            ta == tb && same_all(a, b)
+        (Expr::Row { fields: a, ty: ta, names: na }, Expr::Row { fields: b, ty: tb, names: nb }) => {
+            // A record's names are part of its value.
+            ta == tb && (na == nb || ta.type_oid != redoubt_functions::types::RECORD) && same_all(a, b)
         }
         (Expr::RowCompare { calls: a, op: oa, .. }, Expr::RowCompare { calls: b, op: ob, .. }) => {
             oa == ob && a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_call(a, b))

@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// Batches end when their rows have this many bytes, with long values.
 const MAX_BATCH_BYTES: usize = 8 << 20;
+/// Long values that are not read count too, as so many times their stored size: a cached batch may get their column later.
+const ASSUMED_COMPRESSION: usize = 8;
 
 impl ColumnId {
     /// Those of a table's columns that have a layout.
@@ -39,6 +41,7 @@ impl ColumnId {
 }
 
 pub(crate) struct Decoder {
+    heap: Arc<Heap>,
     scan: HeapScan,
     is_filtered: bool,
     blocks: std::vec::IntoIter<BlockNo>,
@@ -48,9 +51,11 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> Decoder {
-        let scan = HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end);
+        let scan =
+            HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end).keeping_references();
         let scan = if heap.is_large(heap.nblocks()) { scan.once() } else { scan };
         Decoder {
+            heap: heap.clone(),
             scan,
             is_filtered: false,
             blocks: Vec::new().into_iter(),
@@ -99,12 +104,15 @@ impl Decoder {
         let expected_rows = max_rows.min((self.blocks.len() + 1) * (self.rows_left_in_block + 4));
         let mut collectors: Vec<_> =
             columns.iter().map(|id| Collector::new(id.repr, expected_rows)).collect();
-        let (mut rows, mut bytes) = (0, 0);
-        while rows < max_rows && bytes < max_bytes && self.has_row()? {
+        let (mut rows, mut bytes, mut unread_bytes, mut scratch) = (0, 0, 0, Vec::new());
+        let is_wanted = |column| columns.iter().any(|id| id.attribute == column);
+        while rows < max_rows && bytes + unread_bytes < max_bytes && self.has_row()? {
             let (_, tuple) = self.scan.next(Direction::Forward)?.expect("the block has a row left");
+            let tuple = self.heap.with_long_values(tuple, is_wanted, &mut scratch)?;
             self.rows_left_in_block -= 1;
             rows += 1;
             bytes += tuple.bytes().len();
+            unread_bytes += Heap::referenced_bytes(tuple)? * ASSUMED_COMPRESSION;
             let (mut values, stored, mut next) = (tuple.values(), tuple.natts(), 0);
             for (collector, id) in collectors.iter_mut().zip(columns) {
                 if id.attribute >= stored {

@@ -3,13 +3,10 @@
 use crate::index_key::{encode_column, key_type};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinClass, BrinTest, bound};
-use redoubt_functions::{Datum, types};
+use redoubt_functions::{Datum, Env, neighbours};
 use redoubt_plan::facts::IndexColumn;
 
 const EQUAL: u8 = 3;
-const DAY_US: i64 = 86_400_000_000;
-/// No time zone lies further from UTC.
-const ZONE_US: i64 = 7 * DAY_US;
 
 /// The key of a value that is not NULL. Integers of all widths share theirs.
 pub(crate) fn key(class: BrinClass, column: &IndexColumn, value: &Datum) -> PgResult<Vec<u8>> {
@@ -30,8 +27,10 @@ pub(crate) fn test(
     column: &IndexColumn,
     strategy: u8,
     value: &Datum,
+    env: &dyn Env,
 ) -> PgResult<BrinTest> {
-    let [low, high] = neighbours(column, value).map(|value| key(class, column, &value));
+    let around = neighbours(value, key_type(column), env).unwrap_or_default();
+    let [low, high] = [around.first(), around.last()].map(|end| key(class, column, end.unwrap_or(value)));
     Ok(match (class, strategy) {
         // The order of ranges, of which their hull says nothing.
         (BrinClass::Inclusion(_), 20..=23) => BrinTest::Between(0..=u128::MAX),
@@ -41,26 +40,5 @@ pub(crate) fn test(
         (_, ..EQUAL) => BrinTest::Between(0..=bound(&high?)),
         (_, EQUAL) => BrinTest::Between(bound(&low?)..=bound(&high?)),
         _ => BrinTest::Between(bound(&low?)..=u128::MAX),
-    })
-}
-
-/// Values of the column's type around one of another type of its family.
-fn neighbours(column: &IndexColumn, value: &Datum) -> [Datum; 2] {
-    let (own_type, us) = match (key_type(column), value) {
-        (types::FLOAT4, Datum::Float8(wide)) => return [*wide as f32; 2].map(Datum::Float4),
-        (types::FLOAT8, Datum::Float4(narrow)) => return [f64::from(*narrow); 2].map(Datum::Float8),
-        (own @ (types::TIMESTAMP | types::TIMESTAMPTZ), Datum::Date(days)) => {
-            (own, i64::from(*days).saturating_mul(DAY_US))
-        }
-        (own @ (types::DATE | types::TIMESTAMPTZ), Datum::Timestamp(us))
-        | (own @ (types::DATE | types::TIMESTAMP), Datum::TimestampTz(us)) => (own, *us),
-        _ => return [value.clone(), value.clone()],
-    };
-    [us.saturating_sub(ZONE_US), us.saturating_add(ZONE_US)].map(|us| match (own_type, us) {
-        (types::DATE, i64::MIN) => Datum::Date(i32::MIN),
-        (types::DATE, i64::MAX) => Datum::Date(i32::MAX),
-        (types::DATE, _) => Datum::Date((us / DAY_US) as i32),
-        (types::TIMESTAMP, _) => Datum::Timestamp(us),
-        _ => Datum::TimestampTz(us),
     })
 }

@@ -45,6 +45,11 @@ impl TableReader {
         frame: &mut [Datum],
     ) -> PgResult<()> {
         self.last.set(Some((scan.relid, tid)));
+        let is_wanted = |column: usize| {
+            scan.whole_row.is_some() || scan.columns.iter().any(|(attno, _)| *attno as usize == column + 1)
+        };
+        let mut scratch = Vec::new();
+        let tuple = self.table.heap.with_long_values(tuple, is_wanted, &mut scratch)?;
         deform_into(tuple, &self.desc, &scan.columns, frame)?;
         for &(attno, slot) in &scan.system {
             let locker = (attno == XMAX && !tuple.xmax().is_valid()).then(|| self.table.heap.locker_of(tid));

@@ -3,6 +3,8 @@
 use crate::facts::ColumnStats;
 use crate::facts::PlannerContext;
 use crate::node::{NodeId, NodeKind, Permission, PlanNode};
+use crate::planner::path::Path;
+use crate::planner::relset::RelSet;
 use crate::program::{CallSite, SiteId};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{Slot, SlotSet};
@@ -77,6 +79,14 @@ pub(crate) struct Builder<'a> {
     pub prunable_partitions: Cell<usize>,
     /// As [`crate::Plan::has_pages`].
     pub has_pages: Cell<bool>,
+    /// As [`crate::Plan::guesses_values`].
+    pub guesses_values: bool,
+    /// The tables that have conditions with parameters, and those of their scans that suit any values.
+    pub scans_for_any_values: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
+    /// Tables with policies, and views with `security_barrier`.
+    pub hiding: RelSet,
+    /// An expression is being folded for an estimate.
+    pub folds_stable: Cell<bool>,
     /// COPY FROM ... WHERE, over the target's row as range-table entry 0.
     pub copy_condition: Option<Expr>,
     /// Costs of functions that were looked up: the join search asks for them again and again.
@@ -187,6 +197,10 @@ impl<'a> Builder<'a> {
             replanning: false,
             prunable_partitions: Cell::new(0),
             has_pages: Cell::new(false),
+            guesses_values: false,
+            scans_for_any_values: BTreeMap::new(),
+            hiding: RelSet::new(),
+            folds_stable: Cell::new(false),
             copy_condition: None,
             expression_rows: 0.0,
             last_identity: Identity::default(),

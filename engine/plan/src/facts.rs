@@ -162,9 +162,9 @@ impl IndexFacts {
         matches!(self.form, IndexForm::Ordered | IndexForm::Searched(_) | IndexForm::Summarized(_))
     }
 
-    /// Whether equality with each of a list of values can be looked for.
-    pub fn searches_lists(&self) -> bool {
-        matches!(self.form, IndexForm::Ordered | IndexForm::Hashed(_))
+    /// Whether a comparison with each of a list of values can be looked for.
+    pub fn searches_list(&self, strategy: u8) -> bool {
+        if self.is_ordered() { strategy == 3 } else { !matches!(self.form, IndexForm::Bloom(_)) }
     }
 
     /// Whether it is read into bitmaps only, not row by row.

@@ -264,6 +264,9 @@ impl Builder<'_> {
     }
 
     fn add_range(&mut self, entry: &RangeTblEntry, local: usize) {
+        if entry.security_barrier || !entry.security_quals.is_empty() {
+            self.hiding.insert(self.ranges.len());
+        }
         if entry.perms_relid != 0 {
             let relkind = match &entry.kind {
                 RteKind::Relation { relkind, .. } => *relkind,
@@ -353,11 +356,11 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
 }
 
 /// Copies of copies would grow as a power of their depth.
-fn reads_ctes(query: &mut Query) -> bool {
+pub(crate) fn reads_ctes(query: &mut Query) -> bool {
     any_level(query, |query| query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. })))
 }
 
-fn any_level(query: &mut Query, test: impl Fn(&Query) -> bool) -> bool {
+pub(crate) fn any_level(query: &mut Query, test: impl Fn(&Query) -> bool) -> bool {
     let mut found = false;
     visit::each_query(query, 0, &mut |query, _| found |= test(query));
     found

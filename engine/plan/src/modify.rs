@@ -55,6 +55,8 @@ pub struct ModifyTable {
     /// Per attribute: other tables may refer to it, by a unique index that is neither partial nor on
     /// expressions.
     pub referable: Vec<bool>,
+    /// UPDATE, per attribute: nothing reads or writes it, so a long value need not be fetched. May be empty.
+    pub unread: Vec<bool>,
     /// ON CONFLICT.
     pub conflict: Option<Conflict>,
     /// MERGE: its WHEN clauses.

@@ -70,10 +70,14 @@ pub struct Plan {
     pub planning: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
     /// How many partitions the values of parameters would choose among, if they were known.
     pub prunable_partitions: usize,
+    /// Knowing the values of its parameters, the planner might find a much better plan.
+    pub guesses_values: bool,
     /// Some table of it had pages. The estimates take a new table for one of ten pages even while it has none.
     pub has_pages: bool,
     /// Policies hide rows of its tables.
     pub has_policies: bool,
+    /// What the SQL functions that it calls read. These are locked with its own tables, before its snapshot is taken.
+    pub tables_of_functions: Vec<Oid>,
     /// What it was planned under, for EXPLAIN.
     pub settings: crate::facts::PlannerSettings,
     /// For each domain among its columns' types the type below, and `anyenum` for each enum. Only filled for another executor.

@@ -5,6 +5,7 @@
 //! grouping, windows, DISTINCT, ORDER BY and LIMIT are put on top. The cheapest path then becomes
 //! nodes, and a last pass works out which slots live where.
 
+mod anti_joins;
 pub(crate) mod base;
 mod bitmap;
 pub(crate) mod clause;
@@ -15,14 +16,17 @@ pub(crate) mod cost;
 mod create;
 pub(crate) mod cte;
 mod deconstruct;
+mod demand;
 mod driven_subquery;
 mod element_selectivity;
 pub(crate) mod equivalence;
+mod estimated;
 mod exclusion;
 mod expand;
 mod extremes;
 mod finish;
 mod fold;
+mod generic;
 mod grouped_subquery;
 mod grouping;
 mod grouping_keys;
@@ -68,7 +72,9 @@ pub(crate) mod selectivity;
 mod setop;
 mod skip_scan;
 pub(crate) mod sublink;
+mod sublink_joins;
 mod tid_paths;
+mod unread_columns;
 mod virtual_columns;
 mod windows;
 
@@ -145,8 +151,13 @@ pub(crate) struct TopPlan {
 impl<'a> Builder<'a> {
     /// Plans a query level; the caller picks a path and makes it a plan.
     pub(crate) fn plan_level(&mut self, query: Query, fraction: f64) -> PgResult<PlannedLevel> {
+        self.plan_level_for(query, &demand::Demand { fraction, order: Vec::new() })
+    }
+
+    fn plan_level_for(&mut self, query: Query, demand: &demand::Demand) -> PgResult<PlannedLevel> {
         self.ctx.env.check_interrupts()?;
-        let mut planner = LevelPlanner::new(self, query, fraction);
+        let mut planner = LevelPlanner::new(self, query, demand.fraction);
+        planner.demanded_order = demand.order_in(&mut planner.query);
         if planner.query.set_operation.is_some() {
             planner.plan_set_operation()
         } else {
@@ -209,8 +220,10 @@ impl<'a> Builder<'a> {
             read_only: !self.writes,
             planning: None.into(),
             prunable_partitions: self.prunable_partitions.get(),
+            guesses_values: self.guesses_values,
             has_pages: self.has_pages.get(),
             has_policies: false,
+            tables_of_functions: Vec::new(),
             settings: self.ctx.settings.clone(),
             base_types: Default::default(),
             rewritten: None,
@@ -223,5 +236,6 @@ impl<'a> Builder<'a> {
 pub use constraint_proof::is_implied;
 pub(crate) use inheritance::over_columns;
 pub(crate) use inspect::replace_case_test;
+pub use inspect::yields_null;
 pub use liveness::children;
 pub(crate) use order::DISABLE_COST;

@@ -80,8 +80,10 @@ pub enum IndexTest {
         /// Its type, which may differ from the column's within the operator family.
         type_oid: Oid,
     },
-    /// `column = ANY (array)`.
+    /// `column op ANY (array)`.
     AnyOf {
+        /// As of a comparison. In B-trees and hash indexes it is `=`.
+        strategy: u8,
         /// The array.
         array: Value,
         /// Its element type.

@@ -14,6 +14,7 @@ use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, StatementKind, T
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::executor::Origin;
+use redoubt_statement::plan_cache::{CachedPlan, FIRST_CUSTOM_PLANS, unless_data_exception};
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::{StatementScope, analysis};
 use std::sync::Arc;
@@ -21,9 +22,6 @@ use std::sync::atomic::Ordering;
 
 /// The types of a statement's parameters, and its columns.
 type Description = (Arc<[Oid]>, Arc<[OutputColumn]>);
-
-/// So many runs of what PREPARE made are planned for their values whatever they cost, as in PostgreSQL.
-const FIRST_CUSTOM_PLANS: u64 = 5;
 
 impl Session {
     pub(crate) fn describe_unplanned(
@@ -239,11 +237,14 @@ impl Session {
         let is_new = prepared.from_sql
             && !values.is_empty()
             && self.tx().plans_for_values(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
+        let pays = |generic: &CachedPlan| match prepared.analysis {
+            Some(_) => generic.planned.is_costly() || generic.loses_to_custom(),
+            // The unnamed statement.
+            None => generic.planned.needs_values(),
+        };
         let needs_values = is_new
             || match &*prepared.planned.lock() {
-                Some(cached)
-                    if !values.is_empty() && self.tx().plans_for_values(cached.planned.needs_values()) =>
-                {
+                Some(cached) if !values.is_empty() && self.tx().plans_for_values(pays(cached)) => {
                     cached.is_good(&scope)
                 }
                 _ => false,
@@ -253,8 +254,10 @@ impl Session {
                 prepared,
                 &Bound::numbered(&prepared.param_types, values).params(),
                 values,
-            )?;
-            if prepared.has_columns(&planned.columns) {
+            );
+            let planned = if is_new { Some(planned?) } else { unless_data_exception(planned)? };
+            if let Some(planned) = planned.filter(|planned| prepared.has_columns(&planned.columns)) {
+                prepared.planned.lock().iter().for_each(|generic| generic.note_custom(&planned));
                 prepared.custom_plans.fetch_add(1, Ordering::Relaxed);
                 return Ok(planned);
             }

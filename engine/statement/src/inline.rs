@@ -6,21 +6,26 @@
 use crate::env::StatementEnv;
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
 use redoubt_analyze::visit;
+use redoubt_catalog::index_oids::DEPEND_REFERENCE;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
 use redoubt_error::PgResult;
-use redoubt_functions::{Oid, types};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_plan::yields_null;
 
 /// Calls that nest deeper stay calls.
 const MAX_DEPTH: usize = 6;
 
-pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
-    Inliner { env, open: Vec::new(), is_endless: false }.query(query)
+/// Returns the tables that the bodies read, inlined or not.
+pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
+    let mut inliner = Inliner { env, open: Vec::new(), is_endless: false, tables: Vec::new() };
+    inliner.query(query).map(|()| inliner.tables)
 }
 
 /// Indexes, partition keys and generated columns may call a function whose body is immutable, whatever it is declared.
 pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> PgResult<bool> {
     let (mut inliner, mut expr, mut done) =
-        (Inliner { env, open: Vec::new(), is_endless: false }, expr.clone(), Ok(()));
+        (Inliner { env, open: Vec::new(), is_endless: false, tables: Vec::new() }, expr.clone(), Ok(()));
     visit::rewrite(&mut expr, 0, &mut |node, _| {
         // Only the volatility of the result matters, so neither strictness nor the cost of the arguments does.
         if let Expr::Call(call) = node
@@ -51,6 +56,7 @@ struct Inliner<'a, 'e> {
     open: Vec<Oid>,
     /// One of them calls itself, so all of them stay calls.
     is_endless: bool,
+    tables: Vec<Oid>,
 }
 
 impl Inliner<'_, '_> {
@@ -79,6 +85,11 @@ impl Inliner<'_, '_> {
             return Ok(None);
         }
         let Some(mut body) = self.env.tx.host.body_to_inline(self.env, call)? else { return Ok(None) };
+        visit::each_query(&mut body, 0, &mut |query, _| {
+            self.tables.extend(
+                query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| *oid >= FIRST_NORMAL_OID),
+            );
+        });
         if !call.returns_set && !body.is_expression() {
             return Ok(None);
         }
@@ -91,9 +102,7 @@ impl Inliner<'_, '_> {
     }
 
     fn scalar(&mut self, node: &mut Expr) -> PgResult<()> {
-        // Indexes and partition keys know an immutable function by its call.
-        let is_fit =
-            |call: &&Call| !call.returns_set && call.volatility != 'i' && call.ty.type_oid != types::RECORD;
+        let is_fit = |call: &&Call| !call.returns_set && call.ty.type_oid != types::RECORD;
         let Some(call) = candidate(node).filter(is_fit) else { return Ok(()) };
         let Some(mut body) = self.body(call)? else { return Ok(()) };
         let mut value = body.target_list.swap_remove(0).expr;
@@ -102,6 +111,9 @@ impl Inliner<'_, '_> {
                 matches!(node, Expr::SubLink(_)) || call.volatility != 'v' && is_volatile(node)
             })
             || !(1..).zip(&call.args).all(|(number, arg)| may_move(arg, uses(&value, number)))
+            || call.strict && !is_strict(&value, &call.args)
+            || call.volatility == 'i'
+                && (!redoubt_analyze::is_immutable(&value) || self.is_part_of_table(call.proc_oid)?)
         {
             return Ok(());
         }
@@ -110,10 +122,22 @@ impl Inliner<'_, '_> {
         Ok(())
     }
 
+    /// Indexes, partition keys, constraints and statistics objects know an immutable function by its call.
+    fn is_part_of_table(&self, function: Oid) -> PgResult<bool> {
+        let key = [Datum::Oid(PgProc::CATALOG.oid), Datum::Oid(function)];
+        let users = self.env.catalog.probe::<PgDepend>(DEPEND_REFERENCE, &key)?;
+        Ok(users.iter().any(|user| {
+            [PgClass::CATALOG.oid, PgConstraint::CATALOG.oid, PgStatisticExt::CATALOG.oid]
+                .contains(&user.classid)
+        }))
+    }
+
     fn table(&mut self, entry: &mut RangeTblEntry) -> PgResult<()> {
         let RteKind::Function { functions, with_ordinality: false } = &entry.kind else { return Ok(()) };
         let [function] = &functions[..] else { return Ok(()) };
-        let Some(call) = candidate(&function.call).filter(|call| call.returns_set) else { return Ok(()) };
+        let Some(call) = candidate(&function.call).filter(|call| call.returns_set && !call.strict) else {
+            return Ok(());
+        };
         if visit::any(&function.call, &mut |node, _| {
             is_volatile(node) || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
         }) {
@@ -144,7 +168,29 @@ impl Inliner<'_, '_> {
 fn candidate(node: &Expr) -> Option<&Call> {
     let Expr::Call(call) = node else { return None };
     let is_plain = matches!(call.form, CallForm::Function | CallForm::Named(_));
-    (call.proc_oid >= FIRST_NORMAL_OID && is_plain && !call.strict).then_some(call)
+    (call.proc_oid >= FIRST_NORMAL_OID && is_plain && call.function.is_none()).then_some(call)
+}
+
+/// Whether a body is NULL if any argument is, and calls nothing that is not strict itself.
+fn is_strict(value: &Expr, args: &[Expr]) -> bool {
+    let passes_null =
+        |of| yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of));
+    // A cast to a domain may refuse NULL.
+    let may_see_null = visit::any(value, &mut |node, _| match node {
+        Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => ty.type_oid >= FIRST_NORMAL_OID,
+        Expr::Call(call) => !call.strict || call.volatility == 'v',
+        other => !matches!(
+            other,
+            Expr::Param { .. }
+                | Expr::Const { .. }
+                | Expr::SqlValue { .. }
+                | Expr::Collate { .. }
+                | Expr::Not(_)
+        ),
+    });
+    let has_null =
+        |arg: &Expr| visit::any(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }));
+    !may_see_null && !args.iter().any(has_null) && (1..=args.len()).all(passes_null)
 }
 
 fn is_volatile(node: &Expr) -> bool {
@@ -166,5 +212,9 @@ fn may_move(arg: &Expr, uses: usize) -> bool {
         Expr::Call(call) => call.returns_set,
         other => matches!(other, Expr::CaseTest { .. }),
     });
-    matches!(arg, Expr::Var(_) | Expr::Const { .. } | Expr::Param { .. }) || uses == 1 && !is_bound_to_place
+    let bare = match arg {
+        Expr::Relabel { arg, ty, .. } if ty.type_oid < FIRST_NORMAL_OID => arg,
+        _ => arg,
+    };
+    matches!(bare, Expr::Var(_) | Expr::Const { .. } | Expr::Param { .. }) || uses == 1 && !is_bound_to_place
 }

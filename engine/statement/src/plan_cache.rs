@@ -8,10 +8,10 @@ use crate::text_cache::TextCache;
 use crate::transaction::Transaction;
 use parking_lot::Mutex;
 use redoubt_catalog::{CatalogState, Dependencies, Recording};
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_page::Lsn;
-use redoubt_plan::FactsCache;
+use redoubt_plan::{FactsCache, Plan};
 use redoubt_txn::CommandId;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -21,6 +21,10 @@ use std::sync::Arc;
 const MAX_COST: f64 = 1000.0;
 /// And for statements that read up to this many partitions.
 pub(crate) const MAX_PARTITIONS: usize = 8;
+/// So many custom plans are made before a generic one that rests on a guess is weighed against them, as in PostgreSQL.
+pub const FIRST_CUSTOM_PLANS: u64 = 5;
+/// What planning is taken to cost for each range-table entry.
+const PLANNING_COST: f64 = 5.0;
 
 /// What a plan was made under. Equal circumstances make equal plans.
 #[derive(Clone)]
@@ -84,11 +88,35 @@ pub struct CachedPlan {
     allowed: Mutex<Option<(Oid, CatalogState)>>,
     /// The start of the one transaction that it is good in.
     only_at_us: Option<i64>,
+    /// How many custom plans were made in its place, and their costs together.
+    custom: Mutex<(u64, f64)>,
 }
 
 impl CachedPlan {
     pub(crate) fn new(made_under: Circumstances, planned: Planned) -> CachedPlan {
-        CachedPlan { made_under, only_at_us: planned.dated_us, planned, allowed: Mutex::default() }
+        CachedPlan {
+            made_under,
+            only_at_us: planned.dated_us,
+            planned,
+            allowed: Mutex::default(),
+            custom: Mutex::default(),
+        }
+    }
+
+    /// Whether a statement that is prepared once should get a custom plan instead of this one.
+    pub fn loses_to_custom(&self) -> bool {
+        if !self.planned.plan.guesses_values {
+            return self.planned.reads_many_partitions();
+        }
+        let (count, costs) = *self.custom.lock();
+        self.planned.is_costly() || count < FIRST_CUSTOM_PLANS || costs / (count as f64) < self.planned.cost()
+    }
+
+    /// Counts a custom plan that was made in its place.
+    pub fn note_custom(&self, custom: &Planned) {
+        let (count, costs) = &mut *self.custom.lock();
+        *count += 1;
+        *costs += custom.cost() + PLANNING_COST * custom.plan.ranges.len() as f64;
     }
 
     /// For a statement that is prepared once: constants such as `date 'today'` keep their values in later transactions.
@@ -101,6 +129,16 @@ impl CachedPlan {
         self.made_under.hold(scope)
             && self.planned.only_for.is_none_or(|user| user == scope.facts().user_oid())
             && self.only_at_us.is_none_or(|at_us| at_us == scope.facts().transaction_timestamp_us.get())
+    }
+}
+
+/// A custom plan computes with its values even in branches that no row takes. If that fails, the generic plan may not.
+pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
+    match custom {
+        Err(error) if error.code().as_str().starts_with("22") || error.code() == code::SYNTAX_ERROR => {
+            Ok(None)
+        }
+        other => other.map(Some),
     }
 }
 
@@ -118,13 +156,22 @@ impl Planned {
         self.plan.prunable_partitions > MAX_PARTITIONS
     }
 
-    /// Whether planning for each execution's values is likely to cost less than it saves.
-    pub fn needs_values(&self) -> bool {
+    /// Whether planning costs little beside running it.
+    pub fn is_costly(&self) -> bool {
         self.cost() > MAX_COST || self.reads_many_partitions()
     }
 
-    pub(crate) fn cost(&self) -> f64 {
-        self.plan.nodes[self.plan.root.index()].estimate.total
+    /// Whether it cannot stand in for the custom plan that the client of an unprepared statement expects.
+    pub fn needs_values(&self) -> bool {
+        self.is_costly() || self.plan.guesses_values
+    }
+
+    /// With one run of each subquery.
+    fn cost(&self) -> f64 {
+        let Plan { root, subplans, ctes, nodes, .. } = &*self.plan;
+        let others =
+            subplans.iter().map(|subplan| subplan.root).chain(ctes.iter().flatten().map(|cte| cte.root));
+        others.chain([*root]).map(|root| nodes[root.index()].estimate.total).sum()
     }
 }
 

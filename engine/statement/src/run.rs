@@ -138,7 +138,7 @@ impl<'s> Transaction<'s> {
         let (query, params) = analyzed()?;
         match origin {
             Origin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
-            Origin::Server => self.plan_as_it_is(scope, query, &params),
+            Origin::Server => self.plan_as_it_is(scope, query, &params, Vec::new()),
         }
     }
 
@@ -153,7 +153,7 @@ impl<'s> Transaction<'s> {
         again: impl FnOnce() -> PgResult<Query>,
     ) -> PgResult<Planned> {
         let began = Instant::now();
-        inline_calls(&scope.env(), &mut query)?;
+        let tables = inline_calls(&scope.env(), &mut query)?;
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
         let only_for = depends_on_user.then(|| self.facts.user_oid());
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
@@ -161,7 +161,7 @@ impl<'s> Transaction<'s> {
             self.with_planner(scope, settings, |context| {
                 let plan =
                     redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })?;
-                Ok(Plan { has_policies: applied, ..plan })
+                Ok(Plan { has_policies: applied, tables_of_functions: tables.clone(), ..plan })
             })
         };
         let by_rows = plan(query, &self.planner_settings())?;
@@ -181,20 +181,26 @@ impl<'s> Transaction<'s> {
         mut query: Query,
         params: &Params,
     ) -> PgResult<Planned> {
-        inline_calls(&scope.env(), &mut query)?;
+        let tables = inline_calls(&scope.env(), &mut query)?;
         let only_for = scope.env().apply_policies(&mut query)?.depends_on_user.then(|| self.facts.user_oid());
-        Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params)? })
+        Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, tables)? })
     }
 
     /// The same without row security: constraints hold for all rows, whoever may see them.
-    fn plan_as_it_is(self, scope: &StatementScope<'_>, query: Query, params: &Params) -> PgResult<Planned> {
+    fn plan_as_it_is(
+        self,
+        scope: &StatementScope<'_>,
+        query: Query,
+        params: &Params,
+        tables_of_functions: Vec<Oid>,
+    ) -> PgResult<Planned> {
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         if scope.validates {
             settings.constraint_exclusion = redoubt_plan::facts::ConstraintExclusion::Off;
         }
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        self.described(scope, plan, params, guarded_functions, began)
+        self.described(scope, Plan { tables_of_functions, ..plan }, params, guarded_functions, began)
     }
 
     /// A plan with what is told of it to clients.
@@ -252,6 +258,9 @@ impl<'s> Transaction<'s> {
                 self.check_not_others_temporary(scope, &relation)?;
                 check_populated(&relation)?;
             }
+        }
+        for table in &plan.tables_of_functions {
+            any_new |= self.lock_relation(scope, *table, LockMode::AccessShare)?;
         }
         Ok(any_new)
     }

@@ -2,7 +2,7 @@
 //!
 //! A statement is known by its shape (`redoubt_sql::normalise`). The second time a shape is met, its parse tree says
 //! which literals become parameters (`redoubt_sql::lift_literals`). The shape and the other literals are the key of a
-//! plan, which serves while it is cheap. Whatever fails on the way leaves the statement to be planned as it stands.
+//! plan, which serves if it is cheap for any values. Whatever fails on the way leaves the statement to be planned as it stands.
 
 use crate::executor::Origin;
 use crate::plan_cache::{CachedPlan, Circumstances, MAX_PARTITIONS};
@@ -19,8 +19,6 @@ use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{Lifted, LiteralKind, LiteralToken, Normalised};
 
-/// A difference of costs that is not worth planning for.
-const SMALL_COST: f64 = 50.0;
 /// `interval(interval, integer)`, the cast to an interval with a type modifier.
 const INTERVAL_WITH_FIELDS: Oid = 1200;
 
@@ -175,7 +173,7 @@ fn plan_lifted(
     }
     let mut folded = None;
     if !lifted.is_empty() {
-        let (mut query, params) = analyzed(Params::fixed(planned.param_types.to_vec()))?;
+        let (query, _) = analyzed(Params::fixed(planned.param_types.to_vec()))?;
         // `'7'` is seven days as an `interval day`, but seven seconds as a parameter that is cast to one.
         if planned.param_types.contains(&types::INTERVAL)
             && visit::any_in_query(
@@ -186,13 +184,6 @@ fn plan_lifted(
             return Ok(None);
         }
         folded = compile_folded(scope, &query, &planned.param_types)?;
-        if planned.cost() > SMALL_COST {
-            // The values may open an index: the prefix of a pattern, the predicate of a partial index.
-            visit::params_to_constants(&mut query, &values(scope, &planned.param_types, &lifted, literals)?);
-            if planned.cost() > 2.0 * tx.plan_by_rows(scope, query, &params)?.cost() + SMALL_COST {
-                return Ok(None);
-            }
-        }
     }
     let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
     Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(made_under, planned), lifted, folded })))

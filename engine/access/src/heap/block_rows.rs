@@ -8,7 +8,7 @@ use redoubt_txn::Snapshot;
 
 use crate::heap::Heap;
 use crate::heap::fetch::{Chain, FetchBuf, visible_in_chain};
-use crate::tuple::{Tid, TupleRef, mask};
+use crate::tuple::{Tid, TupleRef};
 
 /// Copies of the visible versions; reused from block to block.
 #[derive(Default)]
@@ -61,24 +61,11 @@ impl BlockRows {
         tid
     }
 
-    /// Takes the next row. One with long values is completed in `buf`.
-    ///
-    /// # Errors
-    /// What the volume says.
+    /// Takes the next row, which may need [`Heap::with_long_values`].
     #[inline]
-    pub fn pop<'a>(
-        &'a mut self,
-        heap: &Heap,
-        buf: &'a mut FetchBuf,
-    ) -> PgResult<Option<(Tid, TupleRef<'a>)>> {
-        let Some((tid, range)) = self.rows.pop() else { return Ok(None) };
-        let row = TupleRef::new(&self.bytes[range]).expect("a row version was copied");
-        if !row.has(mask::EXTERNAL) {
-            return Ok(Some((tid, row)));
-        }
-        buf.fill(row);
-        heap.complete(buf.bytes_mut())?;
-        Ok(Some((tid, buf.tuple())))
+    pub fn pop(&mut self) -> Option<(Tid, TupleRef<'_>)> {
+        let (tid, range) = self.rows.pop()?;
+        Some((tid, TupleRef::new(&self.bytes[range]).expect("a row version was copied")))
     }
 
     /// Forgets the rows that are left.

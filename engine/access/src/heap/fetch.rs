@@ -18,9 +18,15 @@ pub struct FetchBuf {
     missed: bool,
     /// How many blocks to read ahead at the next miss.
     ahead: usize,
+    keeps_references: bool,
 }
 
 impl FetchBuf {
+    /// One for which [`Heap::fetch_from_index`] leaves long values to [`Heap::with_long_values`].
+    pub fn keeping_references() -> Self {
+        FetchBuf { keeps_references: true, ..FetchBuf::default() }
+    }
+
     /// The row version fetched last.
     ///
     /// # Panics
@@ -92,7 +98,7 @@ impl Heap {
             });
             Ok(self.note_read(snapshot, Chain::new(&page, root.slot), found).map(|()| found))
         })??;
-        if found.is_some() {
+        if found.is_some() && !buf.keeps_references {
             self.complete(&mut buf.bytes)?;
         }
         Ok(found)

@@ -4,8 +4,8 @@
 //! A piece is a row version like any other, so that it comes and goes with its transaction: made by whoever stores the
 //! value, ended by whoever ends the last row version that refers to it. An update that leaves a value alone passes the
 //! reference on. Whoever sees a row version finds the pieces it refers to, for vacuum removes a piece only when nobody
-//! can see the row version that ended with it. References are resolved before a row leaves this module's crate:
-//! upper layers never see one.
+//! can see the row version that ended with it. References are resolved before a row leaves this module's crate,
+//! unless a scan or an update asks to keep those of the columns that it does not read.
 //!
 //! ```text
 //! reference   50, u32 length of the stored value, u32 block and u16 slot of the first piece
@@ -131,7 +131,11 @@ impl Heap {
         wanted: Option<&LongValues>,
     ) -> PgResult<Shortened> {
         let mut result = Shortened { row: None, made: Vec::new(), left_behind: Vec::new() };
-        let old_references = old.map(references).transpose()?.unwrap_or_default();
+        let mut old_references = old.map(references).transpose()?.unwrap_or_default();
+        for passed in references(row)? {
+            let at = old_references.iter().position(|old| *old == passed);
+            old_references.remove(at.expect("a new row has only references of the version that it replaces"));
+        }
         if row.len() > INLINE_BYTES && !self.is_overflow {
             let values = raw_values(row)?;
             let mut len = row.len();
@@ -179,16 +183,87 @@ impl Heap {
         if is_short {
             return Ok(());
         }
-        let mut whole = row[..HEADER_BYTES].to_vec();
-        for value in raw_values(row)? {
+        *row = self.resolve(row, &|_| true)?;
+        Ok(())
+    }
+
+    /// The row with the long values of the wanted columns, counted from 0. Those of the others can only be skipped. The
+    /// snapshot that found the row must still be held.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    #[inline]
+    pub fn with_long_values<'a>(
+        &self,
+        row: TupleRef<'a>,
+        is_wanted: impl Fn(usize) -> bool,
+        scratch: &'a mut Vec<u8>,
+    ) -> PgResult<TupleRef<'a>> {
+        if !row.has(mask::EXTERNAL) {
+            return Ok(row);
+        }
+        *scratch = self.resolve(row.bytes(), &is_wanted)?;
+        Ok(TupleRef::new(scratch).expect("resolving leaves the header"))
+    }
+
+    /// How many bytes are stored for the references that a row still has.
+    ///
+    /// # Errors
+    /// `XX001` for a damaged row.
+    #[inline]
+    pub fn referenced_bytes(row: TupleRef<'_>) -> PgResult<usize> {
+        if !row.has(mask::EXTERNAL) {
+            return Ok(0);
+        }
+        Ok(references_of(row)?.iter().map(|reference| reference.len).sum())
+    }
+
+    /// As [`Heap::fetch_any`], but only with the long values of the wanted columns. Lists the columns that keep references.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn fetch_to_update(
+        &self,
+        tid: Tid,
+        is_wanted: impl Fn(usize) -> bool,
+        buf: &mut FetchBuf,
+    ) -> PgResult<Option<Vec<usize>>> {
+        if !self.fetch_short(tid, buf)? {
+            return Ok(None);
+        }
+        if buf.tuple().has(mask::EXTERNAL) {
+            *buf.bytes_mut() = self.resolve(buf.bytes(), &is_wanted)?;
+        }
+        Ok(Some(references(buf.bytes())?.into_iter().map(|(column, _)| column).collect()))
+    }
+
+    /// Puts the references that `old` has kept into the row that is to replace it.
+    ///
+    /// # Errors
+    /// `XX001` for a damaged row.
+    pub fn pass_references(old: &FetchBuf, new: &mut Vec<u8>) -> PgResult<()> {
+        let values = raw_values(new)?;
+        let mut passed = vec![None; values.len()];
+        references(old.bytes())?.into_iter().for_each(|(column, reference)| passed[column] = Some(reference));
+        *new = with_references(new, &values, &passed);
+        Ok(())
+    }
+
+    fn resolve(&self, row: &[u8], is_wanted: &dyn Fn(usize) -> bool) -> PgResult<Vec<u8>> {
+        let (mut whole, mut has_references) = (row[..HEADER_BYTES].to_vec(), false);
+        for (column, value) in raw_values(row)?.into_iter().enumerate() {
             match Reference::decode(value) {
-                Some(reference) => whole.extend(compression::expand(self.load(reference)?)?),
-                None => whole.extend_from_slice(value),
+                Some(reference) if is_wanted(column) => {
+                    whole.extend(compression::expand(self.load(reference)?)?)
+                }
+                unwanted => {
+                    has_references |= unwanted.is_some();
+                    whole.extend_from_slice(value);
+                }
             }
         }
-        set_external(&mut whole, false);
-        *row = whole;
-        Ok(())
+        set_external(&mut whole, has_references);
+        Ok(whole)
     }
 
     /// Ends stored values, as `txn` ends the row version that referred to them.
@@ -330,7 +405,9 @@ fn with_references(row: &[u8], values: &[&[u8]], replaced: &[Option<Reference>])
             None => short.extend_from_slice(value),
         }
     }
-    set_external(&mut short, replaced.iter().any(Option::is_some));
+    if replaced.iter().any(Option::is_some) {
+        set_external(&mut short, true);
+    }
     short
 }
 

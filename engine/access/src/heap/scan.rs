@@ -42,6 +42,7 @@ pub struct HeapScan {
     page: Page,
     /// The row handed out last, if it has long values.
     whole: Vec<u8>,
+    keeps_references: bool,
     /// The slots (from 1) of that block that the snapshot sees.
     visible: Vec<u16>,
     /// Where in `visible` the row handed out last is; beyond either end when the block is done.
@@ -102,6 +103,7 @@ impl HeapScan {
             block: None,
             page: Page::absent(PageId::new(0)),
             whole: Vec::new(),
+            keeps_references: false,
             visible: Vec::new(),
             at: 0,
             ahead,
@@ -115,6 +117,12 @@ impl HeapScan {
     /// Keeps the scan from pushing other pages out of the pool, however small it is.
     pub fn once(mut self) -> Self {
         self.access = Access::Once;
+        self
+    }
+
+    /// Leaves long values to [`Heap::with_long_values`].
+    pub fn keeping_references(mut self) -> Self {
+        self.keeps_references = true;
         self
     }
 
@@ -160,7 +168,7 @@ impl HeapScan {
         if let Some(row) = self.stand_ins.get(self.at as usize).and_then(TupleRef::new) {
             tuple = row;
         }
-        if tuple.has(mask::EXTERNAL) {
+        if tuple.has(mask::EXTERNAL) && !self.keeps_references {
             self.whole.clear();
             self.whole.extend_from_slice(tuple.bytes());
             self.heap.complete(&mut self.whole)?;

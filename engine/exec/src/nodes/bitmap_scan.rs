@@ -1,6 +1,6 @@
 //! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr: rows in the order of the table's pages.
 
-use super::index_scan;
+use super::index_scan::{self, Element, compared};
 use crate::bitmap::{Bitmap, Page, slots};
 use crate::exec::Exec;
 use crate::node::Node;
@@ -10,8 +10,8 @@ use redoubt_access::{
     BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Skip,
 };
 use redoubt_error::PgResult;
-use redoubt_functions::GinClass;
 use redoubt_functions::brin::{BrinLayout, BrinTest};
+use redoubt_functions::{Datum, GinClass};
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::IndexForm;
 use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
@@ -60,7 +60,7 @@ impl BitmapScanState {
             Page::Lossy => {
                 let heap = self.table.as_ref().expect("open").table.heap.clone();
                 let snapshot = x.ctx.storage.snapshot.clone();
-                self.whole = Some(HeapScan::over(heap, snapshot, block, block + 1));
+                self.whole = Some(HeapScan::over(heap, snapshot, block, block + 1).keeping_references());
             }
         }
         x.note(self.id, |stats| {
@@ -89,7 +89,7 @@ impl BitmapScanState {
             }
             self.whole = None;
         }
-        let Some((tid, tuple)) = self.rows.pop(&table.table.heap, &mut self.buf)? else { return Ok(false) };
+        let Some((tid, tuple)) = self.rows.pop() else { return Ok(false) };
         table.deliver(&node.scan, tid, tuple, &mut x.frame).map(|()| true)
     }
 }
@@ -109,10 +109,16 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
                 IndexForm::Nearest { .. } => {
                     return Err(redoubt_error::PgError::internal("an index by distance gives no bitmaps"));
                 }
-                IndexForm::Searched(columns) => search_gist(x, node, columns, &mut bitmap)?,
-                IndexForm::Inverted(classes) => search_gin(x, node, classes, &mut bitmap)?,
+                IndexForm::Searched(columns) => {
+                    search_each(x, node, |x, element| search_gist(x, node, columns, element, &mut bitmap))?
+                }
+                IndexForm::Inverted(classes) => {
+                    search_each(x, node, |x, element| search_gin(x, node, classes, element, &mut bitmap))?
+                }
                 IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
-                IndexForm::Summarized(layout) => search_brin(x, node, layout, &mut bitmap)?,
+                IndexForm::Summarized(layout) => {
+                    search_each(x, node, |x, element| search_brin(x, node, layout, element, &mut bitmap))?
+                }
             };
             let mut tally = ScanTally::of(x, node.index.storage)?;
             (tally.scans, tally.returned) = (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
@@ -144,6 +150,27 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     // PostgreSQL counts no rows of these.
     x.note_loop(id, 0, started);
     Ok(bitmap)
+}
+
+/// Searches once, or for each element of the first list among the conditions. Adds up what the searches count.
+fn search_each<'a>(
+    x: &mut Exec<'a>,
+    node: &'a BitmapIndexScan,
+    mut search: impl FnMut(&mut Exec<'a>, Element<'_>) -> PgResult<u64>,
+) -> PgResult<u64> {
+    for list in &node.conditions {
+        let IndexTest::AnyOf { array, .. } = &list.test else { continue };
+        let Datum::Array(array) = x.value(array)?.clone() else { return Ok(0) };
+        return array
+            .elems
+            .iter()
+            .map(|value| {
+                x.ctx.check_for_interrupts()?;
+                search(x, Some((list, value)))
+            })
+            .sum();
+    }
+    search(x, None)
 }
 
 /// Adds the rows that a B-tree finds, and counts them and its searches.
@@ -184,9 +211,12 @@ fn search_gist<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     columns: &Arc<GistColumns>,
+    element: Element<'_>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
-    let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions)? else { return Ok(0) };
+    let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions, element)? else {
+        return Ok(0);
+    };
     x.ctx.storage.index_locks(node.relid, &node.index)?.gist(columns, &conditions);
     let mut search =
         GistSearch::new(x.ctx.storage.open_gist(node.index.storage)?, columns.clone(), conditions);
@@ -204,17 +234,17 @@ fn search_gin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     classes: &[&dyn GinClass],
+    element: Element<'_>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
     let (env, storage) = (x.ctx.env, x.ctx.storage);
     let mut queries = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
-        let IndexTest::Compare { strategy, value, .. } = &condition.test else { continue };
-        let value = x.value(value)?;
+        let Some((strategy, value)) = compared(x, condition, element)? else { continue };
         if value.is_null() {
             return Ok(0);
         }
-        queries.push((condition.column, classes[condition.column].query(value, i16::from(*strategy), env)?));
+        queries.push((condition.column, classes[condition.column].query(&value, strategy.into(), env)?));
     }
     let locks = storage.index_locks(node.relid, &node.index)?;
     locks.gin(&queries);
@@ -238,6 +268,7 @@ fn search_brin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     layout: &Arc<BrinLayout>,
+    element: Element<'_>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
     /// What EXPLAIN counts for a page, as in PostgreSQL.
@@ -245,16 +276,18 @@ fn search_brin<'a>(
 
     let mut wanted = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
-        let values = match &condition.test {
-            IndexTest::IsNull => BrinTest::IsNull,
-            IndexTest::NotNull | IndexTest::AnyOf { .. } => BrinTest::Between(0..=u128::MAX),
-            IndexTest::Compare { strategy, value, .. } => {
-                let (at, value) = (condition.column, x.value(value)?);
-                if value.is_null() {
-                    return Ok(0);
-                }
-                crate::brin_key::test(layout.classes[at], &node.index.columns[at], *strategy, value)?
-            }
+        let at = condition.column;
+        let values = match compared(x, condition, element)? {
+            None if matches!(condition.test, IndexTest::IsNull) => BrinTest::IsNull,
+            None => BrinTest::Between(0..=u128::MAX),
+            Some((_, Datum::Null)) => return Ok(0),
+            Some((strategy, value)) => crate::brin_key::test(
+                layout.classes[at],
+                &node.index.columns[at],
+                strategy,
+                &value,
+                x.ctx.env,
+            )?,
         };
         wanted.push((condition.column, values));
     }

@@ -2,7 +2,7 @@
 //! have the hash code that is looked for; of a GiST index, those that a search comes to.
 //!
 //! Equalities on leading columns, then a range on the next, bound what is read; what other
-//! conditions ask is tested on the rows, and in a skip scan on the keys first.
+//! conditions ask is tested on the rows, and on the keys first.
 //! Lists of values are read one after the other.
 
 mod nearest;
@@ -10,7 +10,7 @@ mod only;
 mod search;
 mod skip;
 
-pub(super) use search::search_conditions;
+pub(super) use search::{Element, compared, search_conditions};
 pub(super) use skip::skip_filter;
 
 use crate::exec::Exec;
@@ -21,7 +21,7 @@ use crate::tally::ScanTally;
 use only::IndexOnly;
 use redoubt_access::{BTreeScan, ColumnFilter, Direction, FetchBuf, KeyRange, NearestSearch, Skip};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, types};
+use redoubt_functions::{Datum, Env, Oid, neighbours, types};
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
 use redoubt_plan::scan::{IndexCondition, IndexScan, IndexTest};
@@ -56,7 +56,7 @@ impl IndexScanState {
             ranges: Vec::new(),
             filter: Vec::new(),
             started: false,
-            buf: FetchBuf::default(),
+            buf: FetchBuf::keeping_references(),
             only: None,
         }
     }
@@ -144,7 +144,7 @@ impl Node for IndexScanState {
                 && let skip @ (Skip::Near | Skip::Search) = scan.skip(&self.filter, direction)
             {
                 let searches = u64::from(skip == Skip::Search);
-                self.tally.scans += searches;
+                self.tally.scans += redoubt_version::Behavior::SkipScans.choose(searches, 0);
                 x.note(self.id, |stats| stats.searches += searches);
                 continue;
             }
@@ -262,7 +262,7 @@ fn hashed_ranges<'a>(
     for condition in conditions {
         let (type_oid, values) = match &condition.test {
             IndexTest::Compare { value, type_oid, .. } => (*type_oid, vec![x.value(value)?.clone()]),
-            IndexTest::AnyOf { array, type_oid } => match x.value(array)? {
+            IndexTest::AnyOf { array, type_oid, .. } => match x.value(array)? {
                 Datum::Array(array) => (*type_oid, array.elems.to_vec()),
                 _ => (*type_oid, Vec::new()),
             },
@@ -330,7 +330,7 @@ fn restrict<'a>(
 ) -> PgResult<()> {
     let (column, mut further) = (&columns[0], Vec::new());
     for (column, value) in columns[1..].iter().zip(&condition.further) {
-        let Fitted::Value(value) = fit(column, x.value(value)?.clone(), 3) else { break };
+        let Fitted::Value(value) = fit(column, x.value(value)?.clone(), 3, x.ctx.env) else { break };
         encode_column(column, &value, &mut further)?;
     }
     match &condition.test {
@@ -341,19 +341,27 @@ fn restrict<'a>(
                 Datum::Array(array) => array.elems.clone(),
                 _ => Vec::new(),
             };
-            let points = values.into_iter().filter_map(|value| match fit(column, value, 3) {
-                Fitted::Value(value) => Some(value),
-                _ => None,
-            });
-            let points = points.collect();
+            let mut points = Vec::with_capacity(values.len());
+            for value in values {
+                match fit(column, value, 3, x.ctx.env) {
+                    Fitted::Value(value) => points.push(value),
+                    Fitted::Around(values) => points.extend(values),
+                    Fitted::Nothing | Fitted::Everything => {}
+                }
+            }
             keep_points(range, points, column);
         }
         IndexTest::Compare { strategy, value, .. } => {
             let value = x.value(value)?.clone();
-            match fit(column, value, *strategy) {
+            match fit(column, value, *strategy, x.ctx.env) {
                 Fitted::Nothing => range.empty = true,
                 Fitted::Everything => range.not_null = true,
                 Fitted::Value(value) => narrow(range, column, *strategy, value, further),
+                Fitted::Around(mut values) => match strategy {
+                    1 | 2 => narrow(range, column, 2, values.swap_remove(values.len() - 1), Vec::new()),
+                    4 | 5 => narrow(range, column, 4, values.swap_remove(0), Vec::new()),
+                    _ => keep_points(range, values, column),
+                },
             }
         }
     }
@@ -400,6 +408,8 @@ fn narrow(range: &mut ColumnRange, column: &IndexColumn, strategy: u8, value: Da
 /// A comparison value made one of the column's type.
 enum Fitted {
     Value(Datum),
+    /// Its [`neighbours`], which may let more rows pass.
+    Around(Vec<Datum>),
     /// The comparison is true for no value.
     Nothing,
     /// The comparison is true for every value but NULL.
@@ -407,7 +417,7 @@ enum Fitted {
 }
 
 /// Integers of other widths are brought to the column's, or found to be beyond all its values.
-fn fit(column: &IndexColumn, value: Datum, strategy: u8) -> Fitted {
+fn fit(column: &IndexColumn, value: Datum, strategy: u8, env: &dyn Env) -> Fitted {
     if value.is_null() {
         return Fitted::Nothing;
     }
@@ -415,7 +425,9 @@ fn fit(column: &IndexColumn, value: Datum, strategy: u8) -> Fitted {
         Datum::Int2(value) => i64::from(value),
         Datum::Int4(value) => i64::from(value),
         Datum::Int8(value) => value,
-        other => return Fitted::Value(other),
+        other => {
+            return neighbours(&other, key_type(column), env).map_or(Fitted::Value(other), Fitted::Around);
+        }
     };
     let (low, high) = match integer_range(key_type(column)) {
         Some(range) => range,

@@ -78,7 +78,8 @@ impl Node for SeqScanState {
                 return self.foreign.next(x, self.id, &node.scan, desc);
             }
             let reader = TableReader::open(x, node.scan.range)?;
-            let mut scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
+            let mut scan =
+                HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone()).keeping_references();
             self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
             self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;

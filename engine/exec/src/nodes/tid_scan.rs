@@ -82,7 +82,7 @@ impl TidScanState {
             let blocks = heap.blocks_to_scan(&snapshot);
             let [first, end] = [range.start >> u16::BITS, range.end.div_ceil(1 << u16::BITS)]
                 .map(|block| block.min(blocks.into()) as u32);
-            self.between = Some((range, HeapScan::over(heap, snapshot, first, end)));
+            self.between = Some((range, HeapScan::over(heap, snapshot, first, end).keeping_references()));
         }
         let (range, scan) = self.between.as_mut().expect("just started");
         while let Some((tid, tuple)) = scan.next(Direction::Forward)? {

@@ -2,6 +2,7 @@
 
 use super::clause::Clause;
 use super::cost::{self, Cost, clamp_rows};
+use super::inspect::may_have_effects;
 use super::level::{BaseKind, BaseRel, LevelPlanner};
 use super::order::DISABLE_COST;
 use super::path::{self, Path, PathKey, PathKind};
@@ -71,15 +72,22 @@ impl LevelPlanner<'_, '_> {
                     }
                 }
                 base.unique_column = unique_column(&query);
-                if self.is_repeatable(base, &query) {
+                if self.is_repeatable(base, &mut query) {
                     if !base.lateral.is_empty() {
-                        base.cache_keys = super::sublink::outer_columns(&query);
+                        if !self.builder.rechecks && self.query.row_marks.is_empty() {
+                            base.cache_keys = super::sublink::outer_columns(&query);
+                        }
                     } else if !is_barrier {
                         base.unplanned = self.keep_unplanned(&query);
                     }
                 }
                 let used = self.builder.used_columns(range);
-                let planned = self.builder.plan_subquery(query, &used)?;
+                if !self.extremes.is_empty() && may_have_effects(&mut query) {
+                    self.extremes.clear();
+                }
+                let demand =
+                    if base.lateral.is_empty() { self.demand_on(range)? } else { Default::default() };
+                let planned = self.builder.plan_subquery(query, &used, &demand)?;
                 BaseKind::Subquery(Rc::new(planned))
             }
             RteKind::Function { .. } => BaseKind::Function,
@@ -233,6 +241,7 @@ impl LevelPlanner<'_, '_> {
         let base = self.bases.get_mut(&range).expect("registered");
         base.rows = clamp_rows(base.tuples * selectivity);
         let paths = self.scan_paths(range, &clauses)?;
+        self.note_open_conditions(range, &paths)?;
         self.bases.get_mut(&range).expect("registered").paths = paths;
         Ok(())
     }
@@ -374,7 +383,7 @@ impl LevelPlanner<'_, '_> {
 
     /// A subquery's order as an order of its columns seen from outside
     /// (`convert_subquery_pathkeys`).
-    fn outer_order(
+    pub(super) fn outer_order(
         &mut self,
         range: usize,
         level: &super::level::Level,

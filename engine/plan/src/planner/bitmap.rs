@@ -3,6 +3,7 @@
 
 use super::clause::{Clause, conjuncts};
 use super::cost::clamp_rows;
+use super::inheritance::MAX_DRIVERS;
 use super::level::LevelPlanner;
 use super::order::DISABLE_COST;
 use super::path::{BitmapKind, BitmapPath, IndexClause, Path, PathKind};
@@ -25,16 +26,59 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let mut candidates = self.index_bitmaps(range, clauses, clauses)?;
-        for clause in clauses {
-            if let Expr::Or(arms) = &clause.expr {
-                candidates.extend(self.or_bitmap(range, arms, clauses)?);
+        if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, 1.0)? {
+            self.add(paths, self.bitmap_heap(range, &bitmap, clauses)?);
+        }
+        if self.builder.ranges[range].parent.is_some()
+            || !self.movable_joins(range).any(|join| needs_bitmap(&join))
+        {
+            return Ok(());
+        }
+        for outer in self.drivers(range)?.into_iter().take(MAX_DRIVERS) {
+            let joins = self.clauses_under(range, &outer)?;
+            if let Some(path) = self.driven_bitmap(range, &joins, &outer)? {
+                self.add(paths, path);
             }
         }
-        let Some(bitmap) = self.best_intersection(range, candidates, clauses)? else { return Ok(()) };
-        let path = self.bitmap_heap(range, &bitmap, clauses)?;
-        self.add(paths, path);
         Ok(())
+    }
+
+    /// A bitmap scan for each row of other relations, if the join's conditions call for one.
+    pub(super) fn driven_bitmap(
+        &mut self,
+        range: usize,
+        joins: &[Rc<Clause>],
+        outer: &RelSet,
+    ) -> PgResult<Option<Path>> {
+        if !joins.iter().any(|join| needs_bitmap(join)) {
+            return Ok(None);
+        }
+        let all = [&self.bases[&range].restrictions[..], joins].concat();
+        let bitmap = self.best_bitmap(range, &all, &all, self.loops_under(outer))?;
+        let is_driven = |expr: &Expr| self.local_relids(expr).overlaps(outer);
+        let Some(bitmap) = bitmap.filter(|bitmap| bitmap.exprs.iter().any(is_driven)) else {
+            return Ok(None);
+        };
+        let path = self.bitmap_heap(range, &bitmap, &all)?;
+        let rows = clamp_rows(path.rows * self.clauses_selectivity(joins)?);
+        Ok(Some(Path { outer: outer.union(&path.outer), rows, ..path }))
+    }
+
+    /// The best bitmap for a conjunction, among `all` conditions that hold where it stands.
+    fn best_bitmap(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        all: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Option<Rc<BitmapPath>>> {
+        let mut candidates = self.index_bitmaps(range, clauses, all, loops)?;
+        for clause in clauses {
+            if let Expr::Or(arms) = &clause.expr {
+                candidates.extend(self.or_bitmap(range, arms, all, loops)?);
+            }
+        }
+        self.best_intersection(range, candidates, clauses)
     }
 
     /// A bitmap from every index that some of these clauses restrict; all conditions of the table may
@@ -44,10 +88,15 @@ impl LevelPlanner<'_, '_> {
         range: usize,
         clauses: &[Rc<Clause>],
         all: &[Rc<Clause>],
+        loops: f64,
     ) -> PgResult<Vec<Rc<BitmapPath>>> {
         let mut found = Vec::new();
         for index in self.bases[&range].indexes.iter().filter(|index| index.valid) {
-            let conditions = self.match_clauses(range, index, clauses)?;
+            let mut conditions = self.match_clauses(range, index, clauses)?;
+            if !conditions.is_empty() && index.key_columns > 1 && clauses.len() < all.len() {
+                // In an arm of an OR, the conditions around it may give the index's other columns.
+                conditions = self.match_clauses(range, index, all)?;
+            }
             // Without a condition the whole index is read.
             let is_whole_of_use = || {
                 clauses.len() == all.len()
@@ -58,7 +107,7 @@ impl LevelPlanner<'_, '_> {
                             && self.covers(range, index, all, &[]))
             };
             if (!conditions.is_empty() || is_whole_of_use()) && self.predicate_holds(range, index, all)? {
-                found.push(Rc::new(self.index_bitmap(range, index, conditions, 1.0)?));
+                found.push(Rc::new(self.index_bitmap(range, index, conditions, loops)?));
             }
         }
         Ok(found)
@@ -98,6 +147,7 @@ impl LevelPlanner<'_, '_> {
         range: usize,
         arms: &[Expr],
         all: &[Rc<Clause>],
+        loops: f64,
     ) -> PgResult<Option<Rc<BitmapPath>>> {
         let mut parts = Vec::with_capacity(arms.len());
         for arm in arms {
@@ -109,8 +159,7 @@ impl LevelPlanner<'_, '_> {
             }
             let mut usable = clauses.clone();
             usable.extend(all.iter().cloned());
-            let candidates = self.index_bitmaps(range, &clauses, &usable)?;
-            match self.best_intersection(range, candidates, &clauses)? {
+            match self.best_bitmap(range, &clauses, &usable, loops)? {
                 Some(part) => parts.push(part),
                 None => return Ok(None),
             }
@@ -229,6 +278,7 @@ impl LevelPlanner<'_, '_> {
                 range,
                 bitmap: bitmap.clone(),
                 filter: clauses.iter().filter(|clause| !tested(clause)).cloned().collect(),
+                tested: guaranteed,
             },
             relids: RelSet::single(range),
             outer: base.lateral.clone(),
@@ -239,6 +289,11 @@ impl LevelPlanner<'_, '_> {
             order: Vec::new(),
         })
     }
+}
+
+/// Whether a condition may take several searches, which an index scan cannot put together.
+fn needs_bitmap(clause: &Clause) -> bool {
+    matches!(clause.expr, Expr::Or(_) | Expr::ScalarArrayOp { any: true, .. })
 }
 
 /// Several conditions as one.

@@ -55,7 +55,10 @@ impl Builder<'_> {
             | PathKind::Subquery { .. }
             | PathKind::Function { .. }
             | PathKind::Values { .. }
-            | PathKind::Cte { .. } => self.create_scan(level, path),
+            | PathKind::Cte { .. } => {
+                self.note_chosen_scan(path);
+                self.create_scan(level, path)
+            }
             PathKind::NestLoop(_) | PathKind::Merge { .. } | PathKind::Hash { .. } => {
                 self.create_join(level, path)
             }

@@ -1,5 +1,6 @@
 //! WITH queries that keep a store, and subqueries in FROM.
 
+use super::demand::Demand;
 use super::inspect;
 use super::level::{LevelPlanner, PlannedLevel};
 use super::path;
@@ -14,9 +15,14 @@ use redoubt_functions::Datum;
 
 impl Builder<'_> {
     /// Plans a subquery in FROM, of which only these columns (1-based; 0 for all) are used.
-    pub(crate) fn plan_subquery(&mut self, mut query: Query, used: &[i16]) -> PgResult<PlannedLevel> {
+    pub(crate) fn plan_subquery(
+        &mut self,
+        mut query: Query,
+        used: &[i16],
+        demand: &Demand,
+    ) -> PgResult<PlannedLevel> {
         drop_unused_targets(&mut query, used);
-        self.plan_level(query, 0.0)
+        self.plan_level_for(query, demand)
     }
 
     /// The store that a reference to a WITH query reads. Rewrites do not reach the definition, only the reference's `inputs`:

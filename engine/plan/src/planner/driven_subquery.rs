@@ -7,7 +7,6 @@ use super::level::{BaseRel, LevelPlanner};
 use super::path::{self, Path};
 use super::pushdown::push_down;
 use redoubt_analyze::query::Query;
-use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -27,14 +26,10 @@ pub(crate) struct Unplanned {
 
 impl LevelPlanner<'_, '_> {
     /// Whether a joined subquery may run more often, or less often, than the statement says.
-    pub(super) fn is_repeatable(&self, base: &BaseRel, query: &Query) -> bool {
-        // What a stored WITH query calls is out of sight here.
+    pub(super) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
         self.from.len() > 1
-            && self.builder.ctes.is_empty()
-            && !self.builder.rechecks
-            && self.query.row_marks.is_empty()
             && !base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr))
-            && !visit::any_in_query(query, &mut |node, _| inspect::is_volatile(node))
+            && !inspect::may_have_effects(query)
     }
 
     pub(super) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {
@@ -55,7 +50,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         };
         let whole = path::cheapest_total(paths).map_or(0.0, |path| path.total);
-        if whole < MIN_COST || self.builder.rechecks {
+        if whole < MIN_COST {
             return Ok(());
         }
         let places = self.builder.places_of(&unplanned.query);
@@ -73,7 +68,8 @@ impl LevelPlanner<'_, '_> {
             }
             self.builder.restore_places(&unplanned.places);
             self.builder.replanning = true;
-            let planned = self.builder.plan_subquery(query, &self.builder.used_columns(range))?;
+            let planned =
+                self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
             self.builder.replanning = false;
             // Whichever plan is chosen must find its entries where it has put them.
             let is_alike = self.builder.places_of(&unplanned.query) == places;

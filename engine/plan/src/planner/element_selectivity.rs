@@ -2,7 +2,7 @@
 
 use super::equivalence::strip_relabel;
 use super::level::LevelPlanner;
-use redoubt_analyze::query::{Call, Expr};
+use redoubt_analyze::query::Call;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, compare};
 
@@ -12,11 +12,8 @@ const MAX_UNLISTED: f64 = 0.005;
 impl LevelPlanner<'_, '_> {
     /// Nothing unless the operator compares a constant with a column that has such statistics.
     pub(super) fn element_selectivity(&self, call: &Call) -> PgResult<Option<f64>> {
-        let (column, value, contains) = match (strip_relabel(&call.args[0]), strip_relabel(&call.args[1])) {
-            (column, Expr::Const { value, .. }) => (column, value, "arraycontains"),
-            (Expr::Const { value, .. }, column) => (column, value, "arraycontained"),
-            _ => return Ok(None),
-        };
+        let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
+        let (column, contains) = (strip_relabel(&call.args[side]), ["arraycontains", "arraycontained"][side]);
         let facts = self.column_facts(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let Some(stats) = facts.and_then(|facts| facts.stats).filter(|stats| !stats.elements.is_empty())
         else {

@@ -1,91 +1,111 @@
-//! `min` or `max` of an indexed column needs only the first row in the index's order.
+//! `min` and `max` need only the first row in the order of their argument. If all aggregates of a level are such, it
+//! is enough to aggregate the first row of each.
 
-use super::equivalence::strip_relabel;
-use super::level::{JoinTree, LevelPlanner};
+use super::index_paths::matches_column;
+use super::inspect;
+use super::level::{BaseKind, LevelPlanner};
 use super::path::{Path, PathKey, PathKind, order_satisfies};
-use crate::range::RangeKind;
+use super::relset::RelSet;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, types};
+use redoubt_functions::{Datum, types};
 use std::rc::Rc;
 
-/// A level's only aggregate, whose result is the first value in some order.
+/// Strategy numbers of `<` and `>`.
+const LESS: u8 = 1;
+const GREATER: u8 = 5;
+
+/// An aggregate whose result is the first value in some order.
 pub(crate) struct Extreme {
     value: Expr,
-    sort_operator: Oid,
+    pub key: PathKey,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Looks for such an aggregate over one table, and keeps NULLs out of the scan.
-    pub(super) fn find_extreme(&mut self, tree: &mut JoinTree) -> PgResult<()> {
+    /// The aggregates of a level over one relation, if all are extremes.
+    pub(super) fn find_extremes(&mut self) -> PgResult<Vec<Extreme>> {
         let query = &self.query;
-        if !query.has_aggs || !query.group_by.is_empty() || query.grouping_sets.is_some() {
-            return Ok(());
+        if !query.has_aggs
+            || !query.group_by.is_empty()
+            || query.grouping_sets.is_some()
+            || self.from.len() != 1
+            || !self.builder.ctx.settings.enable_indexscan
+        {
+            return Ok(Vec::new());
         }
         let mut calls = Vec::new();
         self.each_upper_expr(&mut |expr| super::grouping::collect_calls(expr, &mut calls, &mut Vec::new()));
-        let [call @ Aggregate { filter: None, .. }] = &calls[..] else { return Ok(()) };
-        let ([value], []) = (&call.args[..], &call.order_by[..]) else { return Ok(()) };
-        let (Expr::Var(var), JoinTree::From { quals, .. }) = (strip_relabel(value), tree) else {
-            return Ok(());
-        };
-        let RangeKind::Relation { relid, .. } = self.builder.ranges[var.rt].kind else { return Ok(()) };
-        let catalog = self.builder.ctx.catalog;
-        let sort_operator = catalog.aggregate(call.proc_oid)?.map_or(0, |facts| facts.sort_operator);
-        if sort_operator == 0 || self.locals.singleton() != Some(var.rt) {
-            return Ok(());
-        }
-        let indexes = catalog.indexes(relid)?;
-        if indexes.iter().flat_map(|index| &index.columns).any(|column| column.attno == var.attno) {
-            quals.push(Expr::IsNull { arg: Box::new(Expr::Var(*var)), negated: true, row: false });
-            self.extreme = Some(Extreme { value: value.clone(), sort_operator });
-        }
-        Ok(())
+        let all = calls.iter().map(|call| self.as_extreme(call)).collect::<PgResult<Option<_>>>()?;
+        Ok(all.unwrap_or_default())
     }
 
-    /// The order in which the extreme comes first; none if the level has no such aggregate.
-    pub(super) fn order_of_extreme(&mut self) -> PgResult<Option<PathKey>> {
-        /// Strategy numbers of `<` and `>`.
-        const LESS: u8 = 1;
-        const GREATER: u8 = 5;
-        let Some(Extreme { value, sort_operator }) = &self.extreme else { return Ok(None) };
-        let descending = match self
-            .builder
-            .ctx
-            .catalog
-            .btree_members(*sort_operator)?
-            .first()
-            .map(|member| member.strategy)
-        {
+    fn as_extreme(&mut self, call: &Aggregate) -> PgResult<Option<Extreme>> {
+        let ([value], [], None) = (&call.args[..], &call.order_by[..], &call.filter) else { return Ok(None) };
+        let catalog = self.builder.ctx.catalog;
+        let sort_operator = catalog.aggregate(call.proc_oid)?.map_or(0, |facts| facts.sort_operator);
+        if sort_operator == 0 || inspect::is_volatile(value) {
+            return Ok(None);
+        }
+        let descending = match catalog.btree_members(sort_operator)?.first().map(|member| member.strategy) {
             Some(LESS) => false,
             Some(GREATER) => true,
             _ => return Ok(None),
         };
-        let key = SortGroup {
-            target: 0,
-            descending,
-            nulls_first: descending,
-            sort_operator: *sort_operator,
-            eq_operator: 0,
-        };
-        self.path_key(&value.clone(), &key)
+        let key = SortGroup { target: 0, descending, nulls_first: descending, sort_operator, eq_operator: 0 };
+        Ok(self.path_key(value, &key)?.map(|key| Extreme { value: value.clone(), key }))
     }
 
-    /// Cuts the paths that have that order down to their first row.
-    pub(super) fn stop_at_extreme(&mut self, paths: &mut [Rc<Path>]) -> PgResult<()> {
-        let Some(key) = self.order_of_extreme()? else { return Ok(()) };
-        for path in paths.iter_mut().filter(|path| order_satisfies(&path.order, &[key])) {
-            let ty = ColumnType { type_oid: types::INT8, typmod: -1, collation: 0 };
-            let count = Some(Expr::Const { value: Datum::Int8(1), ty });
-            let total = path.startup + (path.total - path.startup) / path.rows.max(1.0);
-            *path = super::finish::over(path, path.startup, total, 1.0, Vec::new(), |sub| PathKind::Limit {
-                sub,
-                offset: None,
-                count,
-                ties: Vec::new(),
-                with_ties: false,
-            });
+    /// The first rows of all extremes, if each can be had without a sort.
+    pub(super) fn extreme_rows(&mut self) -> PgResult<Option<Rc<Path>>> {
+        let extremes = std::mem::take(&mut self.extremes);
+        let Some(range) = self.from.singleton().filter(|_| !extremes.is_empty()) else { return Ok(None) };
+        let base = &self.bases[&range];
+        let may_be_ordered = match base.kind {
+            BaseKind::Table { .. } => extremes.iter().all(|extreme| {
+                let mut columns = base.indexes.iter().flat_map(|index| &index.columns);
+                columns.any(|column| matches_column(range, column, &extreme.value))
+            }),
+            BaseKind::Tree { .. } => self.builder.ranges[range].sample.is_none(),
+            // Its plan can be made only once.
+            BaseKind::Subquery(_) => extremes.len() == 1,
+            _ => false,
+        };
+        let is_volatile = base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr));
+        if !may_be_ordered || is_volatile && extremes.len() > 1 {
+            return Ok(None);
         }
-        Ok(())
+        let firsts = extremes.iter().map(|extreme| self.first_row(range, extreme));
+        let Some(mut firsts) = firsts.collect::<PgResult<Option<Vec<_>>>>()? else { return Ok(None) };
+        Ok(if firsts.len() == 1 { firsts.pop() } else { Some(self.append(firsts, range)) })
+    }
+
+    fn first_row(&mut self, range: usize, Extreme { value, key }: &Extreme) -> PgResult<Option<Rc<Path>>> {
+        let not_null = Expr::IsNull { arg: Box::new(value.clone()), negated: true, row: false };
+        let not_null = Rc::new(self.make_clause(not_null, true, false, None, RelSet::new())?);
+        self.bases.get_mut(&range).expect("registered").restrictions.push(not_null);
+        let fraction = std::mem::replace(&mut self.fraction, 1.0);
+        let first_cost = |path: &Path| path.startup + (path.total - path.startup) / path.rows.max(1.0);
+        let mut best = None;
+        for nulls_first in [key.nulls_first, !key.nulls_first] {
+            self.wanted_order = Vec::from_iter(
+                (!self.class_is_constant(key.class)).then_some(PathKey { nulls_first, ..*key }),
+            );
+            self.plan_base(range)?;
+            let ordered = self.bases[&range]
+                .paths
+                .iter()
+                .filter(|path| order_satisfies(&path.order, &self.wanted_order));
+            best = ordered.min_by(|a, b| first_cost(a).total_cmp(&first_cost(b))).cloned();
+            if best.is_some() {
+                break;
+            }
+        }
+        (self.fraction, self.wanted_order) = (fraction, Vec::new());
+        self.bases.get_mut(&range).expect("registered").restrictions.pop();
+        let ty = ColumnType { type_oid: types::INT8, typmod: -1, collation: 0 };
+        let count = Some(Expr::Const { value: Datum::Int8(1), ty });
+        let limit = |sub| PathKind::Limit { sub, offset: None, count, ties: Vec::new(), with_ties: false };
+        Ok(best
+            .map(|path| super::finish::over(&path, path.startup, first_cost(&path), 1.0, Vec::new(), limit)))
     }
 }

@@ -261,12 +261,8 @@ impl LevelPlanner<'_, '_> {
                 Some(wanted) => extend_order(&wanted, &order),
                 None => order.clone(),
             };
-            for path in &paths {
-                let presorted = path::order_satisfies(&path.order, if on { &full } else { &order });
-                if !presorted && !Rc::ptr_eq(path, &input) {
-                    continue;
-                }
-                let sorted = if presorted { path.clone() } else { self.sorted(path, &full, 0.0)? };
+            let grouped = paths.iter().filter(|path| !on && path::order_satisfies(&path.order, &order));
+            for sorted in grouped.cloned().chain(self.in_order(&paths, &full, 0.0)?) {
                 let unique = self.unique(&sorted, &order, groups)?;
                 self.add(&mut result, unique);
             }
@@ -301,14 +297,9 @@ impl LevelPlanner<'_, '_> {
         let (keys, targets) = (self.query.sort.clone(), self.query.target_list.clone());
         let order = self.order_of(&keys, &targets)?.unwrap_or_default();
         let limit = self.sort_limit();
-        let Some(cheapest) = path::cheapest_total(&paths).cloned() else { return Ok(paths) };
         let mut result = Vec::new();
-        for path in &paths {
-            let presorted = path::order_satisfies(&path.order, &order);
-            if presorted || Rc::ptr_eq(path, &cheapest) {
-                let sorted = self.sorted(path, &order, limit)?;
-                path::add_path(&mut result, sorted, self.fraction > 0.0);
-            }
+        for sorted in self.in_order(&paths, &order, limit)? {
+            path::add_path(&mut result, sorted, self.fraction > 0.0);
         }
         Ok(result)
     }

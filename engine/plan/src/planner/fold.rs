@@ -74,6 +74,7 @@ impl Builder<'_> {
     /// Those of the calls that are made.
     pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
         let collation = expr.ty().collation;
+        self.fold_sql_value(expr)?;
         self.fold_node(expr)?;
         // The part that gave the collation may be gone.
         if expr.ty().collation != collation {
@@ -299,13 +300,14 @@ impl Builder<'_> {
                 (null && call.volatility != 'v').then(|| Expr::Const { value: Datum::Null, ty: call.ty })
             );
         }
-        if call.volatility != 'i' || call.ty.type_oid == types::RECORD {
+        let is_fixed = call.volatility == 'i' || call.volatility == 's' && self.folds_stable.get();
+        if !is_fixed || call.ty.type_oid == types::RECORD {
             return Ok(None);
         }
         if call.strict && call.args.iter().any(is_null_const) {
             return Ok(Some(Expr::Const { value: Datum::Null, ty: call.ty }));
         }
-        let Some(function) = call.function else { return Ok(None) };
+        let Some(function) = self.function_to_fold(call)? else { return Ok(None) };
         let args: Vec<Datum> = call
             .args
             .iter()
@@ -328,7 +330,11 @@ impl Builder<'_> {
         if value.is_null() {
             return Ok(Some(Expr::Const { value: Datum::Null, ty }));
         }
-        if !has_immutable_text(from.type_oid) || !has_immutable_text(ty.type_oid) {
+        // The constraints of a domain may call a user's functions.
+        let is_estimated = self.folds_stable.get()
+            && (builtin_type(ty.type_oid).is_some()
+                || self.ctx.env.type_info(ty.type_oid)?.is_some_and(|info| info.typtype == 'e'));
+        if !(is_estimated || has_immutable_text(from.type_oid) && has_immutable_text(ty.type_oid)) {
             return Ok(None);
         }
         let mut text = Vec::new();
@@ -336,6 +342,16 @@ impl Builder<'_> {
         let text = String::from_utf8_lossy(&text);
         let value = io::input(ty.type_oid, ty.typmod, &text, self.ctx.env)?;
         Ok(Some(Expr::Const { value, ty }))
+    }
+
+    fn fold_sql_value(&self, expr: &mut Expr) -> PgResult<()> {
+        if let Expr::SqlValue { function, ty } = *expr
+            && self.folds_stable.get()
+            && let Some(value) = self.current_value(function)?
+        {
+            *expr = Expr::Const { value, ty };
+        }
+        Ok(())
     }
 
     fn fold_case(&self, expr: &mut Expr) -> PgResult<()> {

@@ -15,7 +15,6 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Grouping over the joined rows. Afterwards the query's expressions refer to the groups.
     pub(crate) fn plan_grouping(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
-        self.stop_at_extreme(&mut paths)?;
         let group_by = self.group_clause();
         let keys: Vec<Expr> =
             group_by.iter().map(|key| self.query.target_list[key.target].expr.clone()).collect();
@@ -263,12 +262,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(result);
         }
         if let Some(order) = order {
-            for path in &paths {
-                let presorted = path::order_satisfies(&path.order, order);
-                if !presorted && !Rc::ptr_eq(path, &cheapest) {
-                    continue;
-                }
-                let input = self.sorted(path, order, 0.0)?;
+            for input in self.in_order(&paths, order, 0.0)? {
                 let kept = input.order.clone();
                 let path = self.aggregate_path(&input, spec, AggStrategy::Sorted, &costs, kept)?;
                 self.add(&mut result, path);

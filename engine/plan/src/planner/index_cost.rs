@@ -130,7 +130,7 @@ impl LevelPlanner<'_, '_> {
     fn operands_cost(&self, conditions: &[IndexClause]) -> PgResult<f64> {
         let mut arguments = Cost::default();
         for condition in conditions {
-            if let IndexClauseTest::Compare { value, .. } | IndexClauseTest::AnyOf { array: value } =
+            if let IndexClauseTest::Compare { value, .. } | IndexClauseTest::AnyOf { array: value, .. } =
                 &condition.test
             {
                 let cost = self.expr_cost(value)?;
@@ -248,7 +248,7 @@ impl LevelPlanner<'_, '_> {
 /// As [`LevelPlanner::bounding`], of an index that is searched by all its conditions at once.
 fn searching(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
-        IndexClauseTest::AnyOf { array } => Some(elements(array).max(1.0)),
+        IndexClauseTest::AnyOf { array, .. } => Some(elements(array).max(1.0)),
         _ => None,
     });
     (conditions.iter().collect(), lists.product())

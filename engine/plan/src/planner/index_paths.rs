@@ -120,11 +120,15 @@ impl LevelPlanner<'_, '_> {
         Ok(match &clause.expr {
             Expr::ScalarArrayOp { call, any: true } => {
                 let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
-                let fits = index.searches_lists()
-                    && is_column(&call.args[0])
-                    && self.is_index_value(range, &call.args[1])
-                    && self.strategy(index, column, call, oid)? == Some(EQUAL);
-                fits.then(|| IndexClauseTest::AnyOf { array: call.args[1].clone() })
+                if !is_column(&call.args[0]) || !self.is_index_value(range, &call.args[1]) {
+                    return Ok(None);
+                }
+                let strategy =
+                    self.strategy(index, column, call, oid)?.filter(|found| index.searches_list(*found));
+                strategy.map(|strategy| IndexClauseTest::AnyOf { strategy, array: call.args[1].clone() })
+            }
+            Expr::BooleanTest { arg, value: Some(value), negated: false } if is_column(arg) => {
+                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(*value) })
             }
             Expr::IsNull { arg, negated, row: false } if is_column(arg) && index.searches_nulls() => {
                 Some(if *negated { IndexClauseTest::NotNull } else { IndexClauseTest::IsNull })
@@ -311,7 +315,7 @@ impl LevelPlanner<'_, '_> {
         }
         let index_only = self.covers(range, index, restrictions, conditions);
         if let Some(order) = self.searched_distance(range, index).filter(|_| outer.is_empty()) {
-            let wanted = self.wanted_order.clone();
+            let wanted = self.wanted_order[..1].to_vec();
             let mut path =
                 self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;
             if let PathKind::IndexScan { by_distance, .. } = &mut path.kind {
@@ -320,16 +324,21 @@ impl LevelPlanner<'_, '_> {
             self.add(paths, path);
         }
         // Without skip scans PostgreSQL takes no order from a B-tree with a list on a later column. An index
-        // that knows no order leaves a list to a bitmap.
+        // that knows no order leaves a list to a bitmap, or to the filter.
         let listed = |condition: &IndexClause| matches!(condition.test, IndexClauseTest::AnyOf { .. });
-        if !index.is_ordered() && (conditions.is_empty() && !index_only || conditions.iter().any(listed)) {
+        if !index.is_ordered() && !index.gives_bitmaps_only() && conditions.iter().any(listed) {
+            let others = Vec::from_iter(conditions.iter().filter(|condition| !listed(condition)).cloned());
+            return self.add_index_scans(range, index, &others, restrictions, outer, paths);
+        }
+        if !index.is_ordered() && conditions.is_empty() && !index_only {
             return Ok(());
         }
         let ordered = index.is_ordered()
             && (redoubt_version::Behavior::SkipScans.is_on()
                 || !conditions.iter().any(|condition| condition.column > 0 && listed(condition)));
         for backward in [false, true] {
-            let order = if ordered { self.index_order(range, index, backward)? } else { Vec::new() };
+            let order =
+                if ordered { self.index_order(range, index, conditions, backward)? } else { Vec::new() };
             let useful = self.useful_order(&order);
             let pays = !conditions.is_empty() || index.predicate.is_some() || index_only;
             if useful.is_empty() && (backward || !pays) {
@@ -385,12 +394,7 @@ impl LevelPlanner<'_, '_> {
                 .cloned()
                 .collect();
             rows = clamp_rows(base.rows * self.clauses_selectivity(&joins)?);
-            loops = outer
-                .iter()
-                .filter_map(|rel| self.bases.get(&rel))
-                .map(|other| other.rows)
-                .fold(f64::INFINITY, f64::min);
-            loops = if loops.is_finite() { loops.max(1.0) } else { 1.0 };
+            loops = self.loops_under(outer);
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
@@ -398,7 +402,7 @@ impl LevelPlanner<'_, '_> {
         let (kind, enabled) = if index.gives_bitmaps_only() {
             let bitmap = Rc::new(self.index_bitmap(range, &index, conditions, loops)?);
             cost.startup = cost.startup.max(bitmap.total);
-            (PathKind::BitmapHeap { range, bitmap, filter }, settings.enable_bitmapscan)
+            (PathKind::BitmapHeap { range, bitmap, filter, tested: Vec::new() }, settings.enable_bitmapscan)
         } else {
             let unread = self.unread(range, &index, restrictions, &conditions);
             (
@@ -431,6 +435,12 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
+    /// How often a scan under these relations' rows is expected to run.
+    pub(super) fn loops_under(&self, outer: &RelSet) -> f64 {
+        let rows = outer.iter().filter_map(|range| self.bases.get(&range)).map(|other| other.rows);
+        rows.reduce(f64::min).map_or(1.0, |rows| rows.max(1.0))
+    }
+
     /// Whether the index alone has every column of the table that is used.
     pub(super) fn covers(
         &self,
@@ -454,9 +464,15 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The order that reading the index delivers.
-    fn index_order(&mut self, range: usize, index: &IndexFacts, backward: bool) -> PgResult<Vec<PathKey>> {
+    fn index_order(
+        &mut self,
+        range: usize,
+        index: &IndexFacts,
+        conditions: &[IndexClause],
+        backward: bool,
+    ) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
-        for column in &index.columns[..index.key_columns] {
+        for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
             let expr = match &column.expr {
                 Some(expr) => over_range(expr, range),
                 None => {
@@ -474,7 +490,20 @@ impl LevelPlanner<'_, '_> {
                     && class.collation == column.collation
                     && class.members.iter().any(|member| same(&member.expr, stripped))
             });
-            let Some(class) = known else { break };
+            // Policies, booleans and IS NULL fix a column without making a class.
+            let is_fixed = |condition: &IndexClause| {
+                condition.column == at
+                    && condition.clause.relids.len() == 1
+                    && matches!(
+                        condition.test,
+                        IndexClauseTest::Compare { strategy: EQUAL, .. } | IndexClauseTest::IsNull
+                    )
+            };
+            let class = match known {
+                Some(class) => class,
+                None if conditions.iter().any(is_fixed) => continue,
+                None => break,
+            };
             let key = PathKey {
                 class,
                 family: column.family,
@@ -489,7 +518,7 @@ impl LevelPlanner<'_, '_> {
     /// The part of an order that the query can use: for its own order, or for merging.
     fn useful_order(&self, order: &[PathKey]) -> Vec<PathKey> {
         let wanted = order.iter().zip(&self.wanted_order).take_while(|(have, want)| have == want).count();
-        let complete = wanted == self.wanted_order.len() && wanted > 0;
+        let helps = wanted == self.wanted_order.len() || self.builder.ctx.settings.enable_incremental_sort;
         let merging = order
             .iter()
             .take_while(|key| {
@@ -497,7 +526,7 @@ impl LevelPlanner<'_, '_> {
                 !key.descending && class.members.len() > 1 && class.relids.len() > 1
             })
             .count();
-        order[..merging.max(if complete { wanted } else { 0 })].to_vec()
+        order[..merging.max(if helps { wanted } else { 0 })].to_vec()
     }
 }
 
@@ -510,13 +539,14 @@ pub(super) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     }
 }
 
-/// Whether an operator's operands of a type can be made keys of the column: they are of its operator class's type, or
-/// integers or strings as it holds. Operator families also compare other types, which the filter does then.
+/// Whether an operator's operands of a type can be made keys of the column: they are of its operator class's type, or of
+/// one that the scan converts.
 fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     use redoubt_functions::types::{NAME, TEXT};
     let types = [column.class_type, declared];
     // A user's base type is in a family by the functions of a built-in one.
     have_one_order(types)
+        || redoubt_functions::has_neighbours(types)
         || matches!(types, [TEXT, NAME] | [NAME, TEXT])
         || redoubt_functions::builtin_type(declared).is_none()
 }

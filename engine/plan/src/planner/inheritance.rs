@@ -20,7 +20,7 @@ use redoubt_functions::TupleDesc;
 use std::rc::Rc;
 
 /// Sets of other relations whose rows may drive the scans of a tree, at most.
-const MAX_DRIVERS: usize = 10;
+pub(super) const MAX_DRIVERS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
     /// The base relation of a table: of one table, or of a tree if other tables have rows of it.
@@ -147,7 +147,10 @@ impl LevelPlanner<'_, '_> {
     /// What is known to be equal to the item's columns is known of each table's, too: for the order of its indexes.
     fn add_member_classes(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
         for class in 0..self.classes.len() {
-            if self.classes[class].volatile {
+            // A tree is planned again for each `min` and `max`.
+            let is_added =
+                |known: &Member| members.first().is_some_and(|first| known.relids.contains(*first));
+            if self.classes[class].volatile || self.classes[class].members.iter().any(is_added) {
                 continue;
             }
             let own: Vec<Member> = self.classes[class]
@@ -330,6 +333,7 @@ impl LevelPlanner<'_, '_> {
                 self.add_index_scans(member, index, &conditions, &clauses, outer.clone(), &mut paths)?;
             }
         }
+        paths.extend(self.driven_bitmap(member, joins, outer)?.map(Rc::new));
         let indexed = paths.iter().min_by(|a, b| a.total.total_cmp(&b.total)).cloned();
         let mut whole = self.seq_scan(member, &clauses)?;
         whole.outer = outer.clone();
@@ -367,7 +371,12 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Sorted paths merged (`cost_merge_append`).
-    fn merged(&self, range: usize, children: Vec<Rc<Path>>, order: Vec<PathKey>) -> PgResult<Path> {
+    pub(super) fn merged(
+        &self,
+        range: usize,
+        children: Vec<Rc<Path>>,
+        order: Vec<PathKey>,
+    ) -> PgResult<Path> {
         if children.len() == 1 {
             return Ok(self.appended(range, children, RelSet::new(), order, Vec::new()));
         }
@@ -385,7 +394,7 @@ impl LevelPlanner<'_, '_> {
             rows,
             startup: startup + children.iter().map(|child| child.startup).sum::<f64>(),
             total: startup + run + children.iter().map(|child| child.total).sum::<f64>(),
-            width: self.bases[&range].width,
+            width: self.bases.get(&range).map_or(children[0].width, |base| base.width),
             order,
             kind: PathKind::MergeAppend { children, item: range, keys },
         })

@@ -1,5 +1,6 @@
 //! Questions about expressions.
 
+use crate::flatten::{any_level, reads_ctes};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_functions::{Datum, Oid};
@@ -13,6 +14,11 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
 /// The same of a whole query.
 pub(crate) fn is_volatile_query(query: &Query) -> bool {
     visit::any_in_query(query, &mut calls_volatile)
+}
+
+/// Whether it matters how often or how far a query runs. What a stored WITH query calls is out of sight here.
+pub(crate) fn may_have_effects(query: &mut Query) -> bool {
+    is_volatile_query(query) || reads_ctes(query) || any_level(query, |level| !level.row_marks.is_empty())
 }
 
 fn calls_volatile(node: &Expr, _depth: usize) -> bool {
@@ -44,6 +50,11 @@ pub(crate) fn each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
     });
 }
 
+/// Whether it reads a column of one of these relations.
+pub(crate) fn mentions(expr: &Expr, ranges: &super::relset::RelSet) -> bool {
+    visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if ranges.contains(var.rt)))
+}
+
 /// Replaces column references by what `f` makes of them, in subqueries too.
 pub(crate) fn replace_vars(expr: &mut Expr, f: &mut dyn FnMut(&Var) -> Option<Expr>) {
     visit::rewrite(expr, 0, &mut |node, _| {
@@ -73,8 +84,8 @@ pub(crate) fn constant_bool(expr: &Expr) -> Option<Option<bool>> {
 }
 
 /// Whether the expression is certain to be NULL if the columns and parameters that `is_null` names are. False is not
-/// enough: NOT and other functions make true of it. For conditions there is the weaker [`rejects_nulls`].
-pub(crate) fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
+/// enough: NOT and other functions make true of it. For conditions there is the weaker `rejects_nulls`.
+pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
     let null = |arg: &Expr| yields_null(arg, is_null);
     match expr {
         Expr::Var(_) | Expr::Param { .. } => is_null(expr),

@@ -511,8 +511,8 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
             .map(|condition| condition.clause.clone())
             .chain(filter.iter().cloned())
             .collect(),
-        PathKind::BitmapHeap { filter, bitmap, .. } => {
-            let mut all = filter.clone();
+        PathKind::BitmapHeap { filter, bitmap, tested, .. } => {
+            let mut all = [&filter[..], tested].concat();
             bitmap.clauses(&mut all);
             all
         }

@@ -30,7 +30,8 @@ impl LevelPlanner<'_, '_> {
             && clauses.iter().all(|clause| clause.relids == first.relids && !clause.constant);
         let Some(range) = first.relids.iter().next().filter(|_| is_one_table) else { return Ok(None) };
         let objects = self.joint_stats(range)?;
-        if objects.is_empty() {
+        let may_leak = |clause: &Rc<Clause>| !self.builder.is_leakproof(&clause.expr);
+        if objects.is_empty() || self.hides_rows(range) && clauses.iter().any(may_leak) {
             return Ok(None);
         }
         self.share_of(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true).map(Some)

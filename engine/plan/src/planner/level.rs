@@ -194,7 +194,10 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub clause_count: usize,
     /// The relations whose join order is being searched.
     pub searched: RelSet,
-    pub extreme: Option<super::extremes::Extreme>,
+    /// The level's aggregates, if all are `min` or `max`.
+    pub extremes: Vec<super::extremes::Extreme>,
+    /// The order that the query around would like.
+    pub demanded_order: Vec<SortGroup>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
 }

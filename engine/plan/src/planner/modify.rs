@@ -88,6 +88,7 @@ impl Builder<'_> {
             }
         }
         self.add_policy_checks(&mut node, &target, &policy_checks)?;
+        self.find_unread_columns(&mut node);
         self.returning(node, planned.level.returning.clone(), &returned, &target, estimate)
     }
 

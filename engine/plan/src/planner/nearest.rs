@@ -101,9 +101,9 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The wanted order, if it is by the distance that a GiST index knows.
+    /// The first key of the wanted order, if it is a distance that a GiST index knows.
     pub(super) fn searched_distance(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
-        let (IndexForm::Searched(classes), [key]) = (&index.form, &self.wanted_order[..]) else {
+        let (IndexForm::Searched(classes), [key, ..]) = (&index.form, &self.wanted_order[..]) else {
             return None;
         };
         self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(

@@ -3,7 +3,7 @@
 use super::cost;
 use super::equivalence::Member;
 use super::level::{LevelPlanner, SpecialJoin};
-use super::path::{Path, PathKey, PathKind, SortItem, order_satisfies};
+use super::path::{self, Path, PathKey, PathKind, SortItem, order_satisfies};
 use super::relset::RelSet;
 use crate::join::JoinType;
 use redoubt_analyze::query::*;
@@ -134,6 +134,50 @@ impl LevelPlanner<'_, '_> {
             width: sub.width,
             order: order.to_vec(),
         }))
+    }
+
+    /// The ways to get a relation's rows in an order: paths that have it, the cheapest one sorted, and those that have
+    /// its first keys sorted incrementally.
+    pub(crate) fn in_order(
+        &self,
+        paths: &[Rc<Path>],
+        order: &[PathKey],
+        limit: f64,
+    ) -> PgResult<Vec<Rc<Path>>> {
+        let (cheapest, mut found) = (path::cheapest_total(paths), Vec::new());
+        for path in paths {
+            if order_satisfies(&path.order, order)
+                || cheapest.is_some_and(|cheapest| Rc::ptr_eq(path, cheapest))
+            {
+                found.push(self.sorted(path, order, limit)?);
+            }
+            found.extend(self.sorted_incrementally(path, order, limit)?);
+        }
+        Ok(found)
+    }
+
+    /// Sorts only among rows that are equal in the keys by which they are in order already, if those are some but not all.
+    pub(super) fn sorted_incrementally(
+        &self,
+        sub: &Rc<Path>,
+        order: &[PathKey],
+        limit: f64,
+    ) -> PgResult<Option<Rc<Path>>> {
+        /// Groups differ in size, and the large ones cost more than the small ones save.
+        const UNEVEN_GROUPS: f64 = 1.5;
+        let settings = self.builder.ctx.settings;
+        let presorted = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();
+        if presorted == 0 || presorted == order.len() || !settings.enable_incremental_sort {
+            return Ok(None);
+        }
+        let (keys, rows) = (self.sort_items(order, &sub.relids)?, sub.rows.max(2.0));
+        let leading = Vec::from_iter(keys[..presorted].iter().map(|key| key.expr.clone()));
+        let groups = self.estimate_groups(&leading, rows)?;
+        let group = cost::sort_cost(settings, UNEVEN_GROUPS * rows / groups, sub.width, limit);
+        let startup = sub.startup + (sub.total - sub.startup) / groups + group.startup;
+        let total = sub.total + groups * group.total + settings.cpu_tuple_cost * (rows + 2.0 * groups);
+        let kind = |sub| PathKind::Sort { sub, keys, presorted };
+        Ok(Some(super::finish::over(sub, startup, total, sub.rows, order.to_vec(), kind)))
     }
 
     /// Makes values that inner nodes compute into columns of a new range, replaces the expressions

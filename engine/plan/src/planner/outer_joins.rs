@@ -5,7 +5,6 @@ use super::equivalence::{Member, strip_relabel};
 use super::inspect;
 use super::level::{JoinTree, LevelPlanner};
 use super::relset::RelSet;
-use crate::facts::IndexColumn;
 use crate::join::JoinType;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
@@ -101,6 +100,7 @@ impl LevelPlanner<'_, '_> {
             true
         });
         super::pullup::each_qual(tree, &mut |qual| inspect::each_var(qual, &mut |var| mentions[var.rt] += 1));
+        self.find_anti_joins(tree, &mut mentions);
         self.remove_below(tree, &mut mentions)
     }
 
@@ -156,6 +156,9 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn has_key_given(&self, range: usize, open: &RelSet, conditions: &[Expr]) -> PgResult<bool> {
+        if let RteKind::Subquery(query) = &self.query.rtable[self.builder.local_index[range]].kind {
+            return self.has_group_given(range, query, open, conditions);
+        }
         let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.builder.ranges[range].kind else {
             return Ok(false);
         };
@@ -166,7 +169,13 @@ impl LevelPlanner<'_, '_> {
         for index in catalog.indexes(relid)? {
             let mut given = index.unique && index.immediate && index.valid && index.predicate.is_none();
             for column in &index.columns[..index.key_columns] {
-                given = given && self.is_given(range, column, open, conditions)?;
+                given = given
+                    && self.is_given(
+                        (range, column.attno),
+                        (column.family, column.collation),
+                        open,
+                        conditions,
+                    )?;
             }
             if given {
                 return Ok(true);
@@ -175,22 +184,55 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// Whether a condition equates an index column with something that does not depend on the `open` relations.
-    fn is_given(
+    /// The same of a subquery that has one row for each key of its DISTINCT or GROUP BY, and no effects.
+    fn has_group_given(
         &self,
         range: usize,
-        column: &IndexColumn,
+        query: &Query,
+        open: &RelSet,
+        conditions: &[Expr],
+    ) -> PgResult<bool> {
+        let keys = match &query.distinct {
+            Some(Distinct::All(keys) | Distinct::On(keys)) => keys,
+            None if query.grouping_sets.is_none() && (query.has_aggs || !query.group_by.is_empty()) => {
+                &query.group_by
+            }
+            None => return Ok(false),
+        };
+        if query.has_target_srfs
+            || super::sublink::outer_ranges(query).overlaps(open)
+            || inspect::may_have_effects(&mut query.clone())
+        {
+            return Ok(false);
+        }
+        for key in keys {
+            let (target, families) =
+                (&query.target_list[key.target], self.builder.ctx.catalog.btree_families(key.sort_operator)?);
+            let attno = query.target_list[..=key.target].iter().filter(|entry| !entry.junk).count() as i16;
+            let Some(&family) = families.first().filter(|_| !target.junk) else { return Ok(false) };
+            if !self.is_given((range, attno), (family, target.expr.ty().collation), open, conditions)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether a condition equates a key column with something that does not depend on the `open` relations.
+    fn is_given(
+        &self,
+        (range, attno): (usize, i16),
+        (family, collation): (Oid, Oid),
         open: &RelSet,
         conditions: &[Expr],
     ) -> PgResult<bool> {
         let gives = |key: &Expr, value: &Expr| {
-            matches!(strip_relabel(key), Expr::Var(var) if var.rt == range && var.attno == column.attno && var.attno > 0)
+            matches!(strip_relabel(key), Expr::Var(var) if var.rt == range && var.attno == attno && var.attno > 0)
                 && !visit::any(value, &mut |node, _| matches!(node, Expr::Var(var) if open.contains(var.rt)))
         };
         for (call, operator) in conditions.iter().filter_map(operator_of) {
             if (gives(&call.args[0], &call.args[1]) || gives(&call.args[1], &call.args[0]))
-                && self.builder.ctx.catalog.strategy(operator, column.family)? == Some(EQUAL.into())
-                && self.builder.same_equality(column.collation, call.input_collation)
+                && self.builder.ctx.catalog.strategy(operator, family)? == Some(EQUAL.into())
+                && self.builder.same_equality(collation, call.input_collation)
             {
                 return Ok(true);
             }

@@ -82,7 +82,7 @@ impl IndexClause {
 #[derive(Clone, Debug)]
 pub(crate) enum IndexClauseTest {
     Compare { strategy: u8, value: Expr },
-    AnyOf { array: Expr },
+    AnyOf { strategy: u8, array: Expr },
     IsNull,
     NotNull,
 }
@@ -116,6 +116,8 @@ pub(crate) enum PathKind {
         range: usize,
         bitmap: Rc<BitmapPath>,
         filter: Vec<Rc<Clause>>,
+        /// The ORs that the bitmap's own conditions imply.
+        tested: Vec<Rc<Clause>>,
     },
     TidScan {
         range: usize,

@@ -1,35 +1,47 @@
-//! What share of rows a LIKE pattern selects: it is tried on the values that ANALYZE has kept.
+//! What share of rows a pattern or containment selects: it is tried on the values that ANALYZE has kept.
 
 use super::equivalence::strip_relabel;
+use super::estimated::unless_failed;
 use super::level::LevelPlanner;
-use redoubt_analyze::query::{Call, Expr};
+use redoubt_analyze::query::Call;
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum};
 
+/// A histogram of so many bounds is a sample to go by.
+const TRUSTED_BOUNDS: f64 = 100.0;
+/// What matches none of them.
+const RARE: f64 = 0.0001;
+
 impl LevelPlanner<'_, '_> {
-    /// `unseen` is the share of matches to assume where there are no statistics, or no bound of the histogram matches.
-    pub(super) fn pattern_selectivity(&self, call: &Call, negated: bool, unseen: f64) -> PgResult<f64> {
-        let stats = self.column_facts(&call.args[0])?.and_then(|facts| facts.stats);
-        let (Some(stats), Some(function), Expr::Const { value: pattern @ Datum::Text(_), .. }) =
-            (stats, call.function.filter(|_| call.volatility == 'i'), strip_relabel(&call.args[1]))
-        else {
-            return Ok(if negated { 1.0 - unseen } else { unseen });
+    /// `default` is the share of matches to assume as far as statistics are missing.
+    pub(super) fn pattern_selectivity(&self, call: &Call, negated: bool, default: f64) -> PgResult<f64> {
+        let (side, pattern) = self.compared_value(call)?;
+        let column = strip_relabel(&call.args[side]);
+        let facts = self.column_facts(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
+        let (Some(stats), Some(function), Some(pattern)) = (
+            facts.and_then(|facts| facts.stats),
+            call.function.filter(|_| call.volatility != 'v'),
+            pattern.filter(|pattern| !pattern.is_null()),
+        ) else {
+            return Ok(if negated { 1.0 - default } else { default });
         };
         let mut context =
             CallContext::new(self.builder.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
-        context.collation = call.input_collation;
-        let matches = |value: &Datum| match function(&context, &[value.clone(), pattern.clone()]) {
-            Err(error) if error.code().as_str().starts_with("57") => Err(error),
-            // A bad pattern is reported when a row meets it.
-            answer => Ok(f64::from(matches!(answer, Ok(Datum::Bool(answer)) if answer != negated))),
+        (context.function, context.collation) = (call.proc_oid, call.input_collation);
+        let mut args = [pattern.clone(), pattern];
+        let mut matches = |value: &Datum| {
+            args[side] = value.clone();
+            let answer = unless_failed(function(&context, &args))?;
+            PgResult::Ok(f64::from(matches!(answer, Some(Datum::Bool(answer)) if answer != negated)))
         };
         let (mut matching, mut rest) = (0.0, 1.0 - stats.null_fraction);
         for (value, share) in &stats.common {
             matching += share * matches(value)?;
             rest -= share;
         }
-        let bounds = stats.histogram.iter().map(matches).sum::<PgResult<f64>>()?;
-        matching += rest.max(0.0) * (bounds / stats.histogram.len().max(1) as f64).max(unseen);
+        let bounds = stats.histogram.len().max(1) as f64;
+        let sampled = stats.histogram.iter().map(matches).sum::<PgResult<f64>>()? / bounds;
+        matching += rest.max(0.0) * sampled.max(default * (1.0 - bounds / TRUSTED_BOUNDS)).max(RARE);
         Ok(if negated { 1.0 - stats.null_fraction - matching } else { matching })
     }
 }

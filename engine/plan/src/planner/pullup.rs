@@ -1,7 +1,6 @@
-//! Pull-ups: EXISTS and IN subqueries become semi and anti joins, simple subqueries in FROM dissolve
-//! into the query around them.
+//! Simple subqueries in FROM dissolve into the query around them.
 //!
-//! After `pull_up_sublinks` and `pull_up_subqueries` (PostgreSQL's
+//! After `pull_up_subqueries` (PostgreSQL's
 //! src/backend/optimizer/prep/prepjointree.c). Since range-table numbers are statement-wide,
 //! moving an expression up changes nothing in it; only references to the dissolved subquery's
 //! columns are replaced.
@@ -12,8 +11,7 @@ use super::inspect;
 use super::level::{JoinTree, LevelPlanner};
 use super::prepare::join_tree;
 use super::relset::RelSet;
-use super::sublink::{outer_ranges, simplify_exists, symbol};
-use crate::builder::column_var;
+use super::sublink::outer_ranges;
 use crate::join::JoinType;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
@@ -60,143 +58,6 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// `beside` are the relations of this level outside of the tree that it may refer to laterally.
-    fn pull_up_sublinks(&mut self, tree: JoinTree, beside: &RelSet) -> JoinTree {
-        match tree {
-            JoinTree::Rel(range) => JoinTree::Rel(range),
-            JoinTree::From { items, quals } => {
-                let items = items.into_iter().map(|item| self.pull_up_sublinks(item, beside)).collect();
-                self.sublinks_over(JoinTree::From { items, quals: Vec::new() }, quals, beside)
-            }
-            JoinTree::Join { join: JoinType::Inner, left, right, quals } => {
-                let left = Box::new(self.pull_up_sublinks(*left, beside));
-                let right = Box::new(self.pull_up_sublinks(*right, beside));
-                let bare = JoinTree::Join { join: JoinType::Inner, left, right, quals: Vec::new() };
-                self.sublinks_over(bare, quals, beside)
-            }
-            JoinTree::Join { join, left, right, quals } => JoinTree::Join {
-                join,
-                left: Box::new(self.pull_up_sublinks(*left, beside)),
-                right: Box::new(self.pull_up_sublinks(*right, beside)),
-                quals,
-            },
-        }
-    }
-
-    /// Puts conditions over a tree; those that are convertible subqueries become joins with it.
-    fn sublinks_over(&mut self, mut tree: JoinTree, quals: Vec<Expr>, beside: &RelSet) -> JoinTree {
-        let available = tree.relids();
-        let mut rest = Vec::new();
-        for qual in quals {
-            match self.sublink_join(qual, &available, beside) {
-                Ok((join, right, quals)) => {
-                    let right = self.pull_up_sublinks(right, beside);
-                    tree = JoinTree::Join { join, left: Box::new(tree), right: Box::new(right), quals };
-                }
-                Err(qual) => rest.push(*qual),
-            }
-        }
-        match tree {
-            JoinTree::From { items, quals } if quals.is_empty() => JoinTree::From { items, quals: rest },
-            JoinTree::Join { join: JoinType::Inner, left, right, quals } if quals.is_empty() => {
-                JoinTree::Join { join: JoinType::Inner, left, right, quals: rest }
-            }
-            other => JoinTree::From { items: vec![other], quals: rest },
-        }
-    }
-
-    /// The join that a condition amounts to, if it is a subquery that can be one.
-    fn sublink_join(
-        &mut self,
-        qual: Expr,
-        available: &RelSet,
-        beside: &RelSet,
-    ) -> Result<(JoinType, JoinTree, Vec<Expr>), Box<Expr>> {
-        let (link, negated) = match &qual {
-            Expr::SubLink(link) => (link, false),
-            Expr::Not(inner) => match &**inner {
-                Expr::SubLink(link) => (link, true),
-                _ => return Err(Box::new(qual)),
-            },
-            _ => return Err(Box::new(qual)),
-        };
-        let converted = match link.kind {
-            // The join is made inside the tree, where the rows of the others are not to be had.
-            _ if outer_ranges(&link.query).overlaps(beside) => None,
-            SubLinkKind::Exists => self.exists_join(link, available),
-            SubLinkKind::Any if !negated => self.any_join(link, available),
-            _ => None,
-        };
-        match converted {
-            Some((tree, quals)) => Ok((if negated { JoinType::Anti } else { JoinType::Semi }, tree, quals)),
-            None => Err(Box::new(qual)),
-        }
-    }
-
-    /// `x = ANY (SELECT ...)` over a subquery that does not depend on this level.
-    fn any_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
-        // A join's conditions must all hold; rows compare so only by `=`.
-        let is_conjunction = link.tests.len() == 1 || link.tests.iter().all(|test| symbol(&test.call) == "=");
-        if !is_conjunction || outer_ranges(&link.query).overlaps(available) {
-            return None;
-        }
-        let mut mentioned = RelSet::new();
-        for test in &link.tests {
-            if inspect::is_volatile(&test.left) {
-                return None;
-            }
-            inspect::each_var(&test.left, &mut |var| mentioned.insert(var.rt));
-        }
-        if !mentioned.overlaps(available) {
-            return None;
-        }
-        let columns: Vec<ColumnType> = visible_types(&link.query);
-        let range = self.add_subquery(link.query.clone(), &columns, "ANY_subquery");
-        let mut quals = Vec::with_capacity(link.tests.len());
-        for (index, test) in link.tests.iter().enumerate() {
-            let mut expr = Expr::Call(Box::new(test.call.clone()));
-            inspect::replace_case_test(&mut expr, &mut |_| {
-                column_var(range, index as i16 + 1, columns[index])
-            });
-            self.builder.used.entry(range).or_default().insert(index as i16 + 1);
-            quals.push(expr);
-        }
-        Some((JoinTree::Rel(range), quals))
-    }
-
-    /// `EXISTS (SELECT ... FROM ... WHERE ...)` whose only link with this level is its WHERE.
-    fn exists_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
-        let mut query = link.query.clone();
-        if !query.ctes.is_empty() || reads_changing_store(&query) {
-            return None;
-        }
-        simplify_exists(&mut query);
-        if !is_plain(&query) || !query.target_list.is_empty() || query.limit_count.is_some() {
-            return None;
-        }
-        let condition = query.jointree.quals.take()?;
-        // The FROM list must stand on its own.
-        if query.jointree.items.is_empty() || outer_ranges(&query).overlaps(available) {
-            return None;
-        }
-        if inspect::is_volatile(&condition) || has_level_up(&condition) {
-            return None;
-        }
-        let mut mentioned = RelSet::new();
-        inspect::each_var(&condition, &mut |var| mentioned.insert(var.rt));
-        if !mentioned.overlaps(available) {
-            return None;
-        }
-        let tree = join_tree(std::mem::take(&mut query.jointree));
-        if !mentioned.overlaps(&tree.relids()) {
-            return None;
-        }
-        self.adopt_ranges(&tree, &mut query);
-        let mut quals = Vec::new();
-        canonical_conjuncts(condition, &mut quals);
-        Some((tree, quals))
-    }
-
     /// Makes a subquery a range-table entry of this level.
     pub(super) fn add_subquery(&mut self, query: Query, columns: &[ColumnType], alias: &str) -> usize {
         let range = self.builder.ranges.len();
@@ -216,7 +77,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Moves the range-table entries of a pulled-up tree to this level.
-    fn adopt_ranges(&mut self, tree: &JoinTree, from: &mut Query) {
+    pub(super) fn adopt_ranges(&mut self, tree: &JoinTree, from: &mut Query) {
         for range in tree.relids().iter() {
             let local = self.builder.local_index[range];
             let kind = std::mem::replace(&mut from.rtable[local].kind, RteKind::Join);
@@ -230,7 +91,9 @@ impl LevelPlanner<'_, '_> {
         // An outer join that becomes an inner one frees its nullable side; what is pulled up may reduce further joins.
         loop {
             super::prepare::reduce_outer_joins(tree);
-            if self.find_simple(tree, false, false, None).is_none() {
+            if let Some(range) = self.join_by_lateral_conditions(tree, &tree.relids()) {
+                self.dissolve(tree, range)?;
+            } else if self.find_simple(tree, false, false, None).is_none() {
                 return Ok(());
             }
             while let Some(range) = self.find_simple(tree, false, false, None) {
@@ -239,6 +102,49 @@ impl LevelPlanner<'_, '_> {
             // Columns may have become constants.
             self.fold_tree(tree)?;
         }
+    }
+
+    /// Finds `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that is simple once the conditions on the left side are the
+    /// join's, and makes them so. The subquery must be dissolved next.
+    fn join_by_lateral_conditions(&mut self, tree: &mut JoinTree, level: &RelSet) -> Option<usize> {
+        match tree {
+            JoinTree::Rel(_) => None,
+            JoinTree::From { items, .. } => {
+                items.iter_mut().find_map(|item| self.join_by_lateral_conditions(item, level))
+            }
+            JoinTree::Join { join, left, right, quals } => {
+                if let (JoinType::Left, &JoinTree::Rel(range)) = (*join, &**right)
+                    && let Some(lateral) = self.take_lateral_conditions(range, &left.relids(), level)
+                {
+                    quals.extend(lateral);
+                    return Some(range);
+                }
+                [left, right].into_iter().find_map(|side| self.join_by_lateral_conditions(side, level))
+            }
+        }
+    }
+
+    fn take_lateral_conditions(&mut self, range: usize, left: &RelSet, level: &RelSet) -> Option<Vec<Expr>> {
+        let local = self.builder.local_index[range];
+        let mut entry = self.query.rtable.get(local).filter(|entry| entry.lateral)?.clone();
+        let RteKind::Subquery(query) = &mut entry.kind else { return None };
+        if inspect::is_volatile_query(query) || outer_ranges(query).overlaps(&level.difference(left)) {
+            return None;
+        }
+        let mut own = Vec::new();
+        super::clause::conjuncts(query.jointree.quals.take()?, &mut own);
+        let lateral = Vec::from_iter(own.extract_if(.., |condition| inspect::mentions(condition, left)));
+        query.jointree.quals = Some(Expr::And(own));
+        if outer_ranges(query).overlaps(level) || lateral.iter().any(has_level_up) {
+            return None;
+        }
+        entry.lateral = false;
+        let written = std::mem::replace(&mut self.query.rtable[local], entry);
+        if !self.is_simple(range, true) {
+            self.query.rtable[local] = written;
+            return None;
+        }
+        Some(lateral)
     }
 
     fn fold_tree(&self, tree: &mut JoinTree) -> PgResult<()> {
@@ -352,8 +258,8 @@ impl LevelPlanner<'_, '_> {
             return false;
         }
         let used = self.builder.used_columns(range);
-        // A subquery that stays would lock rows that the query around it does not return.
-        if used.contains(&0) && !is_locked_here {
+        // A row that is made of its columns does not become NULL with them.
+        if used.contains(&0) && (nullable || self.query.grouping_sets.is_some()) {
             return false;
         }
         let mut from = RelSet::new();
@@ -478,7 +384,7 @@ fn is_plain_but_for_locks(query: &Query) -> bool {
 
 /// Whether the query reads a working table, or a stored WITH query that depends on an outer row: such a store
 /// is kept for as long as this query's own scan goes on.
-fn reads_changing_store(query: &Query) -> bool {
+pub(super) fn reads_changing_store(query: &Query) -> bool {
     fn reads(inner: &Query, query: &Query) -> bool {
         inner.rtable.iter().any(|entry| match &entry.kind {
             RteKind::Cte { outer, .. } => outer
@@ -503,10 +409,6 @@ pub(super) fn has_level_up(expr: &Expr) -> bool {
         Expr::Grouping { levels_up, .. } => *levels_up > depth,
         _ => false,
     })
-}
-
-fn visible_types(query: &Query) -> Vec<ColumnType> {
-    query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.ty()).collect()
 }
 
 fn item_ranges(item: &FromItem, into: &mut RelSet) {

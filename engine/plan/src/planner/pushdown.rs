@@ -19,7 +19,10 @@ pub(super) fn push_down(
 ) -> PgResult<bool> {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
+    // DataFusion does not run all that a subquery may end up in, and has no index to gain.
+    let has_subquery = || visit::any(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
     let moves = is_repeatable(condition)
+        && !(builder.ctx.settings.groups_subqueries && has_subquery())
         && !super::pullup::has_level_up(condition)
         && accepts(query, &columns)
         && !(merges_rows(query) && may_split_groups(builder, condition)?);
@@ -51,8 +54,10 @@ pub(super) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgRes
     let mut conditions = Vec::new();
     conjuncts(having, &mut conditions);
     for condition in conditions {
-        let of_groups =
-            visit::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
+        let of_groups = visit::any(&condition, &mut |node, depth| match node {
+            Expr::Aggregate(call) => depth == 0 || call.levels_up >= depth,
+            other => matches!(other, Expr::Grouping { .. }),
+        });
         let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition)?;
         add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
@@ -129,7 +134,15 @@ fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
 fn is_repeatable(expr: &Expr) -> bool {
     !inspect::is_volatile(expr)
         && !inspect::returns_set(expr)
-        && !visit::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+        && !visit::any(expr, &mut |node, depth| {
+            depth == 0 && matches!(node, Expr::SubLink(link) if !runs_once(link))
+        })
+}
+
+/// All copies of such a subquery share one plan and one value.
+fn runs_once(link: &SubLink) -> bool {
+    matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
+        && super::sublink::outer_ranges(&link.query).is_empty()
 }
 
 /// The place in the target list of an output column; none for the whole row.

@@ -315,6 +315,7 @@ impl ModifyTable {
             policy_checks: Vec::new(),
             indexes: Vec::new(),
             indexed: vec![false; own.desc.len()],
+            unread: Vec::new(),
             referable: vec![false; own.desc.len()],
             conflict: None,
             merge: Vec::new(),

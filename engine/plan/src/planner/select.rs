@@ -29,7 +29,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             wanted_order: Vec::new(),
             clause_count: 0,
             searched: RelSet::new(),
-            extreme: None,
+            extremes: Vec::new(),
+            demanded_order: Vec::new(),
             join_rels: FxHashMap::default(),
         }
     }
@@ -55,11 +56,14 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             self.add_security_quals(range)?;
         }
         let items = self.deconstruct(tree)?;
+        self.wanted_order = self.order_wanted()?;
+        self.extremes = self.find_extremes()?;
         for range in self.from.clone().iter() {
             self.open_base(range)?;
         }
-        self.wanted_order = self.order_wanted()?;
-        let paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
+        let mut paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
+        paths.extend(self.extreme_rows()?);
+        self.note_open_limit(&paths);
         if self.constants.is_empty() || self.from.is_empty() {
             return Ok(paths);
         }
@@ -97,7 +101,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 
     /// Narrows the expected fraction of rows by LIMIT (`preprocess_limit`).
-    fn limit_fraction(&mut self) {
+    pub(super) fn limit_fraction(&mut self) {
         let number = |expr: &Option<Expr>| match expr {
             None => Some(None),
             Some(Expr::Const { value: Datum::Int8(value), .. }) => Some(Some(*value)),
@@ -138,9 +142,6 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// The order that the steps above the joins could use: grouping, else windows, else DISTINCT,
     /// else ORDER BY.
     fn order_wanted(&mut self) -> PgResult<Vec<super::path::PathKey>> {
-        if let Some(key) = self.order_of_extreme()? {
-            return Ok(vec![key]);
-        }
         let targets = self.query.target_list.clone();
         let query = &self.query;
         let keys = if query.has_aggs || !query.group_by.is_empty() {
@@ -152,6 +153,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
                 Some(Distinct::All(keys) | Distinct::On(keys)) if query.sort.len() < keys.len() => {
                     keys.clone()
                 }
+                None if query.sort.is_empty() => self.demanded_order.clone(),
                 _ => query.sort.clone(),
             }
         };
@@ -194,7 +196,6 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
         self.remove_useless_joins(&mut tree)?;
         self.locals = tree.relids();
-        self.find_extreme(&mut tree)?;
         Ok(tree)
     }
 }

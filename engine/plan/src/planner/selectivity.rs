@@ -141,11 +141,7 @@ impl LevelPlanner<'_, '_> {
             Expr::Const { value: Datum::Bool(true), .. } => 1.0,
             Expr::Const { .. } => 0.0,
             Expr::And(args) => {
-                let mut product = 1.0;
-                for arg in args {
-                    product *= self.selectivity(arg)?;
-                }
-                product
+                self.independent_selectivity(args.iter().map(|arg| (arg, self.selectivity(arg))))?
             }
             Expr::Or(args) => {
                 let mut sum: f64 = 0.0;
@@ -213,19 +209,22 @@ impl LevelPlanner<'_, '_> {
     fn operator_selectivity(&self, call: &Call, estimator: &str) -> PgResult<f64> {
         let (left, right) = (&call.args[0], &call.args[1]);
         Ok(match estimator {
-            "eqsel" => self.equality_selectivity(left, right)?,
-            "neqsel" => 1.0 - self.equality_selectivity(left, right)? - self.null_fraction(left, right)?,
+            "eqsel" => self.equality_selectivity(call)?,
+            "neqsel" => 1.0 - self.equality_selectivity(call)? - self.null_fraction(left, right)?,
             "eqjoinsel" => self.join_equality_selectivity(left, right)?,
             "neqjoinsel" => 1.0 - self.join_equality_selectivity(left, right)?,
-            "scalarltsel" => self.inequality_selectivity(left, right, false, false)?,
-            "scalarlesel" => self.inequality_selectivity(left, right, false, true)?,
-            "scalargtsel" => self.inequality_selectivity(left, right, true, false)?,
-            "scalargesel" => self.inequality_selectivity(left, right, true, true)?,
+            "scalarltsel" => self.inequality_selectivity(call, false, false)?,
+            "scalarlesel" => self.inequality_selectivity(call, false, true)?,
+            "scalargtsel" => self.inequality_selectivity(call, true, false)?,
+            "scalargesel" => self.inequality_selectivity(call, true, true)?,
             "scalarltjoinsel" | "scalarlejoinsel" | "scalargtjoinsel" | "scalargejoinsel" => DEFAULT_INEQ,
-            "likesel" | "iclikesel" | "prefixsel" => self.pattern_selectivity(call, false, DEFAULT_MATCH)?,
-            "nlikesel" | "icnlikesel" => self.pattern_selectivity(call, true, DEFAULT_MATCH)?,
-            "regexeqsel" | "icregexeqsel" => DEFAULT_MATCH,
-            "regexnesel" | "icregexnesel" => 1.0 - DEFAULT_MATCH,
+            "likesel" | "iclikesel" | "prefixsel" | "regexeqsel" | "icregexeqsel" => {
+                self.pattern_selectivity(call, false, DEFAULT_MATCH)?
+            }
+            "nlikesel" | "icnlikesel" | "regexnesel" | "icregexnesel" => {
+                self.pattern_selectivity(call, true, DEFAULT_MATCH)?
+            }
+            "matchingsel" => self.pattern_selectivity(call, false, 0.010)?,
             "tsmatchsel" => self.element_selectivity(call)?.unwrap_or(DEFAULT_MATCH),
             "arraycontsel" => self.element_selectivity(call)?.unwrap_or(0.001),
             "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
@@ -233,7 +232,7 @@ impl LevelPlanner<'_, '_> {
             "rangesel" | "multirangesel" => range_selectivity(&call.name),
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,
-            "networksel" | "matchingsel" | "matchingjoinsel" => 0.010,
+            "networksel" | "matchingjoinsel" => 0.010,
             _ => 0.5,
         })
     }
@@ -243,31 +242,16 @@ impl LevelPlanner<'_, '_> {
         Ok(self.column_facts(column)?.and_then(|facts| facts.stats).map_or(0.0, |stats| stats.null_fraction))
     }
 
-    fn equality_selectivity(&self, left: &Expr, right: &Expr) -> PgResult<f64> {
-        let (column, other) = if self.local_relids(left).is_empty() { (right, left) } else { (left, right) };
-        let Some(facts) = self.column_facts(column)? else { return Ok(DEFAULT_EQ) };
-        let value = match strip_relabel(other) {
-            Expr::Const { value, .. } => Some(value),
-            _ => None,
-        };
-        Ok(equal_selectivity(&facts, value))
+    fn equality_selectivity(&self, call: &Call) -> PgResult<f64> {
+        let (side, value) = self.compared_value(call)?;
+        let facts = self.column_facts(&call.args[side])?;
+        Ok(facts.map_or(DEFAULT_EQ, |facts| equal_selectivity(&facts, value.as_ref())))
     }
 
-    fn inequality_selectivity(
-        &self,
-        left: &Expr,
-        right: &Expr,
-        mut greater: bool,
-        or_equal: bool,
-    ) -> PgResult<f64> {
-        let (column, other) = if self.local_relids(left).is_empty() {
-            greater = !greater;
-            (right, left)
-        } else {
-            (left, right)
-        };
+    fn inequality_selectivity(&self, call: &Call, greater: bool, or_equal: bool) -> PgResult<f64> {
+        let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(DEFAULT_INEQ) };
+        let (column, greater) = (&call.args[side], greater == (side == 0));
         let Some(facts) = self.column_facts(column)? else { return Ok(DEFAULT_INEQ) };
-        let Expr::Const { value, .. } = strip_relabel(other) else { return Ok(DEFAULT_INEQ) };
         if let (Expr::Var(var @ Var { attno: -1, .. }), Datum::Tid(place)) = (column, value) {
             let below = ((f64::from(place.block) + 0.5) / self.bases[&var.rt].pages.max(1.0)).min(1.0);
             return Ok(if greater { 1.0 - below } else { below });
@@ -283,7 +267,11 @@ impl LevelPlanner<'_, '_> {
         };
         let estimator = operator.and_then(|facts| facts.restrict_estimator.clone());
         let estimator = estimator.as_deref().unwrap_or_default();
-        let elements = super::cost::array_length(&call.args[1]);
+        let mut call = call.clone();
+        if let Some(value) = self.builder.estimated(&call.args[1])? {
+            call.args[1] = Expr::Const { value, ty: call.args[1].ty() };
+        }
+        let (call, elements) = (&call, super::cost::array_length(&call.args[1]));
         let mut shares = Vec::new();
         match super::inspect::element_calls(call) {
             Some(calls) => {

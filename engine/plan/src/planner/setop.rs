@@ -4,6 +4,7 @@
 //! target list and ORDER BY refer to. After PostgreSQL's src/backend/optimizer/prep/prepunion.c.
 
 use super::cost::{self, AggregateCosts, Cost, clamp_rows};
+use super::demand::Demand;
 use super::level::LevelPlanner;
 use super::order::DISABLE_COST;
 use super::path::{self, Path, PathKey, PathKind, SortItem};
@@ -25,8 +26,12 @@ impl LevelPlanner<'_, '_> {
         let result = leftmost(&tree);
         self.locals.insert(result);
         self.from.insert(result);
-        let path = self.set_path(&tree, result)?;
-        let mut paths = vec![path];
+        self.limit_fraction();
+        let mut paths = if self.fraction > 0.0 && super::cte::is_union_all(&tree) {
+            self.first_rows_of_union(&tree, result)?
+        } else {
+            vec![self.set_path(&tree, result)?]
+        };
         if !self.query.sort.is_empty() {
             let every = vec![true; self.query.target_list.len()];
             let early: Vec<usize> = (0..every.len())
@@ -41,7 +46,7 @@ impl LevelPlanner<'_, '_> {
 
     fn set_path(&mut self, tree: &SetOperation, result: usize) -> PgResult<Rc<Path>> {
         match tree {
-            SetOperation::Leaf(range) => self.set_leaf(*range, result),
+            SetOperation::Leaf(range) => cheapest(&self.leaf_paths(*range, result, &Demand::default())?, 0.0),
             SetOperation::Node { op: SetOp::Union, all, keys, .. } => {
                 let mut leaves = Vec::new();
                 union_children(tree, *all, &mut leaves);
@@ -58,29 +63,63 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    fn set_leaf(&mut self, range: usize, result: usize) -> PgResult<Rc<Path>> {
+    /// UNION ALL of which not all rows are read: its branches in turn, or merged in the order that is wanted.
+    fn first_rows_of_union(&mut self, tree: &SetOperation, result: usize) -> PgResult<Vec<Rc<Path>>> {
+        let keys =
+            if self.query.sort.is_empty() { self.demanded_order.clone() } else { self.query.sort.clone() };
+        let order = self.order_of(&keys, &self.query.target_list.clone())?.unwrap_or_default();
+        let demand = Demand { fraction: self.fraction, order: self.over_columns(&order, result)? };
+        let (mut leaves, mut branches, mut paths) = (Vec::new(), Vec::new(), Vec::new());
+        union_children(tree, true, &mut leaves);
+        for leaf in leaves {
+            branches.push(self.leaf_paths(leftmost(leaf), result, &demand)?);
+        }
+        for fraction in [0.0, self.fraction] {
+            let children = branches.iter().map(|paths| cheapest(paths, fraction)).collect::<PgResult<_>>()?;
+            path::add_path(&mut paths, self.append(children, result), true);
+        }
+        let order = &order[..demand.order.len()];
+        let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
+        if self.builder.ctx.settings.enable_indexscan
+            && branches.len() > 1
+            && branches.iter().flatten().any(has_order)
+        {
+            let sorted =
+                branches.iter().map(|paths| cheapest(&self.in_order(paths, order, 0.0)?, self.fraction));
+            self.add(&mut paths, self.merged(result, sorted.collect::<PgResult<_>>()?, order.to_vec())?);
+        }
+        Ok(paths)
+    }
+
+    fn leaf_paths(&mut self, range: usize, result: usize, demand: &Demand) -> PgResult<Vec<Rc<Path>>> {
         let local = self.builder.local_index[range];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             return Err(PgError::internal("a leaf of a set operation is a subquery"));
         };
         let query = std::mem::replace(&mut **query, super::base::empty_query());
-        let planned = self.builder.plan_level(query, 0.0)?;
-        let sub = path::cheapest_total(&planned.paths)
-            .cloned()
-            .ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
-        Ok(Rc::new(Path {
-            relids: RelSet::single(result),
-            outer: RelSet::new(),
-            rows: sub.rows,
-            startup: sub.startup,
-            total: sub.total,
-            width: sub.width,
-            order: Vec::new(),
-            kind: PathKind::SetLeaf { level: planned.level, sub, range, result },
-        }))
+        let PlannedLevel { level, paths } = self.builder.plan_level_for(query, demand)?;
+        let mut leaves = Vec::with_capacity(paths.len());
+        for sub in paths {
+            let order = if demand.order.is_empty() {
+                Vec::new()
+            } else {
+                self.outer_order(result, &level, &sub.order)?
+            };
+            leaves.push(Rc::new(Path {
+                relids: RelSet::single(result),
+                outer: RelSet::new(),
+                rows: sub.rows,
+                startup: sub.startup,
+                total: sub.total,
+                width: sub.width,
+                order,
+                kind: PathKind::SetLeaf { level: level.clone(), sub, range, result },
+            }));
+        }
+        Ok(leaves)
     }
 
-    fn append(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
+    pub(super) fn append(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
         let run: f64 = children.iter().map(|child| child.total).sum();
         let settings = self.builder.ctx.settings;
@@ -339,6 +378,11 @@ impl Builder<'_> {
             .collect();
         self.project_row(child, outputs)
     }
+}
+
+fn cheapest(paths: &[Rc<Path>], fraction: f64) -> PgResult<Rc<Path>> {
+    let found = path::cheapest_fractional(paths, fraction).cloned();
+    found.ok_or_else(|| PgError::internal("failed to find a path for a subquery"))
 }
 
 fn leftmost(tree: &SetOperation) -> usize {

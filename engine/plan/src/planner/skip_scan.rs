@@ -37,7 +37,7 @@ impl LevelPlanner<'_, '_> {
                 searches *= std::mem::replace(&mut skipped, 1.0);
                 has_equality |= match &condition.test {
                     IndexClauseTest::Compare { strategy, .. } => *strategy == 3,
-                    IndexClauseTest::AnyOf { array } => {
+                    IndexClauseTest::AnyOf { array, .. } => {
                         searches *= array_length(array).max(1.0);
                         true
                     }

@@ -130,15 +130,18 @@ impl LevelPlanner<'_, '_> {
             frame: definition.frame,
             calls,
         });
-        let Some(cheapest) = path::cheapest_total(&paths).cloned() else { return Ok(paths) };
         let mut result = Vec::new();
+        // As in PostgreSQL, a window sorts incrementally wherever it can.
         for path in &paths {
-            let presorted = path::order_satisfies(&path.order, &order);
-            if presorted || Rc::ptr_eq(path, &cheapest) {
-                let sorted = self.sorted_further(path, &order)?;
-                let windowed = self.window_path(&sorted, &spec)?;
-                self.add(&mut result, windowed);
-            }
+            let is_cheapest = path::cheapest_total(&paths).is_some_and(|cheapest| Rc::ptr_eq(path, cheapest));
+            let sorted = match self.sorted_incrementally(path, &order, 0.0)? {
+                Some(sorted) => sorted,
+                None if is_cheapest || path::order_satisfies(&path.order, &order) => {
+                    self.sorted(path, &order, 0.0)?
+                }
+                None => continue,
+            };
+            self.add(&mut result, self.window_path(&sorted, &spec)?);
         }
         Ok(result)
     }
@@ -160,19 +163,6 @@ impl LevelPlanner<'_, '_> {
             condition
         };
         self.query.windows[window].run_conditions.iter().cloned().map(over_result).collect()
-    }
-
-    /// Sorts only among rows that are equal in the keys by which they are in order already.
-    fn sorted_further(&self, sub: &Rc<Path>, order: &[path::PathKey]) -> PgResult<Rc<Path>> {
-        let mut sorted = self.sorted(sub, order, 0.0)?;
-        if self.builder.ctx.settings.enable_incremental_sort
-            && let Some(Path { kind: PathKind::Sort { presorted, .. }, .. }) = Rc::get_mut(&mut sorted)
-        {
-            *presorted = (1..order.len())
-                .take_while(|keys| path::order_satisfies(&sub.order, &order[..*keys]))
-                .count();
-        }
-        Ok(sorted)
     }
 
     /// The functions over one window, each once.

@@ -18,7 +18,7 @@ use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 use redoubt_plan::plan_row;
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
-use redoubt_statement::plan_cache::{CachedPlan, Circumstances};
+use redoubt_statement::plan_cache::{CachedPlan, Circumstances, unless_data_exception};
 use redoubt_statement::privileges::{check_execute, guarded_functions};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
@@ -468,38 +468,60 @@ impl Expression {
             }
             _ => None,
         };
-        let values = known
-            .as_ref()
-            .filter(|(cached, _)| caller.tx.plans_for_values(cached.planned.reads_many_partitions()))
-            .map(|_| self.values(machine));
-        if let Some((cached, columns)) = known
-            && values.is_none()
-            && let Some(planned) = caller.tx.reuse_under(&cached, look)?
-        {
-            return Ok((planned, columns));
+        if let Some((generic, columns)) = known {
+            if self.prefers_custom(machine, &generic)
+                && generic.is_good(&look()?)
+                && let Some(custom) = self.custom_plan(machine, &generic)?
+            {
+                return Ok(custom);
+            }
+            if let Some(planned) = caller.tx.reuse_under(&generic, look)? {
+                return Ok((planned, columns));
+            }
         }
-        let dml = self.dml()?;
         let mut columns: Columns = Arc::new([]);
+        let (planned, cached) =
+            caller.tx.plan_to_keep_under(look, || self.plan_for(machine, &[], &mut columns))?;
+        if let Some(generic) = cached.map(|cached| Arc::new(cached.prepared())) {
+            let plan = Kept::Query(generic.clone(), columns.clone());
+            *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
+            if self.prefers_custom(machine, &generic)
+                && let Some(custom) = self.custom_plan(machine, &generic)?
+            {
+                return Ok(custom);
+            }
+        }
+        Ok((planned, columns))
+    }
+
+    /// A custom plan would read a constant such as `'now'` anew.
+    fn prefers_custom(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
+        generic.planned.dated_us.is_none() && machine.caller.tx.plans_for_values(generic.loses_to_custom())
+    }
+
+    fn custom_plan(
+        &self,
+        machine: &Machine<'_>,
+        generic: &CachedPlan,
+    ) -> PgResult<Option<(Planned, Columns)>> {
+        let mut columns: Columns = Arc::new([]);
+        let custom = unless_data_exception(self.plan_for(machine, &self.values(machine), &mut columns))?;
+        Ok(custom.inspect(|custom| generic.note_custom(custom)).map(|custom| (custom, columns)))
+    }
+
+    /// Plans and locks, for the variables' values if they are given.
+    fn plan_for(&self, machine: &Machine<'_>, values: &[Datum], columns: &mut Columns) -> PgResult<Planned> {
+        let (tx, dml) = (machine.caller.tx, self.dml()?);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let params = self.params(machine);
             let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
             let (mut query, params) = analyze_statement(&dml, context)?;
-            columns = columns_of(&query);
-            if let Some(values) = &values {
-                visit::params_to_constants(&mut query, values);
-            }
-            caller.tx.plan_by_rows(scope, query, &params)
+            *columns = columns_of(&query);
+            visit::params_to_constants(&mut query, values);
+            tx.plan_by_rows(scope, query, &params)
         };
-        let (planned, cached) = match values {
-            Some(_) => (caller.tx.plan_locked(look, plan)?, None),
-            None => caller.tx.plan_to_keep_under(look, || caller.tx.plan_locked(look, plan))?,
-        };
-        if let Some(cached) = cached {
-            let plan = Kept::Query(Arc::new(cached.prepared()), columns.clone());
-            *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
-        }
-        Ok((planned, columns))
+        tx.plan_locked(|| super::machine::look(tx, machine.callers.as_ref()), plan)
     }
 }
 

@@ -561,13 +561,12 @@ pub fn body_to_inline(
             params: function.params.clone(),
         };
         let (mut query, _) = analyze_statement(dml, context())?;
-        if query.command != CommandType::Select
-            || query.rewritten.is_some()
-            || !call.returns_set && !query.is_expression()
-        {
+        if query.command != CommandType::Select || query.rewritten.is_some() {
             return Ok(None);
         }
-        check_result(&mut query, &function.shape, &function.declared, context())?;
+        if call.returns_set || query.is_expression() {
+            check_result(&mut query, &function.shape, &function.declared, context())?;
+        }
         Ok(Some(query))
     });
     analyzed.map_err(|error| {

@@ -12,11 +12,30 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
+/// For one of several searches: the condition with a list, and the element whose turn it is.
+pub(in crate::nodes) type Element<'e> = Option<(&'e IndexCondition, &'e Datum)>;
+
+/// The strategy and value that a search compares with. A list other than the element's is left to the recheck.
+pub(in crate::nodes) fn compared<'a>(
+    x: &mut Exec<'a>,
+    condition: &'a IndexCondition,
+    element: Element<'_>,
+) -> PgResult<Option<(u8, Datum)>> {
+    Ok(match (&condition.test, element) {
+        (IndexTest::Compare { strategy, value, .. }, _) => Some((*strategy, x.value(value)?.clone())),
+        (IndexTest::AnyOf { strategy, .. }, Some((list, value))) if std::ptr::eq(list, condition) => {
+            Some((*strategy, value.clone()))
+        }
+        _ => None,
+    })
+}
+
 /// The conditions with the values that they compare with; nothing if no row can satisfy them.
 pub(in crate::nodes) fn search_conditions<'a>(
     x: &mut Exec<'a>,
     columns: &GistColumns,
     conditions: &'a [IndexCondition],
+    element: Element<'_>,
 ) -> PgResult<Option<Vec<GistCondition>>> {
     let env = x.ctx.env;
     let mut found = Vec::with_capacity(conditions.len());
@@ -25,17 +44,15 @@ pub(in crate::nodes) fn search_conditions<'a>(
         let test = match &condition.test {
             IndexTest::IsNull => GistTest::IsNull,
             IndexTest::NotNull => GistTest::NotNull,
-            IndexTest::Compare { strategy, value, .. } => {
-                let value = x.value(value)?;
+            IndexTest::Compare { .. } | IndexTest::AnyOf { .. } => {
+                let Some((strategy, value)) = compared(x, condition, element)? else { continue };
                 if value.is_null() {
                     return Ok(None);
                 }
                 let mut query = Vec::new();
-                columns[column].query(value, i16::from(*strategy), env, &mut query)?;
-                GistTest::Operator { strategy: i16::from(*strategy), query }
+                columns[column].query(&value, strategy.into(), env, &mut query)?;
+                GistTest::Operator { strategy: strategy.into(), query }
             }
-            // Lists are not looked for in such an index.
-            IndexTest::AnyOf { .. } => continue,
         };
         found.push(GistCondition { column, test });
     }
@@ -121,7 +138,9 @@ impl IndexScanState {
             only.forget();
             only.entry_read(0, table.table.heap.visibility_marks());
         }
-        let Some(conditions) = search_conditions(x, columns, &node.conditions)? else { return Ok(None) };
+        let Some(conditions) = search_conditions(x, columns, &node.conditions, None)? else {
+            return Ok(None);
+        };
         let mut origin = None;
         if let Some(distance) = &node.distance
             && let from = x.value(&distance.origin)?.clone()

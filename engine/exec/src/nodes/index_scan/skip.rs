@@ -7,7 +7,6 @@ use redoubt_access::{ColumnEnd, ColumnFilter, KeyRange};
 use redoubt_error::PgResult;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
-use redoubt_version::Behavior;
 
 /// Empty if the scan's ranges say it all. Clears `ranges` if no entry can pass.
 pub(in crate::nodes) fn skip_filter<'a>(
@@ -25,7 +24,7 @@ pub(in crate::nodes) fn skip_filter<'a>(
     };
     let last = conditions.iter().map(|condition| condition.column).max().unwrap_or(0);
     let mut filter = Vec::new();
-    if !Behavior::SkipScans.is_on() || !index.is_ordered() || (0..last).all(|at| of(at).any(is_equality)) {
+    if !index.is_ordered() || (0..last).all(|at| of(at).any(is_equality)) {
         return Ok(filter);
     }
     for (at, column) in index.columns[..=last].iter().enumerate() {

@@ -42,7 +42,12 @@ impl ModifyTableState {
                     continue;
                 }
             }
-            self.fetch_old(x, node, target, tid)?;
+            let mut passed = self.fetch_old(x, node, target, tid, &node.unread)?;
+            // Whether changes are logged is settled when the transaction gets its number.
+            let txn = x.ctx.storage.txn;
+            if !passed.is_empty() && txn.xid().map(|_| txn.logs_changes())? {
+                passed = self.fetch_old(x, node, target, tid, &[])?;
+            }
             if !self.assign(x, node, target, tid)? {
                 return Ok(false);
             }
@@ -74,7 +79,7 @@ impl ModifyTableState {
                 }
                 continue;
             }
-            self.make_new(x, node, target)?;
+            self.make_new(x, node, target, tid, &passed)?;
             let old = target.old.tuple();
             let new = redoubt_access::TupleRef::new(&target.tuple).expect("a formed row has a header");
             let differs = |columns: &[bool]| -> PgResult<bool> {
@@ -124,7 +129,7 @@ impl ModifyTableState {
                 }
             }
             if x.has_before_row(node, TriggerEvent::Delete) {
-                self.fetch_old(x, node, target, tid)?;
+                self.fetch_old(x, node, target, tid, &[])?;
                 if !x.before_row(node, TriggerEvent::Delete, tid)? {
                     return Ok(false);
                 }
@@ -141,7 +146,7 @@ impl ModifyTableState {
                     || x.ctx.storage.txn.logs_changes()
                     || node.rules.relation.is_built_in()
                 {
-                    self.fetch_old(x, node, target, tid)?;
+                    self.fetch_old(x, node, target, tid, &[])?;
                 }
                 row_changed(x, node, Change::Deleted(tid))?;
                 // MERGE has slots for both rows, and returns this one.
@@ -186,17 +191,28 @@ impl ModifyTableState {
         }
     }
 
-    /// Fetches the version to be changed and takes it apart.
-    fn fetch_old(&self, x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target, tid: Tid) -> PgResult<()> {
-        if !target.table.table.heap.fetch_any(tid, &mut target.old)? {
+    /// Fetches the version to be changed and takes it apart. Lists those of the `unread` columns that have long values:
+    /// these stay where they are, and their slots only say that they are not NULL.
+    fn fetch_old(
+        &self,
+        x: &mut Exec<'_>,
+        node: &ModifyTable,
+        target: &mut Target,
+        tid: Tid,
+        unread: &[bool],
+    ) -> PgResult<Vec<usize>> {
+        let is_read = |column| unread.get(column) != Some(&true);
+        let Some(passed) = target.table.table.heap.fetch_to_update(tid, is_read, &mut target.old)? else {
             return Err(PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")));
-        }
+        };
         let first = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
         let desc = &target.table.desc;
-        let columns: Vec<(i16, Slot)> = (0..desc.len()).map(|at| (at as i16 + 1, first.plus(at))).collect();
+        let mut columns: Vec<(i16, Slot)> =
+            (0..desc.len()).map(|at| (at as i16 + 1, first.plus(at))).collect();
+        passed.iter().rev().for_each(|at| x.set(columns.remove(*at).1, Datum::Bool(true)));
         deform_into(target.old.tuple(), desc, &columns, &mut x.frame)?;
         super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
-        Ok(())
+        Ok(passed)
     }
 
     /// Makes the new row: the old one with the assigned columns. False if a trigger will not have it.
@@ -225,12 +241,30 @@ impl ModifyTableState {
     }
 
     /// Checks the new row and gives it its form.
-    fn make_new<'a>(&self, x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target) -> PgResult<()> {
+    fn make_new<'a>(
+        &self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut Target,
+        old: Tid,
+        passed: &[usize],
+    ) -> PgResult<()> {
         let count = target.table.desc.len();
         x.check_policies(node, CheckedRow::Updated)?;
-        x.check_row(node, &target.table.table)?;
+        if let Err(error) = x.check_row(node, &target.table.table) {
+            if !passed.is_empty() && [code::NOT_NULL_VIOLATION, code::CHECK_VIOLATION].contains(&error.code())
+            {
+                // The message shows the whole row.
+                self.fetch_old(x, node, target, old, &[])?;
+                self.assign(x, node, target, old)?;
+                x.check_row(node, &target.table.table)?;
+            }
+            return Err(error);
+        }
+        passed.iter().for_each(|at| x.set(node.new_row.plus(*at), Datum::Null));
         let first = node.new_row.index();
-        form_tuple(&target.table.desc, &x.frame[first..first + count], &mut target.tuple)
+        form_tuple(&target.table.desc, &x.frame[first..first + count], &mut target.tuple)?;
+        if passed.is_empty() { Ok(()) } else { Heap::pass_references(&target.old, &mut target.tuple) }
     }
 
     /// Somebody else has been at the row: decides what becomes of it. MERGE is told, and decides anew.

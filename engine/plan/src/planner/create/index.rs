@@ -110,10 +110,14 @@ impl Builder<'_> {
                         value: self.compile(value)?,
                         type_oid: value.ty().type_oid,
                     },
-                    IndexClauseTest::AnyOf { array } => {
+                    IndexClauseTest::AnyOf { strategy, array } => {
                         let element =
                             self.ctx.env.type_info(array.ty().type_oid)?.map_or(0, |info| info.elem);
-                        IndexTest::AnyOf { array: self.compile(array)?, type_oid: element }
+                        IndexTest::AnyOf {
+                            strategy: *strategy,
+                            array: self.compile(array)?,
+                            type_oid: element,
+                        }
                     }
                     IndexClauseTest::IsNull => IndexTest::IsNull,
                     IndexClauseTest::NotNull => IndexTest::NotNull,

@@ -32,7 +32,9 @@ impl Builder<'_> {
                 Ok(id)
             }
             PathKind::IndexScan { .. } => self.create_index_scan(path),
-            PathKind::BitmapHeap { range, bitmap, filter } => self.create_bitmap_scan(*range, bitmap, filter),
+            PathKind::BitmapHeap { range, bitmap, filter, .. } => {
+                self.create_bitmap_scan(*range, bitmap, filter)
+            }
             PathKind::TidScan { range, tids, conditions, filter } => {
                 let filter = self.clause_filter(filter)?;
                 let mut places = Vec::with_capacity(tids.len());

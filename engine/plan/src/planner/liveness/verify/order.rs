@@ -38,6 +38,12 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     }
     let classes = Classes::of(plan);
     for (node, Need { input, keys, is_grouping }) in needs {
+        // A branch of UNION ALL may compute a key that another copies into the same slot.
+        let computes =
+            plan.nodes[input.index()].project.steps.iter().any(|step| !matches!(step, Step::Copy { .. }));
+        if computes && matches!(node.kind, NodeKind::MergeAppend(_)) {
+            continue;
+        }
         let Some(order) = order_of(plan, input) else { continue };
         let outer = &node.external;
         let (keys, order) = (classes.deciding(&keys, outer), classes.deciding(&order, outer));

@@ -1,0 +1,93 @@
+//! The values that estimates compare statistics with.
+
+use super::equivalence::strip_relabel;
+use super::level::{BaseKind, LevelPlanner};
+use crate::builder::Builder;
+use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
+use redoubt_analyze::visit;
+use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_functions::{CallContext, Datum, ScalarFn};
+
+impl Builder<'_> {
+    /// The value that an expression of constants and built-in stable functions has now. It is good for estimates only.
+    pub(super) fn estimated(&self, expr: &Expr) -> PgResult<Option<Datum>> {
+        if let Expr::Const { value, .. } = strip_relabel(expr) {
+            return Ok(Some(value.clone()));
+        }
+        if visit::any(expr, &mut |node, _| {
+            matches!(node, Expr::Var(_) | Expr::Param { .. } | Expr::SubLink(_))
+        }) {
+            return Ok(None);
+        }
+        let mut expr = expr.clone();
+        self.folds_stable.set(true);
+        let folded = self.fold(&mut expr);
+        self.folds_stable.set(false);
+        Ok(match (unless_failed(folded)?, strip_relabel(&expr)) {
+            (Some(()), Expr::Const { value, .. }) => Some(value.clone()),
+            _ => None,
+        })
+    }
+
+    /// The code of a call. An estimate also calls the session's built-in functions, such as `current_setting`.
+    pub(super) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
+        if call.function.is_some() || !self.folds_stable.get() {
+            return Ok(call.function);
+        }
+        let facts = self.ctx.catalog.proc(call.proc_oid)?.filter(|facts| &*facts.language == "internal");
+        Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
+    }
+
+    /// `CURRENT_DATE` and its kin, at full precision.
+    pub(super) fn current_value(&self, function: SqlValueFunction) -> PgResult<Option<Datum>> {
+        let now = Datum::TimestampTz(self.ctx.env.transaction_timestamp_us());
+        let (source, args) = match function {
+            SqlValueFunction::CurrentTimestamp => return Ok(Some(now)),
+            SqlValueFunction::CurrentDate => ("timestamptz_date", &[now][..]),
+            SqlValueFunction::LocalTimestamp => ("timestamptz_timestamp", &[now][..]),
+            SqlValueFunction::CurrentUser => ("current_user", &[][..]),
+            _ => return Ok(None),
+        };
+        self.ctx.catalog.function(source).map(|call| call(&CallContext::new(self.ctx.env), args)).transpose()
+    }
+}
+
+impl LevelPlanner<'_, '_> {
+    /// The side of an operator's column, and the value on the other if it is known. Where a policy hides rows, only a
+    /// leakproof operator gets the value: the estimate would tell of those rows.
+    pub(super) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
+        let side = usize::from(self.local_relids(&call.args[0]).is_empty());
+        let is_hidden = visit::any(
+            &call.args[side],
+            &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)),
+        );
+        if is_hidden && !self.builder.ctx.catalog.proc(call.proc_oid)?.is_some_and(|facts| facts.leakproof) {
+            return Ok((side, None));
+        }
+        Ok((side, self.builder.estimated(&call.args[1 - side])?))
+    }
+
+    /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
+    fn has_hidden_rows(&self, var: &Var) -> bool {
+        let inner = self.bases.get(&var.rt).and_then(|base| match &base.kind {
+            BaseKind::Subquery(planned) => Some(&planned.level.from),
+            _ => None,
+        });
+        self.hides_rows(var.rt) || inner.is_some_and(|from| from.overlaps(&self.builder.hiding))
+    }
+
+    pub(super) fn hides_rows(&self, range: usize) -> bool {
+        self.builder.hiding.contains(self.builder.ranges[range].parent.unwrap_or(range))
+    }
+}
+
+/// What fails in an estimate is reported if a row meets it. An interrupt or a deadlock comes only once.
+pub(super) fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
+    let ends_statement = |error: &PgError| {
+        matches!(&error.code().as_str()[..2], "40" | "57") || error.fields().severity >= Severity::Fatal
+    };
+    match result {
+        Err(error) if ends_statement(&error) => Err(error),
+        other => Ok(other.ok()),
+    }
+}
