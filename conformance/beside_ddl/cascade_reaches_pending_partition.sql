@@ -10,6 +10,7 @@ begin;
 select from line where month = 1;
 \! psql -Xq -c "set lock_timeout = 100" -c "alter table line detach partition february concurrently"
 commit;
+alter table line rename invoice to bill;
 delete from invoice where id = 1;
 update invoice set id = 3;
 alter table line detach partition february finalize;

@@ -13,6 +13,7 @@ use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_plan::Plan;
+use redoubt_plan::facts::ForeignKey;
 use redoubt_plan::facts::{IndexFacts, IndexForm, PgTrigger, Relation, TableRules};
 use redoubt_txn::{LockMode, Snapshot, Txn};
 use std::cell::RefCell;
@@ -148,9 +149,17 @@ pub trait Relations {
     ///
     /// # Errors
     /// `0A000` where that is not provided; those of analyzing and planning.
-    fn plan_internal(&self, text: &str, param_types: &[Oid], side: KeySide) -> PgResult<Arc<Plan>> {
-        let _ = (text, param_types, side);
+    fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<Plan>> {
+        let _ = (text, param_types);
         Err(PgError::unsupported("changing rows that foreign keys refer to"))
+    }
+
+    /// A foreign key's copies in the partitions whose detach is pending, which are then locked. They keep it.
+    ///
+    /// # Errors
+    /// Those of locking and of reading the catalogs.
+    fn keys_of_pending_partitions(&self, _key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+        Ok(Vec::new())
     }
 
     /// What a table's rows must obey by now; nothing if it has been dropped.
@@ -294,14 +303,4 @@ impl<'a> ExecContext<'a> {
     pub(crate) fn check_for_interrupts(&self) -> PgResult<()> {
         self.storage.txn.backend().check_for_interrupts()
     }
-}
-
-/// Which of a foreign key's tables a statement is about. A partition whose detach is pending still refers to rows, but
-/// its own cannot be referred to any more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeySide {
-    /// The table that has the key.
-    Referencing,
-    /// The table that it refers to.
-    Referenced,
 }

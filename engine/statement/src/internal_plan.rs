@@ -6,32 +6,25 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
+use redoubt_plan::facts::ForeignKey;
+use redoubt_txn::LockMode;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Plans that are remembered per session.
 const MAX_PLANS: usize = 256;
 
-/// Plans by text, parameter types, and whether they keep half-detached partitions.
+/// Plans by text and parameter types.
 #[derive(Default)]
-pub(crate) struct InternalPlans(HashMap<(String, Vec<Oid>, bool), CachedPlan>);
+pub(crate) struct InternalPlans(HashMap<(String, Vec<Oid>), CachedPlan>);
 
 impl Transaction<'_> {
     /// A plan for a statement of the server's own, its tables locked. All names in the text are qualified.
     pub fn internal_plan(self, text: &str, types: &[Oid]) -> PgResult<Arc<Plan>> {
-        self.internal_plan_with(text, types, false)
-    }
-
-    /// The same with or without a partition whose detach is pending, at any isolation level.
-    pub(crate) fn internal_plan_with(
-        self,
-        text: &str,
-        types: &[Oid],
-        keeps_pending: bool,
-    ) -> PgResult<Arc<Plan>> {
-        let key = (text.to_string(), types.to_vec(), keeps_pending);
+        let key = (text.to_string(), types.to_vec());
         let known = self.state.internal_plans.borrow_mut().0.remove(&key);
         if let Some(cached) = known
             && let Some(planned) = self.reuse(&cached)?
@@ -45,15 +38,8 @@ impl Transaction<'_> {
             _ => None,
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
-        let look = || {
-            let mut scope = StatementScope::current(self)?;
-            scope.keeps_pending = Some(keeps_pending);
-            Ok(scope)
-        };
-        let params = Params::fixed(types.to_vec());
-        let (planned, cached) = self.plan_to_keep(|| {
-            self.plan_locked(look, |scope| self.plan_under(scope, &dml, &params, Origin::Server))
-        })?;
+        let (planned, cached) =
+            self.plan_to_keep(|| self.plan_for(&dml, &Params::fixed(types.to_vec()), Origin::Server))?;
         if let Some(cached) = cached {
             let mut plans = self.state.internal_plans.borrow_mut();
             if plans.0.len() >= MAX_PLANS {
@@ -62,5 +48,44 @@ impl Transaction<'_> {
             plans.0.insert(key, cached);
         }
         Ok(planned.plan)
+    }
+}
+
+impl StatementScope<'_> {
+    /// See [`Relations::keys_of_pending_partitions`].
+    pub(crate) fn pending_copies_of(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+        let (mut parents, mut copies) = (vec![key.table], Vec::new());
+        while let Some(parent) = parents.pop() {
+            for child in self.catalog().all_children_of(parent)?.iter() {
+                if child.inhdetachpending {
+                    copies.extend(self.copy_of(key, child.inhrelid)?);
+                } else if self
+                    .catalog()
+                    .relation_by_oid(child.inhrelid)?
+                    .is_some_and(|table| table.kind == 'p')
+                {
+                    parents.push(child.inhrelid);
+                }
+            }
+        }
+        Ok(copies)
+    }
+
+    fn copy_of(&self, key: &ForeignKey, partition: Oid) -> PgResult<Option<Arc<ForeignKey>>> {
+        let root_of = |mut constraint: Oid| {
+            while let Some(row) =
+                self.catalog().constraint_by_oid(constraint)?.filter(|row| row.conparentid != 0)
+            {
+                constraint = row.conparentid;
+            }
+            PgResult::Ok(constraint)
+        };
+        self.tx.lock_relation(self, partition, LockMode::RowShare)?;
+        for own in self.rules_of(partition)?.iter().flat_map(|rules| &rules.foreign_keys) {
+            if root_of(own.oid)? == root_of(key.oid)? {
+                return Ok(Some(own.clone()));
+            }
+        }
+        Ok(None)
     }
 }

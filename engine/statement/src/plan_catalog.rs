@@ -31,7 +31,7 @@ impl FactsHost for StatementScope<'_> {
     }
 
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool> {
-        self.keeps_pending.map_or_else(|| self.sees_attached(partition), Ok)
+        Ok(!self.for_constraint && self.sees_attached(partition)?)
     }
 
     fn function(&self, source: &str) -> Option<ScalarFn> {

@@ -45,7 +45,24 @@ const MAX_REPLANS: usize = 100;
 impl<'s> Transaction<'s> {
     /// Plans a statement of the client's and locks its tables. The session must be in a transaction.
     pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<Planned> {
-        self.plan_part(statement, params, 0.0)
+        self.plan_for(statement, params, Origin::Client)
+    }
+
+    /// As [`Transaction::plan`], for a statement of the client's or the server's own.
+    pub(crate) fn plan_for(
+        self,
+        statement: &DmlStatement,
+        params: &Params,
+        origin: Origin,
+    ) -> PgResult<Planned> {
+        self.plan_locked(
+            || {
+                let mut scope = StatementScope::current(self)?;
+                scope.for_constraint = matches!(origin, Origin::Server);
+                Ok(scope)
+            },
+            |scope| self.plan_under(scope, statement, params, origin),
+        )
     }
 
     /// As [`Transaction::plan`], for a client that is expected to fetch this share of the rows; 0 is all of them.

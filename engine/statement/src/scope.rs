@@ -10,11 +10,12 @@ use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
-    DeferredEvents, ExecContext, Fired, ForeignChange, ForeignRead, KeySide, OpenTable, Relations,
-    RowEvaluator, Storage,
+    DeferredEvents, ExecContext, Fired, ForeignChange, ForeignRead, OpenTable, Relations, RowEvaluator,
+    Storage,
 };
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_page::Lsn;
+use redoubt_plan::facts::ForeignKey;
 use redoubt_plan::facts::{PgTrigger, TableRules};
 use redoubt_txn::{Isolation, LockMode, Snapshot};
 use std::cell::RefCell;
@@ -42,8 +43,8 @@ pub struct StatementScope<'a> {
     creation: Creation,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary_schema: Option<Oid>,
-    /// Whether a partition whose detach is pending counts, if not the snapshot decides that.
-    pub(crate) keeps_pending: Option<bool>,
+    /// It plans a constraint's query, which leaves out a half-detached partition at any isolation level.
+    pub(crate) for_constraint: bool,
     /// Its queries look for rows that violate constraints, so the planner may not take those for true.
     pub validates: bool,
 }
@@ -103,7 +104,7 @@ impl<'a> StatementScope<'a> {
             path: Vec::new(),
             creation: Creation::Nowhere,
             temporary_schema: None,
-            keeps_pending: None,
+            for_constraint: false,
             validates: false,
         };
         scope.set_path()?;
@@ -490,13 +491,12 @@ impl Relations for StatementScope<'_> {
         self.tx.fire_trigger(fired)
     }
 
-    fn plan_internal(
-        &self,
-        text: &str,
-        param_types: &[Oid],
-        side: KeySide,
-    ) -> PgResult<Arc<redoubt_plan::Plan>> {
-        self.tx.internal_plan_with(text, param_types, side == KeySide::Referencing)
+    fn keys_of_pending_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+        StatementScope::latest(self.tx)?.pending_copies_of(key)
+    }
+
+    fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {
+        self.tx.internal_plan(text, param_types)
     }
 }
 

@@ -1,7 +1,7 @@
 //! What happens to referencing rows when the row they refer to is deleted or gets another key.
 
 use super::Firing;
-use crate::context::{ExecContext, KeySide};
+use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
 use crate::node::PlanState;
 use redoubt_error::{PgError, PgResult, code};
@@ -20,6 +20,16 @@ impl Firing<'_> {
         old: &[Datum],
         new: Option<&[Datum]>,
     ) -> PgResult<()> {
+        self.act_on_table(key, old, new)?;
+        if !key.is_partitioned {
+            return Ok(());
+        }
+        // Listed afterwards: one that the action has left out is still pending, since we hold the referenced table.
+        let pending = self.ctx.storage.relations.keys_of_pending_partitions(key)?;
+        pending.iter().try_for_each(|key| self.act_on_referenced(key, old, new))
+    }
+
+    fn act_on_table(&mut self, key: &ForeignKey, old: &[Datum], new: Option<&[Datum]>) -> PgResult<()> {
         let action = if new.is_some() { key.on_update } else { key.on_delete };
         match action {
             // Another row may have taken the key over.
@@ -105,7 +115,7 @@ impl Firing<'_> {
         types: &[Oid],
         params: &[Datum],
     ) -> PgResult<bool> {
-        self.run_at((key.table, KeySide::Referencing), Txn::latest_snapshot, text, types, params)
+        self.run_at(key.table, Txn::latest_snapshot, text, types, params)
     }
 
     /// Whether the referenced table has a row that satisfies a condition on these values; locks it.
@@ -125,13 +135,13 @@ impl Firing<'_> {
             true => format!("SELECT 1 WHERE {}", is_covered(key, &format!("${}", values.len()), condition)),
             false => referenced_rows(key, "1", condition),
         };
-        self.run_at((key.referenced, KeySide::Referenced), snapshot, &text, types, values)
+        self.run_at(key.referenced, snapshot, &text, types, values)
     }
 
     /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after its locks.
     fn run_at(
         &mut self,
-        (table, side): (Oid, KeySide),
+        table: Oid,
         take_snapshot: fn(&Txn) -> PgResult<Snapshot>,
         text: &str,
         types: &[Oid],
@@ -141,7 +151,7 @@ impl Firing<'_> {
         let mut found = false;
         // Who may delete a row need not have any privilege on what refers to it.
         relations.as_owner_of(table, &mut || {
-            let plan = relations.plan_internal(text, types, side)?;
+            let plan = relations.plan_internal(text, types)?;
             relations.with_snapshot(take_snapshot(txn)?, &mut |ctx| {
                 found = self.run_plan(ctx, table, &plan, params)?;
                 Ok(())
