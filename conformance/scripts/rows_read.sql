@@ -53,6 +53,14 @@ select * from run($$select count(*) from people p join sales s on s.place <@ box
 set app.state = 'rare';
 select * from run($$select id from sales where state = current_setting('app.state') order by id desc limit 5$$);
 select * from run($$select id from sales where at > now() - interval '2 hours' order by id limit 5$$);
+-- An estimate leaves no half-done work of a user's function behind.
+create table once (n int primary key);
+create function twice() returns int language plpgsql as 'begin insert into once values (1), (1); end';
+create view failing as select twice();
+do $$begin
+  perform from sales where id < 0 and state = table_to_xml('failing', true, true, '')::text;
+exception when unique_violation then end $$;
+select count(*) from once;
 -- Orders.
 select * from run('select id from sales order by at desc, id limit 3');
 select * from run('select id from sales order by place <-> point(50, 1), id limit 3');

@@ -84,7 +84,16 @@ impl Inliner<'_, '_> {
         if self.is_endless {
             return Ok(None);
         }
-        let Some(mut body) = self.env.tx.host.body_to_inline(self.env, call)? else { return Ok(None) };
+        let body = match self.env.tx.host.body_to_inline(self.env, call) {
+            // Such a call may never be made. If it is, it fails then.
+            Err(error)
+                if (call.strict || call.volatility == 'i') && error.code().as_str().starts_with("42") =>
+            {
+                None
+            }
+            body => body?,
+        };
+        let Some(mut body) = body else { return Ok(None) };
         visit::each_query(&mut body, 0, &mut |query, _| {
             self.tables.extend(
                 query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| *oid >= FIRST_NORMAL_OID),
@@ -104,6 +113,9 @@ impl Inliner<'_, '_> {
     fn scalar(&mut self, node: &mut Expr) -> PgResult<()> {
         let is_fit = |call: &&Call| !call.returns_set && call.ty.type_oid != types::RECORD;
         let Some(call) = candidate(node).filter(is_fit) else { return Ok(()) };
+        if call.strict && call.args.iter().any(has_null) {
+            return Ok(());
+        }
         let Some(mut body) = self.body(call)? else { return Ok(()) };
         let mut value = body.target_list.swap_remove(0).expr;
         if value.ty().type_oid != call.ty.type_oid
@@ -188,9 +200,11 @@ fn is_strict(value: &Expr, args: &[Expr]) -> bool {
                 | Expr::Not(_)
         ),
     });
-    let has_null =
-        |arg: &Expr| visit::any(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }));
-    !may_see_null && !args.iter().any(has_null) && (1..=args.len()).all(passes_null)
+    !may_see_null && (1..=args.len()).all(passes_null)
+}
+
+fn has_null(arg: &Expr) -> bool {
+    visit::any(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }))
 }
 
 fn is_volatile(node: &Expr) -> bool {

@@ -135,7 +135,10 @@ impl CachedPlan {
 /// A custom plan computes with its values even in branches that no row takes. If that fails, the generic plan may not.
 pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
     match custom {
-        Err(error) if error.code().as_str().starts_with("22") || error.code() == code::SYNTAX_ERROR => {
+        Err(error)
+            if matches!(&error.code().as_str()[..2], "22" | "54" | "0A")
+                || error.code() == code::SYNTAX_ERROR =>
+        {
             Ok(None)
         }
         other => other.map(Some),

@@ -5,6 +5,7 @@ use super::level::{BaseKind, LevelPlanner};
 use crate::builder::Builder;
 use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
 use redoubt_analyze::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
 
@@ -29,10 +30,10 @@ impl Builder<'_> {
         })
     }
 
-    /// The code of a call. An estimate also calls the session's built-in functions, such as `current_setting`.
+    /// The code of a call that may be made now: an immutable one, or for an estimate a harmless stable one.
     pub(super) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
-        if call.function.is_some() || !self.folds_stable.get() {
-            return Ok(call.function);
+        if call.volatility == 'i' || !is_harmless(call) {
+            return Ok(call.function.filter(|_| call.volatility == 'i'));
         }
         let facts = self.ctx.catalog.proc(call.proc_oid)?.filter(|facts| &*facts.language == "internal");
         Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
@@ -79,6 +80,17 @@ impl LevelPlanner<'_, '_> {
     pub(super) fn hides_rows(&self, range: usize) -> bool {
         self.builder.hiding.contains(self.builder.ranges[range].parent.unwrap_or(range))
     }
+}
+
+/// Whether a stable built-in cannot reach a user's code, as others do through views and domains. An error in such code must
+/// not be ignored without a rollback.
+fn is_harmless(call: &Call) -> bool {
+    use redoubt_functions::types::{DATE, INTERVAL, TIMESTAMP, TIMESTAMPTZ, TSQUERY};
+    const OTHERS: [&str; 6] = ["current_setting", "concat", "format", "to_char", "extract", "date_part"];
+    call.proc_oid < FIRST_NORMAL_OID
+        && call.arg_types.iter().all(|oid| *oid < FIRST_NORMAL_OID)
+        && (matches!(call.ty.type_oid, DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | TSQUERY)
+            || OTHERS.contains(&&*call.name))
 }
 
 /// What fails in an estimate is reported if a row meets it. An interrupt or a deadlock comes only once.

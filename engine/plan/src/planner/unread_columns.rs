@@ -36,9 +36,7 @@ fn unread(node: &ModifyTable, mut read: Vec<i16>) -> Vec<bool> {
     computed.chain(&rules.partition).for_each(|expr| each_var(expr, &mut |var| read.push(var.attno)));
     read.extend(rules.foreign_keys.iter().flat_map(|key| &key.columns));
     read.extend(node.assigned.iter().map(|(attno, _)| attno));
-    // A default partition without a bound may get one while the statement runs.
-    let is_unbounded = rules.relation.class.relispartition && rules.partition.is_empty();
-    if read.contains(&0) || node.has_triggers() || rules.relation.is_built_in() || is_unbounded {
+    if read.contains(&0) || node.has_triggers() || rules.relation.is_built_in() {
         return Vec::new();
     }
     let columns = rules.desc.attrs.iter().zip(&node.indexed).zip(1..);

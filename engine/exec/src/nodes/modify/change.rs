@@ -43,9 +43,7 @@ impl ModifyTableState {
                 }
             }
             let mut passed = self.fetch_old(x, node, target, tid, &node.unread)?;
-            // Whether changes are logged is settled when the transaction gets its number.
-            let txn = x.ctx.storage.txn;
-            if !passed.is_empty() && txn.xid().map(|_| txn.logs_changes())? {
+            if !passed.is_empty() && needs_whole_rows(x)? {
                 passed = self.fetch_old(x, node, target, tid, &[])?;
             }
             if !self.assign(x, node, target, tid)? {
@@ -347,6 +345,15 @@ impl ModifyTableState {
         };
         Ok(if holds { Next::Retry(tid) } else { Next::Skip })
     }
+}
+
+/// Whether something that the plan does not know of reads changed rows: logical replication, or a bound that has narrowed.
+fn needs_whole_rows(x: &Exec<'_>) -> PgResult<bool> {
+    let (txn, relations) = (x.ctx.storage.txn, x.ctx.storage.relations);
+    // Whether changes are logged is settled when the transaction gets its number.
+    txn.xid()?;
+    Ok(txn.logs_changes()
+        || relations.writing_plans().borrow().last().is_some_and(|own| !own.narrowed.is_empty()))
 }
 
 /// Whether the values of a changed row can decide nothing else: neither a result, nor a trigger, nor a conflict in an index.
