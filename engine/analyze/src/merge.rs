@@ -55,7 +55,7 @@ impl Analyzer<'_> {
         if let Some(kinds) = kinds {
             let message = format!("cannot execute MERGE on relation \"{}\"", raw.relation.name.last().name);
             let detail = format!("This operation is not supported for {kinds}.");
-            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail));
         }
         let (relation, target) = self.target_table(&raw.relation, perms)?;
         let rt = target.rt;
