@@ -137,14 +137,17 @@ fn readers_answer_as_the_row_executor_does() {
         client.run("EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM a WHERE id <= 30000");
     assert!(plan.contains("Seq Scan on a (actual rows=10000 loops=3)"), "{plan}");
     client.check("SELECT sum(1 / (id - 39000)) FROM a", "22012 division by zero");
+    assert_eq!(client.readers_of("SELECT count(*) FROM s"), 0);
+    client.run("SET redoubt.max_readers_per_query = 2");
+    assert_eq!(client.readers_of("SELECT count(*) FROM a"), 2);
+    assert_eq!(cluster.retries(), 0);
     let endless = "SELECT count(*) FROM a, b, s WHERE a.id + b.id + s.id < 0";
     client.check(
         &format!("SET LOCAL statement_timeout = 300; {endless}"),
         "57014 canceling statement due to statement timeout",
     );
-    assert_eq!(client.readers_of("SELECT count(*) FROM s"), 0);
-    assert_eq!(client.after("SET redoubt.max_readers_per_query = 2").readers_of("SELECT count(*) FROM a"), 2);
-    assert_eq!(cluster.retries(), 0);
+    // A cancelled nested loop finishes its slice first.
+    crate::wait("the readers are free again", || client.readers_of("SELECT count(*) FROM a") == 2);
 }
 
 #[test]
