@@ -42,10 +42,7 @@ impl ModifyTableState {
                     continue;
                 }
             }
-            let mut passed = self.fetch_old(x, node, target, tid, &node.unread)?;
-            if !passed.is_empty() && needs_whole_rows(x)? {
-                passed = self.fetch_old(x, node, target, tid, &[])?;
-            }
+            let passed = self.fetch_to_update(x, node, target, tid)?;
             if !self.assign(x, node, target, tid)? {
                 return Ok(false);
             }
@@ -187,6 +184,21 @@ impl ModifyTableState {
             TmResult::Ok => Ok(None),
             other => self.after_failure(x, node, target, queue, other).map(Some),
         }
+    }
+
+    /// The old version without the long values that nothing reads.
+    fn fetch_to_update(
+        &self,
+        x: &mut Exec<'_>,
+        node: &ModifyTable,
+        target: &mut Target,
+        tid: Tid,
+    ) -> PgResult<Vec<usize>> {
+        let passed = self.fetch_old(x, node, target, tid, &node.unread)?;
+        if !passed.is_empty() && needs_whole_rows(x)? {
+            return self.fetch_old(x, node, target, tid, &[]);
+        }
+        Ok(passed)
     }
 
     /// Fetches the version to be changed and takes it apart. Lists those of the `unread` columns that have long values:
