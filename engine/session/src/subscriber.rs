@@ -11,7 +11,7 @@ use crate::functions::{
 };
 use crate::instance::Instance;
 use crate::session::Session;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_catalog::rows::PgSubscription;
 use redoubt_commands::ddl::subscription;
 use redoubt_error::{PgError, PgResult};
@@ -36,6 +36,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
 pub(crate) const SETS: SetFamily = session_sets! {
     "pg_stat_get_subscription": workers;
     "pg_show_replication_origin_status": origins;
+    "redoubt_subscription_errors": last_errors;
 };
 
 /// What the launcher, the workers and the views share.
@@ -52,6 +53,15 @@ struct State {
     has_news: bool,
     is_stopping: bool,
     all: BTreeMap<Oid, Status>,
+    last_errors: BTreeMap<Oid, Failure>,
+}
+
+/// What has ended a worker.
+struct Failure {
+    error: PgError,
+    at_us: i64,
+    /// The publisher's OID and name of the table whose change was being applied.
+    table: Option<(Oid, String)>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -152,6 +162,7 @@ impl Instance {
         engine.txns().retain_origins(|id| id < redoubt_catalog::memory::FIRST_NORMAL_OID || exists(id))?;
         let mut state = self.subscriptions.state.lock();
         state.all.retain(|oid, status| exists(*oid) || status.is_running);
+        state.last_errors.retain(|oid, _| exists(*oid));
         state.is_in_use |= !rows.is_empty();
         for row in rows {
             let running = state.all.values().filter(|status| status.is_running).count();
@@ -213,8 +224,31 @@ fn is_meant(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
 
+fn state_of<'a>(env: &Env<'a>) -> MutexGuard<'a, State> {
+    Session::of(env.tx).instance.subscriptions.state.lock()
+}
+
+fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let row = |(oid, Failure { error, at_us, table }): (&Oid, &Failure)| {
+        record([
+            ("subid", OID, Datum::Oid(*oid)),
+            ("error_time", TIMESTAMPTZ, Datum::TimestampTz(*at_us)),
+            ("remote_relid", OID, table.as_ref().map_or(Datum::Null, |(oid, _)| Datum::Oid(*oid))),
+            (
+                "remote_relname",
+                TEXT,
+                table.as_ref().map_or(Datum::Null, |(_, name)| Datum::text(name.as_str())),
+            ),
+            ("sqlstate", TEXT, Datum::text(error.code().as_str())),
+            ("message", TEXT, Datum::text(error.message())),
+            ("detail", TEXT, error.fields().detail.as_deref().map_or(Datum::Null, Datum::text)),
+        ])
+    };
+    Ok(all_rows(state_of(env).last_errors.iter().map(row).collect()))
+}
+
 fn workers(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let all = Session::of(env.tx).instance.subscriptions.state.lock().all.clone();
+    let all = state_of(env).all.clone();
     let rows = all.iter().filter(|(oid, _)| is_meant(&args[0], **oid)).filter_map(|(oid, status)| {
         Some(record([
             ("subid", OID, Datum::Oid(*oid)),
@@ -282,7 +316,8 @@ fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<
 
 fn reset_errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_meant(&args[0], row.oid)) {
-        let mut state = Session::of(env.tx).instance.subscriptions.state.lock();
+        let mut state = state_of(env);
+        state.last_errors.remove(&row.oid);
         let status = state.all.entry(row.oid).or_default();
         status.conflicts = Default::default();
         (status.apply_errors, status.copy_errors, status.reset_us) = (0, 0, Some(timestamp::now_us()));

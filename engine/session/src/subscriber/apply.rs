@@ -30,6 +30,8 @@ pub(super) struct Tables {
     described: FxHashMap<Oid, Published>,
     /// Those that the local transaction has locked; nothing for one that is not subscribed.
     targets: FxHashMap<Oid, Option<Target>>,
+    /// The publisher's table whose change is being applied.
+    pub current: Option<Oid>,
 }
 
 struct Published {
@@ -66,7 +68,14 @@ impl Tables {
             copied_at,
             described: FxHashMap::default(),
             targets: FxHashMap::default(),
+            current: None,
         }
+    }
+
+    /// After an error: the publisher's OID and name of the table that has caused it.
+    pub(super) fn failed(&self) -> Option<(Oid, String)> {
+        let (oid, Published { schema, name, .. }) = self.described.get_key_value(&self.current?)?;
+        Some((*oid, format!("{schema}.{name}")))
     }
 
     pub(super) fn forget_locks(&mut self) {
@@ -140,9 +149,14 @@ impl Tables {
 
     /// Where a change goes, unless the table is not subscribed or its initial copy has the change.
     fn target(&mut self, tx: Transaction<'_>, oid: Oid, final_lsn: u64) -> PgResult<Option<&Target>> {
+        self.current = Some(oid);
         if !self.targets.contains_key(&oid) {
             let published = self.described.get(&oid).ok_or_else(violation)?;
             let relation = local_table(tx, &published.schema, &published.name, LockMode::RowExclusive)?;
+            // Changes from before a copy may have columns that are gone.
+            if self.copied_at.get(&relation.oid).is_some_and(|copied_at| final_lsn < *copied_at) {
+                return Ok(None);
+            }
             let is_subscribed = self.copied_at.contains_key(&relation.oid);
             self.targets.insert(
                 oid,
@@ -151,7 +165,7 @@ impl Tables {
                     .transpose()?,
             );
         }
-        Ok(self.targets[&oid].as_ref().filter(|target| final_lsn >= self.copied_at[&target.relation.oid]))
+        Ok(self.targets[&oid].as_ref())
     }
 }
 

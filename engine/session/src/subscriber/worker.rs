@@ -1,7 +1,7 @@
 //! A subscription's worker: a session that copies new tables and then follows the publisher's stream.
 
 use super::apply::Tables;
-use super::initial_copy;
+use super::{Failure, initial_copy};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::ddl::Ddl;
@@ -15,6 +15,7 @@ use redoubt_sql::replication::{format_lsn, origin_is_none};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::LockMode;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     ("search_path", ""),
     ("client_encoding", "UTF8"),
+    ("array_nulls", "on"),
+    ("xmloption", "content"),
     ("extra_float_digits", "3"),
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_read_only", "off"),
@@ -50,15 +53,19 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
     session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
-    let mut is_copying = None;
-    let Err(error) = session.lifeline().attend(|| work(&mut session, row, &mut is_copying)) else {
+    let (mut is_copying, mut table) = (None, None);
+    let Err(error) = session.lifeline().attend(|| work(&mut session, row, &mut is_copying, &mut table))
+    else {
         return Ok(false);
     };
     session.log(&error, "");
     session.abort();
-    let Some(is_copying) = is_copying.filter(|_| error.fields().severity < Severity::Fatal) else {
+    if error.fields().severity >= Severity::Fatal {
         return Ok(true);
-    };
+    }
+    let failure = Failure { error, at_us: timestamp::now_us(), table };
+    instance.subscriptions.state.lock().last_errors.insert(row.oid, failure);
+    let Some(is_copying) = is_copying else { return Ok(true) };
     instance.subscriptions.with_status(row.oid, |status| {
         *if is_copying { &mut status.copy_errors } else { &mut status.apply_errors } += 1
     });
@@ -70,7 +77,26 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     Ok(true)
 }
 
-fn work(session: &mut Session, row: &PgSubscription, is_copying: &mut Option<bool>) -> PgResult<()> {
+/// Applies `redoubt.subscription_settings`, by which a superuser gives the tables' checks and indexes a search path.
+fn adopt_own_settings(session: &Session, subscription: &str) -> PgResult<()> {
+    let text = session.settings.text(Parameter::SubscriptionSettings).to_string();
+    if text.is_empty() {
+        return Ok(());
+    }
+    let all: BTreeMap<String, BTreeMap<String, String>> = serde_json::from_str(&text).map_err(|error| {
+        PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid redoubt.subscription_settings: {error}"))
+    })?;
+    let mut own = all.get(subscription).into_iter().flatten();
+    own.try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))
+}
+
+fn work(
+    session: &mut Session,
+    row: &PgSubscription,
+    is_copying: &mut Option<bool>,
+    failed_table: &mut Option<(Oid, String)>,
+) -> PgResult<()> {
+    adopt_own_settings(session, &row.subname)?;
     // The worker before may have committed what is not durable yet, and the publisher is about to be told of it.
     session.facts.backend.depend_on(session.txns().last_commit());
     let Some(definition) = Definition::read(session, row.oid)?.filter(|definition| definition.row == *row)
@@ -106,7 +132,9 @@ fn work(session: &mut Session, row: &PgSubscription, is_copying: &mut Option<boo
         reported,
         transactions: 0,
     };
-    stream.follow().map_err(|error| match stream.final_lsn {
+    let outcome = stream.follow();
+    *failed_table = stream.tables.failed();
+    outcome.map_err(|error| match stream.final_lsn {
         Some(lsn) => error.context(format!(
             "processing remote data for subscription \"{}\" in the transaction finished at {}",
             row.subname,
@@ -241,7 +269,8 @@ impl Stream<'_> {
             (b'w', b'Y' | b'O', _) => {}
             (b'w', _, Some(final_lsn)) if final_lsn == self.definition.row.subskiplsn => {}
             (b'w', action, Some(final_lsn)) => {
-                self.tables.apply(self.session.tx(), action, message, final_lsn)?
+                self.tables.apply(self.session.tx(), action, message, final_lsn)?;
+                self.tables.current = None;
             }
             _ => return Err(violation()),
         }

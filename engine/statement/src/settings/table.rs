@@ -358,6 +358,7 @@ parameters! {
     MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";
     PauseAfter "redoubt.pause_after_s" Kind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances end until the next one; 0 is never.";
     StoragePushdown "redoubt.storage_pushdown" Kind::Enum(&["auto", "on", "off"]), "auto", User, [], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
+    SubscriptionSettings "redoubt.subscription_settings" Kind::Text, "", Superuser, [SuperuserOnly], "Redoubt", "Settings of subscriptions' workers, as JSON: an object of names and values for each subscription.";
     TailSegments "redoubt.tail_segments" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
     Prewarm "redoubt.prewarm" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a server that starts fetches the pages that it had cached before.";
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
