@@ -8,18 +8,25 @@ mod dump;
 mod jobs;
 mod journal;
 mod large_objects;
+mod rehearsal;
 mod replication;
+mod report;
 mod roles;
 mod schema;
+mod settings;
+mod stuck;
 mod tables;
+mod way_back;
 
 pub(crate) use check::{Finding, check};
+pub(crate) use way_back::go_back;
 
-use crate::error::{Error, Result};
+use crate::error::{Context, Error, Result};
 use connection::Connection;
-use journal::{Journal, Phase, Record};
+use journal::{Journal, Phase};
 use redoubt_commands::remote::ConnectionInfo;
 use schema::{Entry, Schema, Stage};
+use settings::{Environment, Settings};
 use std::path::PathBuf;
 use tables::Table;
 
@@ -27,12 +34,45 @@ use tables::Table;
 pub(crate) struct Options {
     pub source: ConnectionInfo,
     pub target: ConnectionInfo,
-    /// The connection string by which the target reaches the source.
-    pub subscription: String,
+    /// How the target reaches the source.
+    pub subscription: ConnectionInfo,
+    /// How the source reaches the target.
+    pub way_back: ConnectionInfo,
+    pub keeps_way_back: bool,
+    /// The servers are exchanged: `source` is the cluster.
+    pub is_reversed: bool,
+    pub recopies: bool,
     pub jobs: usize,
     pub exclude: Vec<String>,
     pub assume: Vec<String>,
     pub pg_dump: Option<PathBuf>,
+}
+
+impl Options {
+    fn reversed(&self) -> Options {
+        Options {
+            source: self.target.clone(),
+            target: self.source.clone(),
+            subscription: self.way_back.clone(),
+            way_back: self.subscription.clone(),
+            is_reversed: !self.is_reversed,
+            exclude: Vec::new(),
+            assume: Vec::new(),
+            pg_dump: self.pg_dump.clone(),
+            ..*self
+        }
+    }
+
+    /// What the command line calls `source` and `target`.
+    fn sides(&self) -> [&'static str; 2] {
+        if self.is_reversed { ["target", "source"] } else { ["source", "target"] }
+    }
+}
+
+/// What `--abort` has found to give up.
+pub(crate) enum GivenUp {
+    Import,
+    WayBack,
 }
 
 /// One run of the command. No other run works on the same target database meanwhile.
@@ -41,6 +81,10 @@ struct Import<'a> {
     source: Connection,
     target: Connection,
     journal: Journal,
+    /// The source database's.
+    settings: Settings,
+    /// Those settings on the target.
+    environment: Environment,
 }
 
 /// Begins or resumes an import, and returns when the target has caught up with the source.
@@ -53,31 +97,76 @@ pub(crate) fn follow(options: &Options) -> Result<()> {
 }
 
 /// Finishes an import.
-pub(crate) fn cut_over(options: &Options, recopies: bool) -> Result<cutover::Verified> {
+pub(crate) fn cut_over(options: &Options) -> Result<cutover::Verified> {
+    if options.keeps_way_back
+        && let Some(verified) = add_way_back(options)?
+    {
+        return Ok(verified);
+    }
     let (mut import, schema) = Import::open(options)?;
-    let verified = if import.journal.phase() == Phase::Verified {
-        import.verify_again(&schema)?
+    let compared = if import.journal.phase() == Phase::Verified {
+        import.resume_cutover(&schema)?
     } else {
         let tables = import.follow(&schema)?;
-        import.cut_over(&schema, &tables, recopies)?
+        import.cut_over(&schema, &tables)?
     };
+    let mut report = import.report(&schema)?;
+    if options.keeps_way_back {
+        report.lines.extend(import.open_way_back(&schema)?);
+    }
+    // An event trigger that logs the cleaning up would change rows that have been compared.
+    import.source.silence_triggers()?;
     import.clean_up(&schema.pending(&import.journal, Stage::EventTrigger..))?;
-    Ok(verified)
+    Ok(compared.summary(report))
 }
 
-/// Removes what an import has set up for itself on both servers.
-pub(crate) fn abort(options: &Options) -> Result<()> {
-    let (mut source, mut target) = (Connection::source(options)?, Connection::target(options)?);
+/// Opens the way back after a cutover that had none. Nothing if the cutover is still to come.
+fn add_way_back(options: &Options) -> Result<Option<cutover::Verified>> {
+    let (mut target, exists) = database::connect(options)?;
     jobs::lock_out_other_runs(&mut target)?;
     let journal = Journal::read(&mut target)?;
+    let is_done = exists && journal.phase() == Phase::New && !target.column(check::TARGET_DATA)?.is_empty();
+    let mut import = Import::new(options, Connection::source(options)?, target, journal)?;
+    import.rehearse_way_back()?;
+    if !is_done {
+        return import.target.run("SELECT pg_advisory_unlock_all()").map(|()| None);
+    }
+    let schema = Schema::read(options, &mut import.source, &mut import.target, &import.journal)?;
+    let compared =
+        import.verify_again(&schema).context("the target database is neither empty nor the source's copy")?;
+    let mut report = import.new_report(&schema);
+    report.lines.extend(import.open_way_back(&schema)?);
+    Ok(Some(compared.summary(report)))
+}
+
+/// Removes what an import or its way back has set up on both servers.
+pub(crate) fn abort(options: &Options) -> Result<GivenUp> {
+    let (mut source, mut target) = (Connection::source(options)?, Connection::target(options)?);
+    jobs::lock_out_other_runs(&mut target)?;
+    let (journal, had_way_back) = (Journal::read(&mut target)?, way_back::give_up(options, &mut target)?);
     if journal.phase() == Phase::New {
-        return Err("no import into this database is under way".into());
+        return if had_way_back {
+            Ok(GivenUp::WayBack)
+        } else {
+            Err("no import into this database is under way".into())
+        };
     }
     journal.check_source(&replication::identify(options, &mut source)?)?;
-    Import { options, source, target, journal }.clean_up(&[])
+    Import::new(options, source, target, journal)?.clean_up(&[]).map(|()| GivenUp::Import)
 }
 
 impl<'a> Import<'a> {
+    fn new(
+        options: &'a Options,
+        source: Connection,
+        mut target: Connection,
+        journal: Journal,
+    ) -> Result<Self> {
+        let settings = Settings::read(options.sides()[0], &options.source)?;
+        let environment = target.transaction(|target| settings.on(target))?;
+        Ok(Import { options, source, target, journal, settings, environment })
+    }
+
     /// Changes nothing until both servers have passed the checks.
     fn open(options: &'a Options) -> Result<(Self, Schema)> {
         let mut source = Connection::source(options)?;
@@ -97,7 +186,7 @@ impl<'a> Import<'a> {
             }
             journal = Journal::create(&mut target, &identity)?;
         }
-        let mut import = Import { options, source, target, journal };
+        let mut import = Import::new(options, source, target, journal)?;
         import.target.run(&schema.record_choices(options))?;
         import.reread_journal()?;
         Ok((import, schema))
@@ -111,47 +200,57 @@ impl<'a> Import<'a> {
         let mut tables = tables::list(&mut self.source, schema)?;
         let is_subscribed = self.is_subscribed()?;
         if is_subscribed {
+            self.update_replication()?;
             self.read_publications(&mut tables)?;
         }
         schema.check_unchanged(&self.journal)?;
-        if self.journal.phase() == Phase::Following {
-            // Of what was added meanwhile, all that depends on rows waits for the cutover.
-            self.create(&schema.pending(&self.journal, ..=Stage::Definition))?;
-            return self.catch_up().map(|()| tables);
+        let is_following = self.journal.phase() == Phase::Following;
+        if !is_following {
+            tracing::info!("creating roles and the schema");
         }
-        tracing::info!("creating roles and the schema");
-        self.create(&schema.pending(&self.journal, ..=Stage::Attachment))?;
+        // Of what was added meanwhile, all that depends on rows waits for the cutover.
+        let last_stage = if is_following { Stage::Definition } else { Stage::Attachment };
+        self.create(&schema.pending(&self.journal, ..=last_stage))?;
+        // A setting may name an object, such as a text search configuration.
+        self.environment = self.target.transaction(|target| self.settings.on(target))?;
+        self.configure_worker(true)?;
         if !is_subscribed {
             self.subscribe(&tables)?;
         }
-        let is_due =
-            |table: &&Table| !table.is_configuration && !self.journal.has(Record::Copied, &table.name);
-        let due: Vec<&Table> = tables.iter().filter(is_due).collect();
-        self.copy(&due)?;
-        self.ignore_uncopied_tables()?;
+        self.copy_due(&tables)?;
+        if is_following {
+            return self.catch_up(schema, &tables).map(|()| tables);
+        }
         large_objects::copy_ahead(self.options, &mut self.source)?;
         self.create_indexes(schema, &tables)?;
         // Tables of different snapshots agree with each other only now.
-        self.catch_up()?;
+        self.catch_up(schema, &tables)?;
         let constraints = schema.early_constraints(&mut self.source, &self.journal, &tables)?;
         if !constraints.is_empty() {
             tracing::info!("creating foreign keys and privileges");
             self.set_enabled(false)?;
             let created = self.create(&constraints);
-            created.and(self.catch_up())?;
+            created.and(self.catch_up(schema, &tables))?;
         }
         self.target.run(&journal::reach(Phase::Following))?;
         self.reread_journal().map(|()| tables)
     }
 
     fn create(&mut self, entries: &[&Entry]) -> Result<()> {
-        entries.iter().try_for_each(|entry| self.target.transaction(|target| entry.create(target)))?;
+        entries.iter().try_for_each(|entry| {
+            self.target.transaction(|target| entry.create(target, &self.environment))
+        })?;
         self.reread_journal()
+    }
+
+    /// Runs statements of the dump under a savepoint.
+    fn try_to_load(&mut self, sql: &str) -> Result<Result<()>> {
+        self.target.savepoint(|target| self.environment.load(target, |target| target.run(sql)))
     }
 
     /// One job has all indexes of a table, because constraints lock it exclusively.
     fn create_indexes(&mut self, schema: &Schema, tables: &[Table]) -> Result<()> {
-        let mut indexes = schema.pending_indexes(&self.journal);
+        let (mut indexes, environment) = (schema.pending_indexes(&self.journal), &self.environment);
         let work: Vec<_> =
             tables.iter().map(|table| (table, indexes.remove(&table.oid).unwrap_or_default())).collect();
         jobs::run(
@@ -160,8 +259,10 @@ impl<'a> Import<'a> {
             &work,
             |(table, _)| table.bytes,
             |job, (table, entries)| {
-                entries.iter().try_for_each(|entry| job.target.transaction(|target| entry.create(target)))?;
-                job.target.run(&format!("ANALYZE {}", table.name))
+                entries.iter().try_for_each(|entry| {
+                    job.target.transaction(|target| entry.create(target, environment))
+                })?;
+                table.analyze(&mut job.target, environment)
             },
         )?;
         // Those of partitioned tables and materialized views have no rows to read.
@@ -170,20 +271,16 @@ impl<'a> Import<'a> {
 
     /// The journal goes last, so that an interrupted run can be repeated.
     fn clean_up(&mut self, event_triggers: &[&Entry]) -> Result<()> {
-        let (is_subscribed, slot) = (self.is_subscribed()?, self.journal.slot());
-        if is_subscribed {
+        if self.is_subscribed()? {
             self.set_enabled(false)?;
         }
         self.unpublish()?;
-        self.target.transaction(|target| {
-            if is_subscribed {
-                target.run(&format!(
-                    "ALTER SUBSCRIPTION {slot} SET (slot_name = NONE); DROP SUBSCRIPTION {slot}"
-                ))?;
-            }
-            target.run(journal::DROP)?;
-            event_triggers.iter().try_for_each(|entry| entry.run(target))
-        })
+        self.target.run("BEGIN")?;
+        self.unsubscribe()?;
+        self.configure_worker(false)?;
+        self.target.run(journal::DROP)?;
+        event_triggers.iter().try_for_each(|entry| entry.run(&mut self.target, &self.environment))?;
+        self.target.run("COMMIT")
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::output;
 use crate::error::{Context, Error, Result};
-use crate::import::{self, Finding, Options, connection};
+use crate::import::{self, Finding, GivenUp, Options, connection};
 use clap::Args;
 use redoubt_commands::remote::ConnectionInfo;
 use std::os::unix::process::CommandExt;
@@ -19,17 +19,26 @@ pub(super) struct Arguments {
     /// The cluster, as a superuser. The database has the source's name unless one is given, and is created if missing.
     #[arg(long, value_name = "URI", default_value = "postgres://postgres@127.0.0.1:5432")]
     target: String,
-    /// Lists what would not work, and changes nothing.
+    /// Rehearses the import and its cutover, before or during the move, and lists what would not work.
     #[arg(long, group = "action")]
     check: bool,
     /// Finishes the move. Stop the source's writers first.
     #[arg(long, group = "action")]
     cutover: bool,
-    /// Gives the move up: removes the slot, the publications and the subscription. Copied data stays.
+    /// Gives the move or its way back up: removes the slot, the publications and the subscription. Copied data stays.
     #[arg(long, group = "action")]
     abort: bool,
-    /// With --cutover, copies followed tables again if they differ.
-    #[arg(long, requires = "cutover", conflicts_with_all = ["check", "abort"])]
+    /// Returns to the source after a cutover with --way-back. Stop the cluster's writers first.
+    #[arg(long, group = "action", conflicts_with = "assume")]
+    go_back: bool,
+    /// With --cutover, has the source follow the cluster from then on. With --check, rehearses that.
+    #[arg(long, requires = "action", conflicts_with_all = ["abort", "go_back"])]
+    way_back: bool,
+    /// Connection key words that differ when the source connects to the cluster.
+    #[arg(long, value_name = "KEY=VALUE ...", requires = "way_back")]
+    way_back_connection: Option<String>,
+    /// Copies a table again if replication is stuck at it; with --cutover or --go-back, also if it differs.
+    #[arg(long, conflicts_with_all = ["check", "abort"])]
     recopy: bool,
     /// Leaves out an object, named as in messages, and all that depends on it. Later runs remember this.
     #[arg(long, value_name = "OBJECT")]
@@ -52,12 +61,13 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     let source = parse_without_password(&arguments.source, connection::SOURCE_PASSWORD).context("source")?;
     let target = parse_without_password(&arguments.target, connection::TARGET_PASSWORD).context("target")?;
     let (source, target) = connection::complete(source, target)?;
-    let overrides = connection::parse(&arguments.subscription_connection.unwrap_or_default())?;
-    if overrides.get("password").is_some() {
-        return Err("--subscription-connection takes no password; the source's is used".into());
-    }
     let options = Options {
-        subscription: format!("{} {}", source.to_text(), overrides.to_text()),
+        subscription: overridden(&source, arguments.subscription_connection)
+            .context("--subscription-connection")?,
+        way_back: overridden(&target, arguments.way_back_connection).context("--way-back-connection")?,
+        keeps_way_back: arguments.way_back,
+        is_reversed: false,
+        recopies: arguments.recopy,
         source,
         target,
         jobs: arguments.jobs.into(),
@@ -68,17 +78,33 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     if arguments.check {
         print_findings(&import::check(&options)?)
     } else if arguments.abort {
-        import::abort(&options)?;
-        output::line("The import is given up. The target's copy may be incomplete.")
+        output::line(match import::abort(&options)? {
+            GivenUp::Import => "The import is given up. The target's copy may be incomplete.",
+            GivenUp::WayBack => "The way back is closed, and its slot is removed.",
+        })
+    } else if arguments.go_back {
+        output::line(import::go_back(&options)?)?;
+        output::line("The source has the cluster's rows again, and the way back is closed.")
     } else if arguments.cutover {
-        output::line(import::cut_over(&options, arguments.recopy)?)?;
-        output::line("The import is complete, and its slot is removed.")
+        output::line(import::cut_over(&options)?)?;
+        output::line(match arguments.way_back {
+            true => "The import is complete. The source follows the cluster until --go-back or --abort.",
+            false => "The import is complete, and its slot is removed.",
+        })
     } else {
         import::follow(&options)?;
         output::line(
             "The target follows the source. Stop the source's writers, then add --cutover to this command.",
         )
     }
+}
+
+fn overridden(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
+    let overrides = connection::parse(&key_words.unwrap_or_default())?;
+    if overrides.get("password").is_some() {
+        return Err("it takes no password; that of the command's own connection is used".into());
+    }
+    connection::parse(&format!("{} {}", info.to_text(), overrides.to_text()))
 }
 
 /// If the argument has a password, the program starts again with that in `variable`, so that process lists do not show it.
@@ -98,7 +124,9 @@ fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionIn
 fn print_findings(findings: &[Finding]) -> Result<()> {
     findings.iter().try_for_each(output::line)?;
     match findings.iter().filter(|finding| finding.is_problem()).count() {
-        0 => output::line("No problems found. Rows were not read."),
+        0 => output::line(
+            "No problems found. Of tables that are not copied yet, only the first rows were tried.",
+        ),
         count => Err(Error::Refused(format!("problems found: {count}"))),
     }
 }

@@ -4,11 +4,10 @@ use super::connection::Connection;
 use super::database::{self, Locale};
 use super::journal::{Journal, NAME_PREFIX, Phase};
 use super::schema::{self, Schema};
-use super::tables::{self, Following};
-use super::{Options, dump, replication, roles};
+use super::tables;
+use super::{Import, Options, dump, rehearsal, replication, roles};
 use crate::error::Result;
 use redoubt_version::PostgresVersion;
-use std::collections::BTreeSet;
 
 const OLDEST_SOURCE: u32 = 13;
 
@@ -31,25 +30,19 @@ const SOURCE_PROBLEMS: &str = "
 const TARGET_PROBLEMS: &str = "
     SELECT 'the target has no free worker; raise max_logical_replication_workers'
     WHERE current_setting('max_logical_replication_workers')::int <= (SELECT count(*) FROM pg_subscription WHERE subenabled)";
-const TARGET_DATA: &str = "
+pub(super) const TARGET_DATA: &str = "
     SELECT 'the target database is not empty: it has ' || oid::regclass FROM pg_class c
     WHERE oid >= 16384 AND relkind IN ('r', 'p', 'm', 'S', 'f') AND relpersistence <> 't' ORDER BY oid LIMIT 1;
     SELECT 'the target database is not empty: it has large objects' FROM pg_largeobject_metadata LIMIT 1";
 const SOURCE_NOTES: &str = "
-    SELECT format('subscription %I is not copied', subname) FROM pg_subscription, pg_database d
-    WHERE subdbid = d.oid AND datname = current_database();
-    SELECT format('tablespace %I is not copied; what it holds is', spcname) FROM pg_tablespace WHERE spcname !~ '^pg_';
-    SELECT format('the options of the user mapping for %I on %I are empty or hidden', usename, srvname) FROM pg_user_mappings
-    WHERE umoptions IS NULL;
     SELECT format('text is converted from %s to UTF8', e) FROM current_setting('server_encoding') e WHERE e <> 'UTF8';
+    SELECT 'the target counts characters where the source counts bytes, so char(n) may get more trailing spaces'
+    WHERE current_setting('server_encoding') = 'SQL_ASCII';
     SELECT 'synchronous_standby_names has *, so the target may count as a synchronous standby; name the standbys instead'
     WHERE current_setting('synchronous_standby_names') LIKE '%*%';
     SELECT partrelid::regclass || ' is partitioned by the hash of an enum, which differs between servers; its copy will fail'
     FROM pg_partitioned_table, pg_opclass o WHERE partstrat = 'h' AND o.oid = ANY (partclass) AND opcname = 'enum_ops';
     SELECT 'money keeps its smallest units, and is shown as with lc_monetary = C' FROM pg_attribute WHERE atttypid = 'money'::regtype LIMIT 1";
-const BUILT_IN_NAMES: &str = "
-    SELECT proname FROM pg_proc WHERE oid < 16384 AND pronamespace = 11
-    UNION SELECT relname FROM pg_class WHERE oid < 16384 AND relnamespace = 11";
 
 /// A line of the report.
 pub(crate) enum Finding {
@@ -73,29 +66,33 @@ impl std::fmt::Display for Finding {
     }
 }
 
-/// All findings, also those of creating the schema on the target in a transaction that is rolled back.
+/// All findings, also those of the rehearsal.
 pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     let mut source = Connection::source(options)?;
     let (mut target, exists) = database::connect(options)?;
+    if exists {
+        super::jobs::lock_out_other_runs(&mut target)?;
+    }
     let journal = Journal::read(&mut target)?;
-    if journal.phase() != Phase::New {
-        return Err("an import into this database is under way; run the command without --check".into());
+    match journal.phase() {
+        Phase::New => {}
+        Phase::Following => journal.check_source(&replication::identify(options, &mut source)?)?,
+        Phase::Copying | Phase::Verified => {
+            return Err(
+                "an import into this database was interrupted; run the command without --check".into()
+            );
+        }
     }
     let mut findings = prerequisites(options, &mut source, &mut target, &journal, exists)?;
     match Schema::read(options, &mut source, &mut target, &journal) {
         Err(error) => findings.push(Finding::Problem(error.to_string())),
         Ok(schema) => {
             findings.extend(contents(&mut source, &schema)?);
-            target.run("BEGIN")?;
-            if !exists
-                && let Some(error) =
-                    target.attempt(&Locale::of(&mut source)?.fitted_to(&target).rehearsal())?
-            {
-                findings.push(Finding::Problem(format!("{error}; create the target database yourself")));
-            }
-            findings.extend(rehearse(options, &mut target, &schema)?);
-            findings.extend(missing_built_ins(&mut source, &mut target, &schema)?);
-            target.run("ROLLBACK")?;
+            findings.extend(rehearsal::run(
+                &mut Import::new(options, source, target, journal)?,
+                &schema,
+                exists,
+            )?);
         }
     }
     findings.sort_by_key(Finding::is_problem);
@@ -187,13 +184,7 @@ pub(super) fn contents(source: &mut Connection, schema: &Schema) -> Result<Vec<F
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
     for table in tables::list(source, schema)? {
         probes.extend(table.is_configuration.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
-        let how = match table.following {
-            Following::Changes => continue,
-            Following::Inserts => {
-                "has no usable replica identity, so only its inserts are followed".to_owned()
-            }
-            Following::Nothing(reason) => format!("is not followed because {reason}"),
-        };
+        let Some(how) = table.following.limit() else { continue };
         notes.push(format!(
             "{} {how}; the cutover copies it ({} kB) if it differs",
             table.name,
@@ -205,59 +196,4 @@ pub(super) fn contents(source: &mut Connection, schema: &Schema) -> Result<Vec<F
         .filter_map(|sql| source.run(sql).err())
         .map(|error| Finding::Problem(error.to_string()));
     Ok(problems.chain(notes.into_iter().map(Finding::Note)).collect())
-}
-
-/// Creates all objects, and then compiles the routines, which an import does not do.
-fn rehearse(options: &Options, target: &mut Connection, schema: &Schema) -> Result<Vec<Finding>> {
-    let [here] = target.row("SELECT current_database()")?;
-    let [planned, here] = [database::name(options), &here].map(schema::database_phrase);
-    let (mut findings, mut failed, mut untried) = (Vec::new(), BTreeSet::new(), 0);
-    for entry in schema
-        .pending(&Journal::default(), ..)
-        .into_iter()
-        .filter(|entry| !options.assume.contains(&entry.name))
-    {
-        if entry.depends_on(&failed) {
-            failed.insert(entry.id);
-            untried += 1;
-        } else if let Some(error) = target.attempt(&entry.sql.replace(&planned, &here))? {
-            failed.insert(entry.id);
-            findings.push(Finding::Problem(format!("{}: {error}", entry.name)));
-        }
-    }
-    findings.extend(
-        (untried > 0)
-            .then(|| Finding::Note(format!("{untried} objects that depend on failed ones were not tried"))),
-    );
-    target.run("SET LOCAL check_function_bodies = on; SET LOCAL search_path TO DEFAULT")?;
-    for entry in schema.entries.iter().filter(|entry| is_routine(entry) && !failed.contains(&entry.id)) {
-        if let Some(error) = target.attempt(&entry.sql.replacen("CREATE", "CREATE OR REPLACE", 1))? {
-            findings.push(Finding::Note(format!("{} does not compile: {error}", entry.name)));
-        }
-    }
-    Ok(findings)
-}
-
-/// Compiling PL/pgSQL does not look names up, so the text is searched for functions and views that only the source has.
-fn missing_built_ins(
-    source: &mut Connection,
-    target: &mut Connection,
-    schema: &Schema,
-) -> Result<Vec<Finding>> {
-    let missing = &BTreeSet::from_iter(source.column(BUILT_IN_NAMES)?)
-        - &BTreeSet::from_iter(target.column(BUILT_IN_NAMES)?);
-    let mut findings = Vec::new();
-    for entry in schema.entries.iter().filter(|entry| is_routine(entry)) {
-        let words =
-            entry.sql.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_lowercase).collect();
-        let notes = missing
-            .intersection(&words)
-            .map(|name| format!("{} mentions {name}, which the target lacks", entry.name));
-        findings.extend(notes.map(Finding::Note));
-    }
-    Ok(findings)
-}
-
-fn is_routine(entry: &schema::Entry) -> bool {
-    matches!(entry.kind.as_str(), "FUNCTION" | "PROCEDURE")
 }

@@ -3,7 +3,7 @@
 use super::Options;
 use crate::error::{Error, Result};
 use redoubt_commands::remote::{ConnectionInfo, Remote, violation};
-use redoubt_error::{PgError, PgResult, SqlState};
+use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_version::Behavior;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -41,10 +41,11 @@ const SESSION: &str =
     SET row_security = off; SET client_min_messages = error; SET synchronous_commit = local;
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout',
         'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')";
-/// Statements with passwords stay out of the log and the statistics.
 const TARGET_SESSION: &str =
-    "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica;
-    SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
+    "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica";
+/// Statements with passwords stay out of the log and the statistics.
+const UNLOGGED: &str =
+    "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
     SET pg_stat_statements.track_utility = off";
 
 /// A session whose errors say which server they come from.
@@ -108,26 +109,41 @@ pub(super) fn state_of(error: &Error) -> Option<SqlState> {
 
 impl Connection {
     pub(super) fn source(options: &Options) -> Result<Self> {
-        Self::open("source", &options.source, &[])
+        Self::open(options.sides()[0], &options.source, &[])
     }
 
     /// It also takes the commands of the replication protocol.
     pub(super) fn replication(options: &Options) -> Result<Self> {
-        Self::open("source", &options.source, &[("replication", "database")])
+        Self::open(options.sides()[0], &options.source, &[("replication", "database")])
     }
 
     pub(super) fn target(options: &Options) -> Result<Self> {
-        Self::target_at(&options.target)
+        if !options.is_reversed {
+            return Self::target_at(&options.target);
+        }
+        let mut postgres = Self::open(options.sides()[1], &options.target, &[])?;
+        postgres.run_if_permitted(UNLOGGED)?;
+        postgres.run(TARGET_SESSION).map(|()| postgres)
+    }
+
+    /// A session whose `reset_val` of each setting is the server's.
+    pub(super) fn with_own_settings(side: &'static str, info: &ConnectionInfo) -> Result<Self> {
+        let mut plain = info.clone();
+        plain.set("options", info.get("options").unwrap_or_default().trim_end_matches(TEXT_FORMS));
+        Self::open(side, &plain, &[])
     }
 
     pub(super) fn target_at(info: &ConnectionInfo) -> Result<Self> {
         let mut target = Self::open("target", info, &[])?;
-        if !target.holds("to_regproc('redoubt_mark_table_copied') IS NOT NULL AND NOT pg_is_in_recovery()")? {
+        if !target
+            .holds("to_regproc('redoubt_subscription_errors') IS NOT NULL AND NOT pg_is_in_recovery()")?
+        {
             return Err("the target is not the writer of a Redoubt cluster of this version".into());
         }
         if !target.holds("current_setting('is_superuser')::bool")? {
             return Err("the target's role must be a superuser".into());
         }
+        target.run(UNLOGGED)?;
         target.run(TARGET_SESSION).map(|()| target)
     }
 
@@ -173,10 +189,27 @@ impl Connection {
 
     /// Runs statements under a savepoint, and gives their error.
     pub(super) fn attempt(&mut self, sql: &str) -> Result<Option<Error>> {
+        self.savepoint(|server| server.run(sql)).map(Result::err)
+    }
+
+    /// The transaction goes on after the inner error.
+    pub(super) fn savepoint<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<Result<T>> {
         self.run("SAVEPOINT attempt")?;
-        let error = self.run(sql).err();
-        self.run(if error.is_some() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" })?;
-        Ok(error)
+        let result = work(self);
+        self.run(if result.is_err() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" })?;
+        Ok(result)
+    }
+
+    /// Keeps ordinary event triggers from firing in this session, if the role may.
+    pub(super) fn silence_triggers(&mut self) -> Result<()> {
+        self.run_if_permitted("SET session_replication_role = replica")
+    }
+
+    fn run_if_permitted(&mut self, sql: &str) -> Result<()> {
+        match self.run(sql) {
+            Err(error) if state_of(&error) == Some(code::INSUFFICIENT_PRIVILEGE) => Ok(()),
+            other => other,
+        }
     }
 
     pub(super) fn transaction<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {

@@ -4,13 +4,14 @@ use super::connection::{Connection, state_of};
 use super::journal::{self, Phase};
 use super::large_objects::{self, LargeObjects};
 use super::replication::POLL;
-use super::schema::{Schema, Stage};
+use super::report::Report;
+use super::schema::{Entry, Schema, Stage};
 use super::tables::{self, Checksum, Following, Table};
 use super::{Import, check, jobs, refusal};
-use crate::error::{Context, Result};
+use crate::error::{Context, Error, Result};
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// The source database's open and prepared transactions that have changed something. Any role may see these columns.
 /// Autovacuum's workers have no user.
@@ -22,6 +23,13 @@ const SNAPSHOT: &str = "SELECT pg_current_snapshot()";
 /// How often the source is read again, because something has committed during the reading before.
 const MAX_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
+/// Statements that drop and create the foreign keys between partitioned tables.
+const PARTITIONED_KEYS: &str = "
+    SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname),
+        format('ALTER TABLE %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L;',
+            conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
+    FROM pg_constraint WHERE contype = 'f' AND conparentid = 0
+      AND ARRAY[conrelid, confrelid] <@ ARRAY(SELECT partrelid FROM pg_partitioned_table)";
 
 /// What was read from both servers and found to be the same.
 pub(crate) struct Verified {
@@ -29,12 +37,11 @@ pub(crate) struct Verified {
     rows: u64,
     sequences: usize,
     large_objects: usize,
-    refreshed_views: usize,
-    excluded: BTreeSet<String>,
+    report: Report,
 }
 
 /// What the target holds, and the source must still hold.
-struct Compared {
+pub(super) struct Compared {
     /// The source's, from before it was compared. While it stays the same, nothing has committed.
     snapshot: Option<[String; 1]>,
     checksums: Vec<Checksum>,
@@ -44,39 +51,39 @@ struct Compared {
 }
 
 impl Compared {
-    fn summary(&self, schema: &Schema, refreshed_views: usize) -> Verified {
+    pub(super) fn summary(&self, report: Report) -> Verified {
         Verified {
             tables: self.checksums.len(),
             rows: self.checksums.iter().map(|checksum| checksum.rows).sum(),
             sequences: self.sequences.len(),
             large_objects: self.large_objects.len(),
-            refreshed_views,
-            excluded: schema.excluded.clone(),
+            report,
         }
     }
 }
 
 impl std::fmt::Display for Verified {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Verified { tables, rows, sequences, large_objects, refreshed_views, excluded } = self;
+        let Verified { tables, rows, sequences, large_objects, report } = self;
         write!(
             f,
             "Compared and equal: {tables} tables with {rows} rows, {sequences} sequences, {large_objects} large objects."
         )?;
-        if *refreshed_views > 0 {
-            write!(f, "\nRefreshed, not compared: {refreshed_views} materialized views.")?;
+        let others: Vec<_> = report.equal.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+        if !others.is_empty() {
+            write!(f, "\nAlso equal: {}.", others.join(", "))?;
         }
-        excluded.iter().try_for_each(|name| write!(f, "\nLeft out: {name}"))
+        report.lines.iter().try_for_each(|line| write!(f, "\n{line}"))
     }
 }
 
 impl Import<'_> {
     /// If it fails, the target goes on following.
-    pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table], recopies: bool) -> Result<Verified> {
+    pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table]) -> Result<Compared> {
         self.wait_for_writers()?;
-        self.catch_up()?;
+        self.catch_up(schema, tables)?;
         self.set_enabled(false)?;
-        self.verify(schema, &Vec::from_iter(tables), recopies).inspect_err(|_| {
+        self.verify(schema, &Vec::from_iter(tables)).inspect_err(|_| {
             if let Err(error) = self.target.run("ROLLBACK").and_then(|()| self.set_enabled(true)) {
                 tracing::warn!("the target does not follow until the command is run again: {error}");
             }
@@ -84,48 +91,96 @@ impl Import<'_> {
     }
 
     /// Only for those that are open now, so that it ends on a busy source too.
-    fn wait_for_writers(&mut self) -> Result<()> {
+    pub(super) fn wait_for_writers(&mut self) -> Result<()> {
         let open: Vec<[String; 2]> = self.source.rows(WRITERS)?;
-        open.iter().for_each(|[_, who]| tracing::info!("waiting for the source's {who}"));
+        open.iter()
+            .for_each(|[_, who]| tracing::info!("waiting for the {}'s {who}", self.options.sides()[0]));
         while self.source.rows(WRITERS)?.iter().any(|writer| open.contains(writer)) {
             std::thread::park_timeout(POLL);
         }
         Ok(())
     }
 
-    fn verify(&mut self, schema: &Schema, tables: &[&Table], recopies: bool) -> Result<Verified> {
+    pub(super) fn verify(&mut self, schema: &Schema, tables: &[&Table]) -> Result<Compared> {
         let compared = Compared {
             snapshot: Some(self.source.row(SNAPSHOT)?),
-            checksums: self.equalize_tables(tables, recopies)?,
+            checksums: self.equalize_tables(tables)?,
             large_objects: self.equalize_large_objects()?,
             sequences: self.equalize_sequences(schema)?,
         };
-        tracing::info!("creating the remaining objects");
         self.target.run("BEGIN")?;
-        let mut entries = schema.pending(&self.journal, ..Stage::EventTrigger);
-        // A new partition needs its own indexes first, or attaching it would create them.
-        entries.sort_by_key(|entry| entry.stage != Stage::Index);
-        entries.iter().try_for_each(|entry| entry.create(&mut self.target))?;
-        let refreshed_views = self.refresh_views(schema)?;
-        if let Some(change) = self.change_since(&compared, schema, tables)? {
-            return Err(format!("the source is still in use: {change}").into());
+        if !self.options.is_reversed {
+            self.create_remaining(schema)?;
+            self.target.run(&journal::reach(Phase::Verified))?;
         }
-        self.target.run(&format!("{} COMMIT", journal::reach(Phase::Verified)))?;
-        self.reread_journal()?;
-        Ok(compared.summary(schema, refreshed_views))
+        if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {
+            return Err(error).context(format!("could not refresh {view}"));
+        }
+        if let Some(change) = self.change_since(&compared, schema, tables)? {
+            return Err(format!("the {} is still in use: {change}", self.options.sides()[0]).into());
+        }
+        self.target.run("COMMIT")?;
+        if !self.options.is_reversed {
+            self.reread_journal()?;
+        }
+        Ok(compared)
     }
 
-    /// After a cutover was interrupted while cleaning up. Either side may have been put to use since, so nothing is copied.
-    pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<Verified> {
-        let diverged = |what: &str| -> Result<Verified> {
-            Err(format!(
-                "a cutover was interrupted, and one side has been used since: {what}; --abort leaves both as they are"
-            ).into())
-        };
-        schema.check_unchanged(&self.journal)?;
-        if let Some(entry) = schema.pending(&self.journal, ..Stage::EventTrigger).first() {
-            return diverged(&format!("{} is new", entry.name));
+    fn create_remaining(&mut self, schema: &Schema) -> Result<()> {
+        tracing::info!("creating the remaining objects");
+        let mut entries = schema.pending(&self.journal, ..Stage::EventTrigger);
+        order_late_entries(&mut entries);
+        for stage in entries.chunk_by(|one, next| one.stage == next.stage) {
+            if stage[0].stage == Stage::Attachment {
+                self.attach(stage.to_vec())?;
+            } else {
+                stage.iter().try_for_each(|entry| entry.create(&mut self.target, &self.environment))?;
+            }
         }
+        Ok(())
+    }
+
+    /// A partition whose rows refer to those of another new one waits for that. If they refer to each other, the foreign
+    /// keys are made anew, which reads the whole tables.
+    fn attach(&mut self, mut entries: Vec<&Entry>) -> Result<()> {
+        loop {
+            let mut postponed = Vec::new();
+            for entry in &entries {
+                match self.try_to_load(&entry.sql)? {
+                    Ok(()) => self.target.run(&entry.record())?,
+                    Err(error) if state_of(&error) == Some(code::FOREIGN_KEY_VIOLATION) => {
+                        postponed.push(*entry)
+                    }
+                    Err(error) => return Err(entry.refusal(error)),
+                }
+            }
+            match postponed.len() {
+                0 => return Ok(()),
+                left if left == entries.len() => break,
+                _ => entries = postponed,
+            }
+        }
+        let (dropping, creating): (String, String) =
+            self.target.rows::<2>(PARTITIONED_KEYS)?.into_iter().map(<(_, _)>::from).unzip();
+        self.target.run(&dropping)?;
+        entries.iter().try_for_each(|entry| entry.create(&mut self.target, &self.environment))?;
+        self.try_to_load(&creating)?
+    }
+
+    /// After a cutover was interrupted while cleaning up.
+    pub(super) fn resume_cutover(&mut self, schema: &Schema) -> Result<Compared> {
+        schema.check_unchanged(&self.journal)?;
+        let compared = match schema.pending(&self.journal, ..Stage::EventTrigger).first() {
+            Some(entry) => Err(format!("{} is new", entry.name).into()),
+            None => self.verify_again(schema),
+        };
+        compared.map_err(|error| {
+            format!("a cutover was interrupted, and {error}; --abort leaves both as they are").into()
+        })
+    }
+
+    /// Either side may have been put to use since the cutover, so nothing is copied.
+    pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<Compared> {
         let tables = tables::list(&mut self.source, schema)?;
         let tables = Vec::from_iter(&tables);
         let checksums = jobs::run(
@@ -142,13 +197,14 @@ impl Import<'_> {
             sequences: read_sequences(&mut self.target, &sequence_names(&mut self.source, schema)?)?,
         };
         match self.change_since(&compared, schema, &tables)? {
-            Some(change) => diverged(&change),
-            None => Ok(compared.summary(schema, 0)),
+            Some(change) => Err(format!("one side has been used since: {change}").into()),
+            None => Ok(compared),
         }
     }
 
     /// The checksums, which both sides have.
-    fn equalize_tables(&mut self, tables: &[&Table], recopies: bool) -> Result<Vec<Checksum>> {
+    fn equalize_tables(&mut self, tables: &[&Table]) -> Result<Vec<Checksum>> {
+        let (recopies, [from, to]) = (self.options.recopies, self.options.sides());
         let mut pairs = self.compare(tables)?;
         let differing: Vec<usize> = (0..tables.len()).filter(|at| pairs[*at][0] != pairs[*at][1]).collect();
         let stale: Vec<&Table> = differing.iter().map(|at| tables[*at]).collect();
@@ -156,7 +212,7 @@ impl Import<'_> {
         let copies = stale.iter().all(|table| may_copy(table));
         if copies {
             self.copy(&stale)?;
-            stale.iter().try_for_each(|table| self.target.run(&format!("ANALYZE {}", table.name)))?;
+            stale.iter().try_for_each(|table| table.analyze(&mut self.target, &self.environment))?;
             differing.into_iter().zip(self.compare(&stale)?).for_each(|(at, pair)| pairs[at] = pair);
         }
         if pairs.iter().all(|[source, target]| source == target) {
@@ -167,19 +223,23 @@ impl Import<'_> {
             .zip(&pairs)
             .filter(|(table, [source, target])| source != target && (copies || !may_copy(table)));
         let lines = wrong.map(|(table, [source, target])| {
-            format!("{} ({} rows on the source, {} on the target)", table.name, source.rows, target.rows)
+            format!("{} ({} rows on the {from}, {} on the {to})", table.name, source.rows, target.rows)
         });
         let reason = match copies {
             true => {
-                "checksums differ after a new copy; the source is still in use, or the target computes or prints values differently"
+                format!(
+                    "checksums differ after a new copy; the {from} is still in use, or the {to} computes or prints values differently"
+                )
             }
-            false => "checksums differ; stop the source's writers, or use --recopy if they have stopped",
+            false => {
+                format!("checksums differ; stop the {from}'s writers, or use --recopy if they have stopped")
+            }
         };
-        Err(refusal(reason, lines))
+        Err(refusal(&reason, lines))
     }
 
     /// The source's and the target's checksum of each table.
-    fn compare(&self, tables: &[&Table]) -> Result<Vec<[Checksum; 2]>> {
+    pub(super) fn compare(&self, tables: &[&Table]) -> Result<Vec<[Checksum; 2]>> {
         jobs::run(
             self.options,
             "comparing",
@@ -192,6 +252,16 @@ impl Import<'_> {
                     Ok([of_source.join().expect("a query does not panic")?, of_target])
                 })
             },
+        )
+    }
+
+    pub(super) fn read_source(&self, label: &str, tables: &[&Table]) -> Result<Vec<Checksum>> {
+        jobs::run(
+            self.options,
+            label,
+            tables,
+            |table| table.bytes,
+            |job, table| table.checksum(&mut job.source),
         )
     }
 
@@ -220,16 +290,17 @@ impl Import<'_> {
         Ok(values)
     }
 
-    /// Those that are populated on the source, in the dump's order, with the search path that applications have.
-    fn refresh_views(&mut self, schema: &Schema) -> Result<usize> {
+    /// Those that are populated on the source, in the dump's order. Gives those that fail.
+    pub(super) fn refresh_views(&mut self, schema: &Schema) -> Result<Vec<(String, Error)>> {
         let views = self.source.column(&format!(
             "SELECT oid::regclass FROM unnest({}) WITH ORDINALITY v (oid, at) JOIN pg_class USING (oid) WHERE relispopulated ORDER BY at",
             schema.oids("MATERIALIZED VIEW")
         ))?;
-        self.target.run("SET LOCAL search_path TO DEFAULT; SET LOCAL row_security = on")?;
-        let (mut queue, mut postponed) = (VecDeque::from_iter(&views), 0);
+        self.target.run("SET LOCAL row_security = on")?;
+        let (mut queue, mut postponed, mut failed) = (VecDeque::from(views), 0, Vec::new());
         while let Some(view) = queue.pop_front() {
-            match self.target.attempt(&format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}"))? {
+            let sql = format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}");
+            match self.target.savepoint(|target| self.environment.evaluate(target, &sql))?.err() {
                 None => postponed = 0,
                 // It reads one that is not populated yet, for example through a function.
                 Some(error)
@@ -239,11 +310,10 @@ impl Import<'_> {
                     queue.push_back(view);
                     postponed += 1;
                 }
-                Some(error) => return Err(error).context(format!("could not refresh {view}")),
+                Some(error) => failed.push((view, error)),
             }
         }
-        self.target.run("SET LOCAL search_path = ''")?;
-        Ok(views.len())
+        self.target.run("SET LOCAL row_security = off").map(|()| failed)
     }
 
     /// What has happened on the source since it was compared, if anything.
@@ -278,13 +348,7 @@ impl Import<'_> {
                 break;
             }
             seen = snapshot;
-            let now = jobs::run(
-                self.options,
-                "reading the source again",
-                tables,
-                |table| table.bytes,
-                |job, table| table.checksum(&mut job.source),
-            )?;
+            let now = self.read_source("reading the source again", tables)?;
             if let Some(at) = (0..tables.len()).find(|at| now[*at] != compared.checksums[*at]) {
                 return Ok(Some(format!("{} has changed", tables[at].name)));
             }
@@ -298,11 +362,16 @@ impl Import<'_> {
     }
 }
 
-fn sequence_names(source: &mut Connection, schema: &Schema) -> Result<Vec<String>> {
+/// A new partition needs its own indexes first, or attaching it would create them.
+pub(super) fn order_late_entries(entries: &mut [&Entry]) {
+    entries.sort_by_key(|entry| entry.stage != Stage::Index);
+}
+
+pub(super) fn sequence_names(source: &mut Connection, schema: &Schema) -> Result<Vec<String>> {
     source.column(&format!("SELECT c.oid::regclass FROM {}", tables::imported(schema, "SEQUENCE", 'S')))
 }
 
-fn read_sequences(server: &mut Connection, names: &[String]) -> Result<Vec<[String; 3]>> {
+pub(super) fn read_sequences(server: &mut Connection, names: &[String]) -> Result<Vec<[String; 3]>> {
     let query = |name: &String| format!("SELECT {}, last_value, is_called FROM {name};", quote_literal(name));
     let parts = names
         .chunks(SEQUENCES_PER_QUERY)

@@ -53,7 +53,7 @@ pub(super) fn read(options: &Options, source_version: u32, omitted: &[String]) -
         .ok_or_else(|| "pg_dump has written an archive of an unknown format".into())
 }
 
-fn find_program(options: &Options, source_version: u32) -> Result<PathBuf> {
+pub(super) fn find_program(options: &Options, source_version: u32) -> Result<PathBuf> {
     let oldest = source_version.max(OLDEST_PG_DUMP);
     let installed =
         (oldest..=NEWEST_VERSION).map(|version| format!("/usr/lib/postgresql/{version}/bin/pg_dump").into());

@@ -17,12 +17,17 @@ const REDRAW: Duration = Duration::from_millis(100);
 pub(super) struct Job<'a> {
     pub source: Connection,
     pub target: Connection,
+    pub progress: Progress<'a>,
+}
+
+/// A job's share of the progress bar.
+pub(super) struct Progress<'a> {
     done: &'a AtomicU64,
     /// Of the current item's weight.
     left: u64,
 }
 
-impl Job<'_> {
+impl Progress<'_> {
     /// Moves the progress bar, at most to the end of the current item.
     pub(super) fn advance(&mut self, weight: u64) {
         let step = weight.min(self.left);
@@ -55,14 +60,15 @@ pub(super) fn run<I: Sync, T: Send>(
     let (next, done, total) = (AtomicUsize::new(0), AtomicU64::new(0), items.iter().map(&weight).sum());
     let take_items = &|| -> Result<Vec<(usize, T)>> {
         let (source, target) = (Connection::source(options)?, Connection::target(options)?);
-        let (mut job, mut results) = (Job { source, target, done: &done, left: 0 }, Vec::new());
+        let (mut job, mut results) =
+            (Job { source, target, progress: Progress { done: &done, left: 0 } }, Vec::new());
         job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK})"))?;
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
             let Some(item) = items.get(at) else { return Ok(results) };
-            job.left = weight(item);
+            job.progress.left = weight(item);
             results.push((at, work(&mut job, item)?));
-            job.advance(u64::MAX);
+            job.progress.advance(u64::MAX);
         }
     };
     let mut results = Vec::new();

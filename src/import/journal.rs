@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use crate::error::Result;
 use redoubt_functions::quote_literal;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Of the slot, the publications and the subscription.
 pub(super) const NAME_PREFIX: &str = "redoubt_import_";
@@ -65,6 +65,17 @@ impl Journal {
             }
         }
         Ok(journal)
+    }
+
+    /// For the opposite direction, which stores none. `slot` is the digits of the name.
+    pub(super) fn in_memory(slot: &str, excluded: &BTreeSet<String>) -> Journal {
+        let mut journal = Journal::default();
+        for (kind, name) in
+            excluded.iter().map(|name| (Record::Excluded, name.as_str())).chain([(Record::Slot, slot)])
+        {
+            journal.0.entry(format!("{kind:?}")).or_default().insert(name.into(), vec![String::new()]);
+        }
+        journal
     }
 
     /// The slot's name is durable before the slot exists, so no slot is ever forgotten.

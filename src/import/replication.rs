@@ -1,21 +1,18 @@
 //! The publications and slots on the source, and the subscription on the target.
 
 use super::connection::{Connection, number, state_of};
-use super::journal::NAME_PREFIX;
+use super::journal::{NAME_PREFIX, Record};
 use super::tables::{Following, HAS_IDENTITY, Table};
 use super::{Import, Options};
 use crate::error::{Context, Result};
-use crate::progress;
+use redoubt_commands::remote::quoted;
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
 use redoubt_version::Behavior;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
-/// The subscription counts as stuck after so many errors without progress, or after so long without a connection.
-const MAX_APPLY_ERRORS: u64 = 4;
-const MAX_ABSENCE: Duration = Duration::from_secs(120);
 
 /// A snapshot of the source whose position in the stream is known. A temporary slot exports it.
 pub(super) struct Snapshot {
@@ -36,9 +33,10 @@ pub(super) fn identify(options: &Options, source: &mut Connection) -> Result<Str
 pub(super) fn create_subscription(options: &Options, target: &Connection, slot: &str) -> String {
     // The tables' owners get their privileges later, and may be under row-level security.
     let role = if target.has(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
+    let back = if options.is_reversed { ", copy_data = false, synchronous_commit = local" } else { "" };
     format!(
-        "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false{role})",
-        quote_literal(&options.subscription)
+        "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false{role}{back})",
+        quote_literal(&options.subscription.to_text())
     )
 }
 
@@ -74,64 +72,112 @@ impl Import<'_> {
     pub(super) fn subscribe(&mut self, tables: &[Table]) -> Result<()> {
         self.unpublish()?;
         let slot = self.journal.slot();
-        let list = |following| {
-            let members = tables.iter().filter(|table| table.following == following);
-            let names: Vec<_> = members.map(|table| format!("ONLY {}", table.name)).collect();
-            if names.is_empty() { String::new() } else { format!("FOR TABLE {}", names.join(", ")) }
-        };
-        tracing::info!("creating slot {slot}, which keeps the source's WAL until --cutover or --abort");
-        self.source.run(&format!(
-            "CREATE PUBLICATION {slot} {}; CREATE PUBLICATION {slot}_inserts {} WITH (publish = 'insert, truncate')",
-            list(Following::Changes),
-            list(Following::Inserts)
-        ))?;
-        self.guard_identities()?;
+        tracing::info!(
+            "creating slot {slot}, which keeps the {}'s WAL until the move is finished or given up",
+            self.options.sides()[0]
+        );
+        let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(Record::Excluded)))?;
+        let is_guarded =
+            self.alter_source("COMMIT", |source, path| publish(source, &slot, tables, &excluded, path))?;
+        if !is_guarded {
+            tracing::warn!(
+                "the role may not create event triggers, so drop no primary key or replica identity until the cutover"
+            );
+        }
         // A table may have lost its identity since the list was made.
-        let [statement] = self.source.row(&unpublishing(&slot))?;
-        self.source.run(&statement)?;
+        self.unpublish_without_identity()?;
         self.source.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
         self.target.run(&create_subscription(self.options, &self.target, &slot))
     }
 
-    /// Has DDL that takes a table's replica identity away also unpublish the table, if the role may create event triggers.
-    fn guard_identities(&mut self) -> Result<()> {
-        let slot = self.journal.slot();
-        let created = self.source.run(&format!(
-            "CREATE SCHEMA {slot};
-             CREATE FUNCTION {slot}.unpublish() RETURNS event_trigger LANGUAGE plpgsql
-             SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-             AS $$ BEGIN IF tg_tag ~ '^(ALTER|DROP)' THEN EXECUTE ({}); END IF; END $$;
-             CREATE EVENT TRIGGER {slot} ON ddl_command_end EXECUTE FUNCTION {slot}.unpublish();
-             ALTER EVENT TRIGGER {slot} ENABLE ALWAYS",
-            unpublishing(&slot)
-        ));
-        match created {
-            Err(error) if state_of(&error) == Some(code::INSUFFICIENT_PRIVILEGE) => {
-                tracing::warn!(
-                    "the role may not create event triggers, so drop no primary key or replica identity until the cutover"
-                );
-                Ok(())
-            }
-            other => other,
-        }
+    /// Fails if the source's event triggers refuse the import's DDL, that of the cutover too.
+    pub(super) fn rehearse_publishing(&mut self) -> Result<()> {
+        let name = format!("{NAME_PREFIX}{:016x}", getrandom::u64()?);
+        self.alter_source("ROLLBACK", |source, path| {
+            publish(source, &name, &[], "", path).and_then(|_| source.run(&dropping(&name)))
+        })
+        .context("could not create and drop a publication")
+    }
+
+    /// Runs DDL under the database's settings, which its event triggers expect. `work` gets the search path.
+    fn alter_source<T>(
+        &mut self,
+        end: &str,
+        work: impl FnOnce(&mut Connection, &str) -> Result<T>,
+    ) -> Result<T> {
+        self.source.run("BEGIN")?;
+        let result = self.settings.on(&mut self.source).and_then(|environment| {
+            environment.load(&mut self.source, |source| {
+                let value = work(source, &environment.search_path())?;
+                source.run("SET CONSTRAINTS ALL IMMEDIATE").map(|()| value)
+            })
+        });
+        let ended = self.source.run(if result.is_ok() { end } else { "ROLLBACK" });
+        result.and_then(|value| ended.map(|()| value))
     }
 
     /// Drops the slot, the publications and the event trigger, if they exist.
     pub(super) fn unpublish(&mut self) -> Result<()> {
+        self.drop_slot()?;
         let slot = self.journal.slot();
-        match Connection::replication(self.options)?.run(&format!("DROP_REPLICATION_SLOT {slot} WAIT")) {
-            Err(error) if state_of(&error) != Some(code::UNDEFINED_OBJECT) => Err(error),
-            _ => self.source.run(&format!(
-                "DROP SCHEMA IF EXISTS {slot} CASCADE; DROP PUBLICATION IF EXISTS {slot}, {slot}_inserts"
-            )),
+        let exists = format!(
+            "EXISTS (SELECT FROM pg_publication WHERE pubname ~ '^{slot}') OR to_regnamespace('{slot}') IS NOT NULL"
+        );
+        if self.source.holds(&exists)? {
+            self.alter_source("COMMIT", |source, _| source.run(&dropping(&slot)))
+        } else {
+            Ok(())
         }
     }
 
-    /// Finds out how the tables are followed in fact. Those that have lost their replica identity are unpublished.
+    pub(super) fn drop_slot(&mut self) -> Result<()> {
+        let slot = self.journal.slot();
+        match Connection::replication(self.options)?.run(&format!("DROP_REPLICATION_SLOT {slot} WAIT")) {
+            Err(error) if state_of(&error) == Some(code::UNDEFINED_OBJECT) => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Drops the subscription, if it exists, and leaves its slot.
+    pub(super) fn unsubscribe(&mut self) -> Result<()> {
+        if !self.is_subscribed()? {
+            return Ok(());
+        }
+        let slot = self.journal.slot();
+        self.target.run(&format!(
+            "ALTER SUBSCRIPTION {slot} DISABLE; ALTER SUBSCRIPTION {slot} SET (slot_name = NONE); DROP SUBSCRIPTION {slot}"
+        ))
+    }
+
+    /// Gives the subscription's next worker the source database's settings, or takes them away. Others' are kept.
+    pub(super) fn configure_worker(&mut self, is_wanted: bool) -> Result<()> {
+        const SETTING: &str = "redoubt.subscription_settings";
+        let [database, present] =
+            self.target.row(&format!("SELECT current_database(), current_setting('{SETTING}')"))?;
+        let mut all: BTreeMap<String, BTreeMap<String, String>> = if present.is_empty() {
+            BTreeMap::new()
+        } else {
+            serde_json::from_str(&present).context(SETTING)?
+        };
+        all.remove(&self.journal.slot());
+        all.extend(is_wanted.then(|| (self.journal.slot(), self.environment.for_loading())));
+        let value =
+            if all.is_empty() { "DEFAULT".into() } else { quote_literal(&serde_json::to_string(&all)?) };
+        self.target.run(&format!("ALTER DATABASE {} SET {SETTING} TO {value}", quoted(&database)))
+    }
+
+    fn unpublish_without_identity(&mut self) -> Result<()> {
+        let [statement] = self.source.row(&unpublishing(&self.journal.slot()))?;
+        if statement.is_empty() {
+            Ok(())
+        } else {
+            self.alter_source("COMMIT", |source, _| source.run(&statement))
+        }
+    }
+
+    /// Finds out how the tables are followed in fact.
     pub(super) fn read_publications(&mut self, tables: &mut [Table]) -> Result<()> {
         let (slot, mut published) = (self.journal.slot(), BTreeMap::<u32, Following>::new());
-        let [statement] = self.source.row(&unpublishing(&slot))?;
-        self.source.run(&statement)?;
         for [oid, publication] in self.source.rows(&format!(
             "SELECT prrelid, pubname FROM pg_publication p, pg_publication_rel
              WHERE pubname IN ('{slot}', '{slot}_inserts') AND prpubid = p.oid"
@@ -145,8 +191,14 @@ impl Import<'_> {
             table.following =
                 published.remove(&table.oid).unwrap_or(Following::Nothing("it is not published"));
         }
-        // A password or an address may have changed.
-        let connection = quote_literal(&self.options.subscription);
+        Ok(())
+    }
+
+    /// Since the last run, a table may have lost its replica identity, and a password or an address may have changed.
+    pub(super) fn update_replication(&mut self) -> Result<()> {
+        self.unpublish_without_identity()?;
+        let slot = self.journal.slot();
+        let connection = quote_literal(&self.options.subscription.to_text());
         if !self
             .target
             .holds(&format!("subconninfo = {connection} FROM pg_subscription WHERE subname = '{slot}'"))?
@@ -156,65 +208,58 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// The subscription would otherwise copy the tables that were excluded after it was made.
-    pub(super) fn ignore_uncopied_tables(&mut self) -> Result<()> {
-        self.target.run(&format!(
-            "SELECT redoubt_mark_table_copied(subname, srrelid, 'FFFFFFFF/FFFFFFFF') FROM pg_subscription s, pg_subscription_rel
-             WHERE subname = '{}' AND srsubid = s.oid AND srsubstate = 'i'",
-            self.journal.slot()
-        ))
-    }
-
     /// Once it is disabled, the target is between two of the source's transactions and stays there.
     pub(super) fn set_enabled(&mut self, is_enabled: bool) -> Result<()> {
         let action = if is_enabled { "ENABLE" } else { "DISABLE" };
         self.target.run(&format!("ALTER SUBSCRIPTION {} {action}", self.journal.slot()))
     }
+}
 
-    /// Enables the subscription, and waits until it has applied all that the source has committed so far.
-    pub(super) fn catch_up(&mut self) -> Result<()> {
-        tracing::info!("catching up");
-        self.set_enabled(true)?;
-        // The commit of this message also flushes earlier asynchronous commits.
-        let [goal] = self.source.row("SELECT pg_logical_emit_message(true, 'redoubt_import', '')")?;
-        progress::show("catching up", |report| self.wait_for(&goal, report)).context("could not catch up")
+/// Creates the publications. If the role may create event triggers, DDL that takes a table's replica identity away will also
+/// unpublish the table; the result says so.
+fn publish(
+    source: &mut Connection,
+    name: &str,
+    tables: &[Table],
+    comment: &str,
+    search_path: &str,
+) -> Result<bool> {
+    let list = |following| {
+        let members = tables.iter().filter(|table| table.following == following);
+        let names: Vec<_> = members.map(|table| format!("ONLY {}", table.name)).collect();
+        if names.is_empty() { String::new() } else { format!("FOR TABLE {}", names.join(", ")) }
+    };
+    source.run(&format!(
+        "CREATE PUBLICATION {name} {}; CREATE PUBLICATION {name}_inserts {} WITH (publish = 'insert, truncate');
+         COMMENT ON PUBLICATION {name} IS {}",
+        list(Following::Changes),
+        list(Following::Inserts),
+        quote_literal(comment)
+    ))?;
+    // The statement fires the database's own event triggers, which need its search path.
+    let body = format!(
+        "DECLARE command text; BEGIN IF tg_tag ~ '^(ALTER|DROP)' THEN
+            command := ({}); PERFORM set_config('search_path', {}, true); EXECUTE command;
+         END IF; END",
+        unpublishing(name),
+        quote_literal(&format!("{search_path}, pg_temp"))
+    );
+    let failure = source.attempt(&format!(
+        "CREATE SCHEMA {name};
+         CREATE FUNCTION {name}.unpublish() RETURNS event_trigger LANGUAGE plpgsql
+         SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {};
+         CREATE EVENT TRIGGER {name} ON ddl_command_end EXECUTE FUNCTION {name}.unpublish();
+         ALTER EVENT TRIGGER {name} ENABLE ALWAYS",
+        quote_literal(&body)
+    ))?;
+    match failure {
+        Some(error) if state_of(&error) != Some(code::INSUFFICIENT_PRIVILEGE) => Err(error),
+        failure => Ok(failure.is_none()),
     }
+}
 
-    fn wait_for(&mut self, goal: &str, report: &mut dyn FnMut(u64, u64)) -> Result<()> {
-        let (slot, goal) = (self.journal.slot(), quote_literal(goal));
-        let position = format!(
-            "SELECT greatest({goal}::pg_lsn - confirmed_flush_lsn, 0), active FROM pg_replication_slots
-             WHERE slot_name = '{slot}' AND wal_status <> 'lost' AND confirmed_flush_lsn IS NOT NULL"
-        );
-        let failures = format!(
-            "SELECT coalesce(max(apply_error_count), 0) FROM pg_stat_subscription_stats WHERE subname = '{slot}'"
-        );
-        let (mut total, mut least, mut errors_before, mut seen) = (0, u64::MAX, 0, Instant::now());
-        loop {
-            let Some([left, active]) = self.source.rows(&position)?.pop() else {
-                return Err(
-                    "the source has lost the slot; use --abort, drop the target database and begin again"
-                        .into(),
-                );
-            };
-            let [errors] = self.target.row(&failures)?;
-            let (left, errors): (u64, u64) = (number(&left)?, number(&errors)?);
-            if left == 0 {
-                return Ok(());
-            }
-            if left < least {
-                (total, least, errors_before) = (left.max(total), left, errors);
-            }
-            if active == "t" {
-                seen = Instant::now();
-            }
-            if errors.saturating_sub(errors_before) >= MAX_APPLY_ERRORS || seen.elapsed() > MAX_ABSENCE {
-                return Err(format!("subscription {slot} is stuck; the target's log has the reason").into());
-            }
-            report(total - least, total);
-            std::thread::park_timeout(POLL);
-        }
-    }
+fn dropping(name: &str) -> String {
+    format!("DROP SCHEMA IF EXISTS {name} CASCADE; DROP PUBLICATION IF EXISTS {name}, {name}_inserts")
 }
 
 /// A query for the statement that unpublishes the tables without a replica identity. That is empty if there are none.

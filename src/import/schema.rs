@@ -3,6 +3,7 @@
 use super::connection::{Connection, number, state_of};
 use super::dump::{self, TocEntry};
 use super::journal::{self, Journal, Phase, Record};
+use super::settings::Environment;
 use super::tables::{Following, Table};
 use super::{Options, check, database, refusal, roles};
 use crate::error::{Error, Result};
@@ -27,7 +28,7 @@ pub(super) enum Stage {
     Index,
     Constraint,
     Privilege,
-    /// Triggers, rules and publications, which would act on replicated changes.
+    /// Triggers, rules and publications, which would act on replicated changes; checks that old rows need not pass.
     Cutover,
     /// They would apply to objects that are created after them.
     DefaultPrivilege,
@@ -54,6 +55,8 @@ pub(super) struct Schema {
     pub entries: Vec<Entry>,
     /// Names of what is left out.
     pub excluded: BTreeSet<String>,
+    /// One server counts the length of `char(n)` in bytes, and so pads it differently.
+    pub ignores_padding: bool,
 }
 
 /// What this run and earlier ones were told to leave out.
@@ -68,9 +71,20 @@ impl Schema {
         target: &mut Connection,
         journal: &Journal,
     ) -> Result<Schema> {
+        Schema::read_with(source.major_version(), options, source, target, journal)
+    }
+
+    /// By a pg_dump of this version or a later one.
+    pub(super) fn read_with(
+        version: u32,
+        options: &Options,
+        source: &mut Connection,
+        target: &mut Connection,
+        journal: &Journal,
+    ) -> Result<Schema> {
         let (unreadable, omitted): (Vec<_>, Vec<_>) =
             source.rows::<2>(check::UNREADABLE)?.into_iter().map(<(_, _)>::from).unzip();
-        let dumped = dump::read(options, source.major_version(), &omitted)?;
+        let dumped = dump::read(options, version, &omitted)?;
         let old_name = dumped.iter().find(|entry| entry.kind == "DATABASE").and_then(dropped_object);
         let renaming = [
             format!("{} ", old_name.ok_or("the dump names no database")?),
@@ -91,11 +105,14 @@ impl Schema {
             );
         }
         let wanted_out = exclusions(options, journal);
-        let mut schema = Schema { entries: Vec::new(), excluded: wanted_out.clone() };
+        let counts_bytes = "current_setting('server_encoding') = 'SQL_ASCII'";
+        let ignores_padding = source.holds(counts_bytes)? || target.holds(counts_bytes)?;
+        let mut schema = Schema { entries: Vec::new(), excluded: wanted_out.clone(), ignores_padding };
         let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for mut entry in all {
             let is_own = |kind: &str| entry.name.strip_prefix(kind).is_some_and(journal::is_generated_name);
-            if is_own("PUBLICATION ") || is_own("SCHEMA ") || entry.depends_on(&own) {
+            let is_journal = options.is_reversed && entry.name == "SCHEMA redoubt_import";
+            if is_journal || is_own("PUBLICATION ") || is_own("SCHEMA ") || entry.depends_on(&own) {
                 own.insert(entry.id);
             } else if wanted_out.contains(&entry.name) || entry.depends_on(&left_out) {
                 left_out.insert(entry.id);
@@ -212,6 +229,15 @@ impl Schema {
         Err(refusal(reason, changed))
     }
 
+    /// The statements for each name, apart from roles and the database's own properties.
+    pub(super) fn texts(&self) -> BTreeMap<String, String> {
+        let mut texts = BTreeMap::<String, BTreeSet<&str>>::new();
+        for entry in self.entries.iter().filter(|entry| !is_global(&entry.name)) {
+            texts.entry(entry.name.clone()).or_default().insert(&entry.sql);
+        }
+        texts.into_iter().map(|(name, all)| (name, Vec::from_iter(all).join("\n"))).collect()
+    }
+
     /// Apart from roles and the database's own properties. The OID tells a table from its replacement.
     pub(super) fn definitions(&self) -> BTreeSet<(u32, &String)> {
         self.entries
@@ -228,6 +254,9 @@ impl Entry {
         let stage = match kind {
             "ENCODING" | "STDSTRINGS" | "SEARCHPATH" => return None,
             "TABLE ATTACH" => Stage::Attachment,
+            "CHECK CONSTRAINT" | "CONSTRAINT" if dumped.create.trim_end().ends_with(" NOT VALID;") => {
+                Stage::Cutover
+            }
             "INDEX" | "CONSTRAINT" => Stage::Index,
             "ACL" | "DATABASE PROPERTIES" => Stage::Privilege,
             "TRIGGER" | "RULE" | "PUBLICATION" => Stage::Cutover,
@@ -259,25 +288,29 @@ impl Entry {
     }
 
     /// Runs its statements and enters it in the journal, in the caller's transaction.
-    pub(super) fn create(&self, target: &mut Connection) -> Result<()> {
-        self.run(target).and_then(|()| target.run(&self.record()))
+    pub(super) fn create(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
+        self.run(target, environment).and_then(|()| target.run(&self.record()))
     }
 
-    pub(super) fn run(&self, target: &mut Connection) -> Result<()> {
-        target.run(&self.sql).map_err(|error| match state_of(&error) {
+    pub(super) fn run(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
+        environment.load(target, |target| target.run(&self.sql)).map_err(|error| self.refusal(error))
+    }
+
+    pub(super) fn refusal(&self, error: Error) -> Error {
+        match state_of(&error) {
             Some(code::CONNECTION_FAILURE | code::ADMIN_SHUTDOWN) => error,
             _ => Error::Refused(format!(
                 "{}: {error}; name it with --exclude, or create it and name it with --assume",
                 self.name
             )),
-        })
+        }
     }
 
     fn digest(&self) -> String {
         BASE64_STANDARD.encode(Sha256::digest(&self.sql))
     }
 
-    fn record(&self) -> String {
+    pub(super) fn record(&self) -> String {
         journal::insert(Record::Created, &self.name, &self.digest())
     }
 

@@ -3,12 +3,14 @@
 use super::Import;
 use super::connection::{Connection, number};
 use super::jobs::{self, Job};
-use super::journal::{self, Record};
+use super::journal::{self, Phase, Record};
 use super::replication::Snapshot;
 use super::schema::Schema;
+use super::settings::Environment;
 use crate::error::{Context, Result};
 use redoubt_commands::remote::Remote;
 use redoubt_functions::quote_literal;
+use std::collections::BTreeSet;
 
 /// Rows are sent to the target in pieces of this size.
 const PIECE_BYTES: usize = 64 << 10;
@@ -23,6 +25,25 @@ pub(super) const HAS_IDENTITY: &str = "
          AND CASE c.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
          AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY (indkey) AND attgenerated <> '')))";
 
+/// The types whose text has that of a `char(n)` in it.
+const PADDED_TYPES: &str = "
+    WITH RECURSIVE padded (oid) AS (SELECT 'bpchar'::regtype::oid UNION SELECT whole FROM padded JOIN (
+        SELECT oid, unnest(ARRAY[typbasetype, typelem]) FROM pg_type
+        UNION ALL SELECT reltype, atttypid FROM pg_attribute JOIN pg_class ON oid = attrelid WHERE reltype <> 0
+    ) parts (whole, part) ON part = padded.oid) TABLE padded";
+/// For the table `$table`: statements that set aside what would act on copied rows or refuse them, and that put it back.
+const OBSTACLES: &str = "
+    SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
+        format('ALTER TABLE ONLY %s ENABLE %s TRIGGER %I;', tgrelid::regclass, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, tgname)
+    FROM pg_trigger WHERE tgrelid = $table::regclass AND tgenabled IN ('A', 'R');
+    SELECT format('ALTER TABLE %s DISABLE RULE %I;', ev_class::regclass, rulename),
+        format('ALTER TABLE %s ENABLE %s RULE %I;', ev_class::regclass, CASE ev_enabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, rulename)
+    FROM pg_rewrite WHERE ev_class = $table::regclass AND ev_enabled IN ('A', 'R');
+    SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname),
+        format('ALTER TABLE %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L;',
+            conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
+    FROM pg_constraint WHERE conrelid = $table::regclass AND contype IN ('c', 'n') AND NOT convalidated AND coninhcount = 0";
+
 /// What is replicated of a table. Unless that is all changes, the cutover copies the table again if it differs.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Following {
@@ -33,7 +54,21 @@ pub(super) enum Following {
     Nothing(&'static str),
 }
 
+impl Following {
+    /// Goes on from a table's name, unless all its changes are followed.
+    pub(super) fn limit(self) -> Option<String> {
+        match self {
+            Following::Changes => None,
+            Following::Inserts => {
+                Some("has no usable replica identity, so only its inserts are followed".into())
+            }
+            Following::Nothing(reason) => Some(format!("is not followed because {reason}")),
+        }
+    }
+}
+
 /// A table that holds rows itself, such as a partition.
+#[derive(Clone)]
 pub(super) struct Table {
     /// On the source.
     pub oid: u32,
@@ -46,6 +81,7 @@ pub(super) struct Table {
     pub is_configuration: bool,
     /// The WHERE clause by which an extension tells users' rows from its own.
     filter: String,
+    /// As they are compared.
     columns: String,
     /// Without the generated ones.
     copied_columns: String,
@@ -56,6 +92,12 @@ pub(super) struct Table {
 pub(super) struct Checksum {
     pub rows: u64,
     sum: String,
+}
+
+impl std::fmt::Display for Checksum {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} rows, checksum {}", self.rows, if self.rows == 0 { "0" } else { &self.sum })
+    }
 }
 
 /// The relations `c` of a kind that are imported, among them extensions' configuration with its `condition`.
@@ -70,15 +112,30 @@ pub(super) fn imported(schema: &Schema, kind: &str, relkind: char) -> String {
 
 /// The largest come first, so that no job ends long after the others.
 pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
-    let columns = "SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
-                   WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped";
+    describe(source, schema, &imported(schema, "TABLE", 'r'))
+}
+
+/// `relations` follows FROM, and gives `c` and `condition`.
+pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
+    let list = |item: &str| {
+        format!(
+            "SELECT string_agg({item}, ', ' ORDER BY attnum) FROM pg_attribute
+             WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')"
+        )
+    };
+    let padded = if schema.ignores_padding { source.column(PADDED_TYPES)?.join(",") } else { String::new() };
+    // Within an array or a row, padding also brings quotes.
+    let compared = list(&format!(
+        r#"format(CASE WHEN atttypid <> ALL ('{{{padded}}}') THEN '%I' WHEN atttypid = 'bpchar'::regtype THEN '%I::text'
+                       ELSE 'translate(%I::text, '' "\'', '''')' END, attname)"#
+    ));
+    let columns = list("quote_ident(attname)");
     let rows = source.rows(&format!(
-        "SELECT c.oid, c.oid::regclass, greatest(pg_table_size(c.oid), 1), condition, ({columns}), ({columns} AND attgenerated = ''),
+        "SELECT c.oid, c.oid::regclass, greatest(pg_table_size(c.oid), 1), condition, ({compared}), ({columns} AND attgenerated = ''),
             CASE WHEN condition IS NOT NULL THEN 'configuration' WHEN relpersistence <> 'p' THEN 'unlogged'
                  WHEN NOT pg_has_role(relowner, 'USAGE') THEN 'not owned' WHEN {HAS_IDENTITY} THEN 'identity'
                  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN 'unique' END
-         FROM {} ORDER BY 3 DESC, 1",
-        imported(schema, "TABLE", 'r')
+         FROM {relations} ORDER BY 3 DESC, 1"
     ))?;
     let table = |[oid, name, bytes, filter, columns, copied_columns, class]: [String; 7]| {
         let following = match class.as_str() {
@@ -106,21 +163,59 @@ pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table
 }
 
 impl Import<'_> {
+    /// Copies what a new import or a new subscription lacks, and has the subscription pass over excluded tables.
+    pub(super) fn copy_due(&mut self, tables: &[Table]) -> Result<()> {
+        const NEVER: &str = "FFFFFFFF/FFFFFFFF";
+        let names: Vec<_> = tables.iter().map(|table| quote_literal(&table.name)).collect();
+        let subscribed = format!(
+            "FROM pg_subscription s JOIN pg_subscription_rel ON srsubid = s.oid
+             LEFT JOIN unnest(ARRAY[{}]::text[]) name ON to_regclass(name)::oid = srrelid WHERE subname = '{}'",
+            names.join(", "),
+            self.journal.slot()
+        );
+        let waiting = BTreeSet::from_iter(
+            self.target.column(&format!("SELECT name {subscribed} AND srsubstate = 'i'"))?,
+        );
+        let is_first = self.journal.phase() == Phase::Copying;
+        let is_due = |table: &&Table| {
+            waiting.contains(&table.name)
+                || is_first && !table.is_configuration && !self.journal.has(Record::Copied, &table.name)
+        };
+        let due: Vec<&Table> = tables.iter().filter(is_due).collect();
+        let excluded = format!("{subscribed} AND name IS NULL AND srsublsn IS DISTINCT FROM '{NEVER}'");
+        if is_first || self.target.holds(&format!("count(*) > 0 {excluded}"))? {
+            self.set_enabled(false)?;
+            self.target
+                .run(&format!("SELECT redoubt_mark_table_copied(subname, srrelid, '{NEVER}') {excluded}"))?;
+        }
+        self.copy(&due)
+    }
+
     /// Replaces the tables' rows by those of a new snapshot, and leaves the subscription disabled.
     pub(super) fn copy(&mut self, tables: &[&Table]) -> Result<()> {
-        // The subscription must not get past the snapshot.
-        self.set_enabled(false)?;
         if tables.is_empty() {
             return Ok(());
         }
-        let (snapshot, slot) = (Snapshot::export(self.options)?, self.journal.slot());
+        if self.options.is_reversed {
+            // PostgreSQL cannot be told to skip the changes that a copy has.
+            self.unsubscribe().and_then(|()| self.drop_slot())?;
+        } else {
+            // The subscription must not get past the snapshot.
+            self.set_enabled(false)?;
+        }
+        let (snapshot, environment) = (Snapshot::export(self.options)?, &self.environment);
+        let slot = (!self.options.is_reversed).then(|| self.journal.slot());
         let label = format!("copying {} tables", tables.len());
         jobs::run(
             self.options,
             &label,
             tables,
             |table| table.bytes,
-            |job, table| table.copy(job, &snapshot, &slot).context(format!("could not copy {}", table.name)),
+            |job, table| {
+                table
+                    .copy(job, &snapshot, slot.as_deref(), environment)
+                    .context(format!("could not copy {}", table.name))
+            },
         )?;
         snapshot.release()
     }
@@ -137,48 +232,99 @@ impl Table {
         Ok(Checksum { rows: number(&rows)?, sum })
     }
 
+    /// That evaluates the expressions of its indexes.
+    pub(super) fn analyze(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
+        target.transaction(|target| environment.evaluate(target, &format!("ANALYZE {}", self.name)))
+    }
+
+    /// Copies its first rows in the target's open transaction, and gives their checksums on both servers.
+    pub(super) fn copy_sample(
+        &self,
+        rows: u64,
+        source: &mut Connection,
+        target: &mut Connection,
+        environment: &Environment,
+    ) -> Result<[Checksum; 2]> {
+        let Table { name, filter, .. } = self;
+        source.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
+        let [first] =
+            source.row(&format!("SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"))?;
+        let sample =
+            Table { filter: format!("WHERE ctid = ANY ({})", quote_literal(&first)), ..self.clone() };
+        target.run(&format!("DELETE FROM ONLY {name} {filter}"))?;
+        environment.load(target, |target| sample.transfer(source, target, &mut |_| {}))?;
+        let checksums = [sample.checksum(source)?, self.checksum(target)?];
+        source.run("COMMIT").map(|()| checksums)
+    }
+
     /// The rows, their position in the stream and the journal's record are committed together.
-    fn copy(&self, job: &mut Job<'_>, snapshot: &Snapshot, subscription: &str) -> Result<()> {
-        let Table { name, copied_columns, filter, .. } = self;
+    fn copy(
+        &self,
+        job: &mut Job<'_>,
+        snapshot: &Snapshot,
+        subscription: Option<&str>,
+        environment: &Environment,
+    ) -> Result<()> {
+        let (Table { name, filter, .. }, Job { source, target, progress }) = (self, job);
         let literal = quote_literal(name);
         let is_referenced =
             format!("EXISTS (SELECT FROM pg_constraint WHERE confrelid = {literal}::regclass)");
         let emptying =
-            if filter.is_empty() && !job.target.holds(&is_referenced)? { "TRUNCATE" } else { "DELETE FROM" };
+            if filter.is_empty() && !target.holds(&is_referenced)? { "TRUNCATE" } else { "DELETE FROM" };
+        let (before, after): (String, String) =
+            target.rows::<2>(&OBSTACLES.replace("$table", &literal))?.into_iter().map(<(_, _)>::from).unzip();
+        snapshot.begin(source)?;
+        target.run("BEGIN")?;
+        environment.load(target, |target| {
+            target.run(&format!("{before} {emptying} ONLY {name} {filter}"))?;
+            self.transfer(source, target, &mut |bytes| progress.advance(bytes))?;
+            target.run(&after)
+        })?;
+        source.run("COMMIT")?;
+        if let Some(subscription) = subscription {
+            let (lsn, record) = (quote_literal(&snapshot.lsn), journal::insert(Record::Copied, name, ""));
+            target.run(&format!(
+                "SELECT redoubt_mark_table_copied('{subscription}', {literal}, {lsn}); {record}"
+            ))?;
+        }
+        target.run("COMMIT")
+    }
+
+    /// After an error the target takes statements again, and the source may not.
+    fn transfer(
+        &self,
+        source: &mut Connection,
+        target: &mut Connection,
+        advance: &mut dyn FnMut(u64),
+    ) -> Result<()> {
+        let Table { name, copied_columns, filter, .. } = self;
         let list = if copied_columns.is_empty() { String::new() } else { format!("({copied_columns})") };
-        snapshot.begin(&mut job.source)?;
-        job.source.run(&format!("COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"))?;
-        job.target.run(&format!("BEGIN; {emptying} ONLY {name} {filter}"))?;
-        job.target.run(&format!("COPY {name} {list} FROM STDIN"))?;
-        relay(job)?;
-        job.source.run("COMMIT")?;
-        let (lsn, record) = (quote_literal(&snapshot.lsn), journal::insert(Record::Copied, name, ""));
-        job.target.run(&format!(
-            "SELECT redoubt_mark_table_copied('{subscription}', {literal}, {lsn}); {record} COMMIT"
-        ))
+        source.run(&format!("COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"))?;
+        target.run(&format!("COPY {name} {list} FROM STDIN"))?;
+        let relayed = relay(source, target, advance);
+        let (tag, rows) = (target.with(Remote::end_copy)?.tag, relayed?);
+        if tag == format!("COPY {rows}") {
+            Ok(())
+        } else {
+            Err(format!("{rows} rows were sent, and the target says {tag}").into())
+        }
     }
 }
 
-/// Passes the source's COPY on to the target's. The source sends one row in each message.
-fn relay(job: &mut Job<'_>) -> Result<()> {
+/// Passes the source's COPY on to the target's, and counts the rows. The source sends one in each message.
+fn relay(source: &mut Connection, target: &mut Connection, advance: &mut dyn FnMut(u64)) -> Result<u64> {
     let (mut piece, mut rows, mut pieces) = (Vec::new(), 0_u64, 0_u64);
-    while let Some(row) = job.source.with(Remote::copy_data)? {
+    while let Some(row) = source.with(Remote::copy_data)? {
         rows += 1;
         piece.extend_from_slice(&row);
         if piece.len() >= PIECE_BYTES {
-            job.advance(piece.len() as u64);
-            job.target.with(|target| target.send_copy_data(std::mem::take(&mut piece)))?;
+            advance(piece.len() as u64);
+            target.with(|target| target.send_copy_data(std::mem::take(&mut piece)))?;
             pieces += 1;
-            if pieces.is_multiple_of(PIECES_PER_LOOK) && job.target.with(|target| target.has_message(true))? {
-                job.target.with(Remote::end_copy)?;
+            if pieces.is_multiple_of(PIECES_PER_LOOK) && target.with(|target| target.has_message(true))? {
                 return Err("the target has interrupted the copy".into());
             }
         }
     }
-    let tag = job.target.with(|target| target.send_copy_data(piece).and_then(|()| target.end_copy()))?.tag;
-    if tag == format!("COPY {rows}") {
-        Ok(())
-    } else {
-        Err(format!("{rows} rows were sent, and the target says {tag}").into())
-    }
+    target.with(|target| target.send_copy_data(piece)).map(|()| rows)
 }

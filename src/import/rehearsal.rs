@@ -1,0 +1,232 @@
+//! `--check`: the steps of an import and of its cutover, in transactions that are rolled back.
+//!
+//! Before an import, the target gets a sample of each table for this. During one, the copied rows are used.
+
+use super::check::Finding;
+use super::connection::{Connection, state_of};
+use super::database::{self, Locale};
+use super::journal::{Phase, Record};
+use super::schema::{self, Entry, Schema, Stage};
+use super::tables::{self, Following, Table};
+use super::{Import, cutover, dump};
+use crate::error::{Error, Result};
+use redoubt_functions::quote_literal;
+use std::collections::BTreeSet;
+
+const SAMPLE_ROWS: u64 = 1000;
+const BUILT_IN_NAMES: &str = "
+    SELECT proname FROM pg_proc WHERE oid < 16384 AND pronamespace = 11
+    UNION SELECT relname FROM pg_class WHERE oid < 16384 AND relnamespace = 11";
+
+struct Rehearsal<'r, 'a> {
+    import: &'r mut Import<'a>,
+    schema: &'r Schema,
+    findings: Vec<Finding>,
+    /// The ids of entries that could not be created.
+    failed: BTreeSet<i64>,
+    untried: usize,
+    /// The target has other rows than the cutover will give it.
+    lacks_rows: bool,
+}
+
+/// `exists` says whether the session on the target is in the target database.
+pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Result<Vec<Finding>> {
+    let (findings, failed) = (Vec::new(), BTreeSet::new());
+    let mut rehearsal = Rehearsal { import, schema, findings, failed, untried: 0, lacks_rows: false };
+    rehearsal.run(exists).map(|()| rehearsal.findings)
+}
+
+impl Rehearsal<'_, '_> {
+    fn run(&mut self, exists: bool) -> Result<()> {
+        let (schema, options) = (self.schema, self.import.options);
+        let mut tables = tables::list(&mut self.import.source, schema)?;
+        let mut report = self.import.new_report(schema);
+        // The notes on the contents have named what is left out.
+        report.lines.clear();
+        let outcomes = [
+            self.import.rehearse_publishing(),
+            if options.keeps_way_back { self.import.rehearse_way_back() } else { Ok(()) },
+            schema.check_unchanged(&self.import.journal),
+            cutover::sequence_names(&mut self.import.source, schema)
+                .and_then(|names| cutover::read_sequences(&mut self.import.source, &names).map(drop)),
+        ];
+        outcomes.into_iter().filter_map(Result::err).for_each(|error| self.problem(error));
+        if self.import.journal.phase() == Phase::Following {
+            self.import.read_publications(&mut tables)?;
+            self.compare_copies(&tables).unwrap_or_else(|error| self.problem(error));
+            self.import.compare_definitions(schema, &mut report);
+            self.import.compare_properties(schema, &mut report)?;
+        } else if let Err(error) = dump::find_program(options, self.import.target.major_version()) {
+            report.lines.push(format!("the cutover will not compare the schemas: {error}"));
+        }
+        self.import.compare_server_settings(&mut report)?;
+        self.import.target.run("BEGIN")?;
+        if self.import.is_subscribed()? {
+            // Its worker waits for the rollback, and so cannot deadlock with this session.
+            self.import.set_enabled(false)?;
+        }
+        let locale = Locale::of(&mut self.import.source)?.fitted_to(&self.import.target);
+        if !exists && let Some(error) = self.import.target.attempt(&locale.rehearsal())? {
+            self.problem(format!("{error}; create the target database yourself"));
+        }
+        self.load(&tables)?;
+        self.import.compare_undumped(schema, &mut report)?;
+        self.check_routines()?;
+        self.findings.extend(report.lines.into_iter().map(Finding::Note));
+        self.import.target.run("ROLLBACK")
+    }
+
+    fn problem(&mut self, text: impl ToString) {
+        self.findings.push(Finding::Problem(text.to_string()));
+    }
+
+    /// An error about values may be due to the rows that are missing.
+    fn failure(&mut self, what: &str, error: &Error) {
+        let is_about_rows = state_of(error).is_some_and(|state| {
+            ["21", "22", "23", "P0"].iter().any(|class| state.as_str().starts_with(class))
+        });
+        self.findings.push(match self.lacks_rows && is_about_rows {
+            true => {
+                Finding::Note(format!("{what}: {error}; that may be because the rehearsal lacks some rows"))
+            }
+            false => Finding::Problem(format!("{what}: {error}")),
+        });
+    }
+
+    /// A table that the source has not changed around the catching up must be the same on the target.
+    fn compare_copies(&mut self, tables: &[Table]) -> Result<()> {
+        let import = &mut *self.import;
+        let copied: Vec<_> =
+            tables.iter().filter(|table| import.journal.has(Record::Copied, &table.name)).collect();
+        self.lacks_rows = true;
+        let slot = import.journal.slot();
+        if !import
+            .target
+            .holds(&format!("bool_or(subenabled) FROM pg_subscription WHERE subname = '{slot}'"))?
+        {
+            return Err("the target does not follow; run the command without --check".into());
+        }
+        let before = import.read_source("reading the source", &copied)?;
+        if let Some(stuck) = import.wait_for_subscription()? {
+            return Err(stuck.with_advice().into());
+        }
+        let (pairs, after) =
+            (import.compare(&copied)?, import.read_source("reading the source again", &copied)?);
+        self.lacks_rows = pairs.iter().any(|[source, target]| source != target);
+        for (at, [source, target]) in
+            pairs.iter().enumerate().filter(|(_, [source, target])| source != target)
+        {
+            let name = &copied[at].name;
+            self.findings.push(if copied[at].following != Following::Changes {
+                Finding::Note(format!("{name} ({} kB) will be copied by the cutover", copied[at].bytes >> 10))
+            } else if before[at] != *source || after[at] != *source {
+                Finding::Note(format!("{name} is being written, and was not compared"))
+            } else {
+                Finding::Problem(format!(
+                    "{name} differs ({} rows on the source, {} on the target); the cutover needs --recopy",
+                    source.rows, target.rows
+                ))
+            });
+        }
+        Ok(())
+    }
+
+    /// Creates what the target lacks, fills it, and refreshes the views.
+    fn load(&mut self, tables: &[Table]) -> Result<()> {
+        let schema = self.schema;
+        self.create(schema.pending(&self.import.journal, ..=Stage::Definition))?;
+        self.import.environment = self.import.settings.on(&mut self.import.target)?;
+        let mut entries = schema.pending(&self.import.journal, Stage::Attachment..=Stage::Privilege);
+        if self.import.journal.phase() == Phase::Following {
+            cutover::order_late_entries(&mut entries);
+        }
+        self.create(entries)?;
+        for table in tables {
+            let is_due = !self.import.journal.has(Record::Copied, &table.name);
+            if is_due && self.exists(&table.name)? {
+                self.sample(table)?;
+            }
+        }
+        self.create(schema.pending(&self.import.journal, Stage::Cutover..Stage::EventTrigger))?;
+        for (view, error) in self.import.refresh_views(schema)? {
+            if self.exists(&view)? {
+                self.failure(&format!("could not refresh {view}"), &error);
+            }
+        }
+        self.create(schema.pending(&self.import.journal, Stage::EventTrigger..))?;
+        if self.untried > 0 {
+            self.findings.push(Finding::Note(format!(
+                "{} objects that depend on failed ones were not tried",
+                self.untried
+            )));
+        }
+        Ok(())
+    }
+
+    fn exists(&mut self, relation: &str) -> Result<bool> {
+        self.import.target.holds(&format!("to_regclass({}) IS NOT NULL", quote_literal(relation)))
+    }
+
+    fn create(&mut self, entries: Vec<&Entry>) -> Result<()> {
+        let options = self.import.options;
+        let [here] = self.import.target.row("SELECT current_database()")?;
+        let [planned, here] = [database::name(options), &here].map(schema::database_phrase);
+        for entry in entries.into_iter().filter(|entry| !options.assume.contains(&entry.name)) {
+            if entry.depends_on(&self.failed) {
+                self.failed.insert(entry.id);
+                self.untried += 1;
+            } else if let Err(error) = self.import.try_to_load(&entry.sql.replace(&planned, &here))? {
+                self.failed.insert(entry.id);
+                self.failure(&entry.name, &error);
+            }
+        }
+        Ok(())
+    }
+
+    fn sample(&mut self, table: &Table) -> Result<()> {
+        let Import { options, source, target, environment, .. } = &mut *self.import;
+        match target.savepoint(|target| table.copy_sample(SAMPLE_ROWS, source, target, environment))? {
+            Ok([old, new]) => {
+                self.lacks_rows |= old.rows == SAMPLE_ROWS;
+                if old != new {
+                    self.problem(format!(
+                        "{}: the target computes or prints its values differently",
+                        table.name
+                    ));
+                }
+            }
+            Err(error) => {
+                // It may be in the middle of COPY.
+                *source = Connection::source(options)?;
+                self.lacks_rows = true;
+                self.problem(format!("could not copy {}: {error}", table.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Compiles them, which an import does not do. Compiling PL/pgSQL does not look names up, so the text is also searched
+    /// for functions and views that only the source has.
+    fn check_routines(&mut self) -> Result<()> {
+        let missing = &BTreeSet::from_iter(self.import.source.column(BUILT_IN_NAMES)?)
+            - &BTreeSet::from_iter(self.import.target.column(BUILT_IN_NAMES)?);
+        self.import.target.run("SET LOCAL check_function_bodies = on")?;
+        for entry in
+            self.schema.entries.iter().filter(|entry| matches!(&*entry.kind, "FUNCTION" | "PROCEDURE"))
+        {
+            if !self.failed.contains(&entry.id)
+                && let Err(error) =
+                    self.import.try_to_load(&entry.sql.replacen("CREATE", "CREATE OR REPLACE", 1))?
+            {
+                self.findings.push(Finding::Note(format!("{} does not compile: {error}", entry.name)));
+            }
+            let words =
+                entry.sql.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_lowercase).collect();
+            let notes = missing
+                .intersection(&words)
+                .map(|name| format!("{} mentions {name}, which the target lacks", entry.name));
+            self.findings.extend(notes.map(Finding::Note));
+        }
+        Ok(())
+    }
+}

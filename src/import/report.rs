@@ -1,0 +1,279 @@
+//! All that the two servers do not have in common, apart from the rows that the cutover makes equal.
+//!
+//! Such a difference may be wanted: a substitute, a role that was locked to stop the writers. So it is named, not refused.
+
+use super::connection::Connection;
+use super::journal::Journal;
+use super::schema::Schema;
+use super::settings::Settings;
+use super::{Import, roles, tables};
+use crate::error::Result;
+use redoubt_functions::quote_literal;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What only a server has, or what pg_dump passes over in silence.
+const NEVER_MOVED: &str = "
+    SELECT format('subscription %I', subname) FROM pg_subscription, pg_database d
+    WHERE subdbid = d.oid AND datname = current_database() AND subname !~ '^redoubt_import_';
+    SELECT 'replication slot ' || slot_name FROM pg_replication_slots
+    WHERE database = current_database() AND slot_name !~ '^redoubt_import_';
+    SELECT format('tablespace %I (what it holds is moved)', spcname) FROM pg_tablespace WHERE spcname !~ '^pg_';
+    SELECT format('the options of the user mapping for %I on %I, which are empty or hidden', usename, srvname)
+    FROM pg_user_mappings WHERE umoptions IS NULL;
+    SELECT format('index %s, which is invalid', oid::regclass) FROM pg_index JOIN pg_class ON oid = indexrelid
+    WHERE NOT indisvalid AND relkind = 'i';
+    SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
+/// Objects that a dump lacks because of their schema or their extension: description, name of the extension.
+/// Extensions' functions in C are left out, because the servers implement them differently.
+const UNDUMPED: &str = "
+    SELECT pg_describe_object(o.class, o.oid, 0), extname FROM (
+        SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'p', 'S', 'v', 'm', 'f') AND oid >= 16384
+        UNION ALL SELECT tableoid, oid, pronamespace FROM pg_proc WHERE prolang > 13 AND oid >= 16384
+        UNION ALL SELECT tableoid, oid, typnamespace FROM pg_type WHERE typtype IN ('d', 'e', 'r') AND oid >= 16384
+    ) o (class, oid, namespace) LEFT JOIN pg_depend ON classid = o.class AND objid = o.oid AND deptype = 'e'
+        LEFT JOIN pg_extension e ON e.oid = refobjid
+    WHERE extname IS NOT NULL OR namespace IN (11, to_regnamespace('information_schema')) ORDER BY 1";
+const OBJECTS: &str = "
+    SELECT pg_describe_object(tableoid, oid, 0) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 't')
+    UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_proc WHERE oid >= 16384
+    UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_type WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r')";
+/// Rows of: the role that it is about, a name, and a value.
+const PROPERTIES: &str = "
+    SELECT rolname, 'ROLE ' || rolname, concat_ws(' ', 'CONNECTION LIMIT ' || rolconnlimit, CASE WHEN rolcanlogin THEN 'LOGIN' END,
+        CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
+        CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END,
+        CASE WHEN rolreplication THEN 'REPLICATION' END, CASE WHEN rolbypassrls THEN 'BYPASSRLS' END,
+        'VALID UNTIL ' || rolvaliduntil::text, 'COMMENT ' || shobj_description(oid, 'pg_authid'))
+    FROM pg_roles WHERE rolname !~ '^pg_';
+    SELECT u.rolname, format('ROLE MEMBERSHIP %s IN %s', u.rolname, pg_get_userbyid(roleid)),
+        format('ADMIN %s, INHERIT %s, SET %s', bool_or(admin_option),
+            bool_or(coalesce((j ->> 'inherit_option')::bool, rolinherit)), bool_or(coalesce((j ->> 'set_option')::bool, true)))
+    FROM pg_auth_members m JOIN pg_roles u ON u.oid = member, to_jsonb(m) j WHERE rolname !~ '^pg_' GROUP BY 1, 2;
+    SELECT rolname, concat(CASE setrole WHEN 0 THEN 'SETTING ' ELSE 'ROLE SETTING ' || rolname || ' ' END,
+        lower(split_part(s, '=', 1)), CASE WHEN setdatabase <> 0 THEN ' in the database' END), substr(s, strpos(s, '=') + 1)
+    FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s, pg_database d
+    WHERE setdatabase IN (0, d.oid) AND datname = current_database() AND s !~ '^redoubt[.]';
+    SELECT '', 'the database', concat_ws(' ', 'OWNER', pg_get_userbyid(datdba), 'CONNECTION LIMIT', datconnlimit,
+        'ENCODING', pg_encoding_to_char(encoding), 'COMMENT ' || shobj_description(oid, 'pg_database'))
+    FROM pg_database WHERE datname = current_database();
+    SELECT '', 'the privileges on the database', string_agg(item::text, ' ' ORDER BY item::text COLLATE \"C\")
+    FROM pg_database, unnest(coalesce(datacl, acldefault('d', datdba))) item WHERE datname = current_database();
+    SELECT '', 'the version of EXTENSION ' || extname, extversion FROM pg_extension";
+const PASSWORDS: &str = "SELECT rolname, 'the password of ROLE ' || rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL";
+const PARAMETER_PRIVILEGES: &str =
+    "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
+/// The import's own SET hides where a value comes from.
+const CONFIGURED: &str = "
+    SELECT lower(name), reset_val FROM pg_settings
+    WHERE (source IN ('configuration file', 'command line') OR source = 'session' AND reset_val <> boot_val)
+      AND category !~ 'File Locations|Preset' AND name !~ '^(redoubt[.]|port$|transaction_)' ORDER BY 1";
+
+/// The outcome of the comparisons.
+#[derive(Default)]
+pub(super) struct Report {
+    /// How many were found equal, by kind.
+    pub equal: BTreeMap<&'static str, usize>,
+    pub lines: Vec<String>,
+    /// What messages call the server that is copied from, and the other.
+    sides: [&'static str; 2],
+}
+
+impl Report {
+    fn compare(&mut self, kind: &'static str, name: &str, [old, new]: [Option<&String>; 2]) {
+        let [source, target] = self.sides;
+        let line = match (old, new) {
+            _ if old == new => return *self.equal.entry(kind).or_default() += 1,
+            (_, None) => format!("Not moved: {name}"),
+            (None, _) => format!("Only on the {target}: {name}"),
+            _ if may_be_secret(name) => format!("Differs: {name}"),
+            (Some(old), Some(new)) => {
+                format!("Differs: {name}{}{}", own_lines(source, old, new), own_lines(target, new, old))
+            }
+        };
+        self.lines.push(line);
+    }
+
+    fn compare_all(&mut self, kind: &'static str, [old, new]: &[BTreeMap<String, String>; 2]) {
+        for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+            self.compare(kind, name, [old.get(name), new.get(name)]);
+        }
+    }
+}
+
+impl Import<'_> {
+    /// For the end of a move.
+    pub(super) fn report(&mut self, schema: &Schema) -> Result<Report> {
+        tracing::info!("comparing schemas, roles and settings");
+        let mut report = self.new_report(schema);
+        self.compare_definitions(schema, &mut report);
+        self.compare_properties(schema, &mut report)?;
+        self.compare_server_settings(&mut report)?;
+        self.target.run("BEGIN")?;
+        self.compare_undumped(schema, &mut report)?;
+        let views = format!("oid = ANY ({}) AND relispopulated", schema.oids("MATERIALIZED VIEW"));
+        self.compare_rows(schema, ("materialized views", "MATERIALIZED VIEW"), &views, &mut report)?;
+        self.target.run("ROLLBACK").map(|()| report)
+    }
+
+    pub(super) fn new_report(&self, schema: &Schema) -> Report {
+        let lines = schema.excluded.iter().map(|name| format!("Left out: {name}")).collect();
+        Report { equal: BTreeMap::new(), lines, sides: self.options.sides() }
+    }
+
+    /// Dumps both servers with one program. What has yet to be created is passed over.
+    pub(super) fn compare_definitions(&mut self, schema: &Schema, report: &mut Report) {
+        let version = self.source.major_version().max(self.target.major_version());
+        let (journal, reversed) = (Journal::in_memory("", &schema.excluded), self.options.reversed());
+        let (source, target) = (&mut self.source, &mut self.target);
+        let dumps = Schema::read_with(version, self.options, source, target, &self.journal)
+            .and_then(|old| Ok([old, Schema::read_with(version, &reversed, target, source, &journal)?]));
+        let mut texts = match dumps {
+            Ok(dumps) => dumps.map(|dump| dump.texts()),
+            Err(error) => return report.lines.push(format!("Not compared: the schemas: {error}")),
+        };
+        if !self.options.is_reversed {
+            for entry in schema.pending(&self.journal, ..) {
+                texts.iter_mut().for_each(|texts| drop(texts.remove(&entry.name)));
+            }
+        }
+        report.compare_all("definitions", &texts);
+    }
+
+    /// Of roles and the database. Roles that only the target has are none of the import's business.
+    pub(super) fn compare_properties(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
+        let mut query = PROPERTIES.to_owned();
+        if self.source.holds(roles::READS_PASSWORDS)? && self.target.holds(roles::READS_PASSWORDS)? {
+            query = format!("{query}; {PASSWORDS}");
+        } else {
+            report.lines.push("Not moved: the roles' passwords, which the role may not read".into());
+        }
+        if self.source.major_version().min(self.target.major_version()) >= 15 {
+            query = format!("{query}; {PARAMETER_PRIVILEGES}");
+        }
+        let roles = BTreeSet::from_iter(self.source.column("SELECT rolname FROM pg_roles UNION SELECT ''")?);
+        let read = |server: &mut Connection| -> Result<BTreeMap<String, String>> {
+            let mut rows = server.rows(&query)?;
+            rows.retain(|[role, name, _]| {
+                roles.contains(role) && !schema.excluded.contains(name.trim_start_matches("the version of "))
+            });
+            let locale = ("the database's locale".into(), super::database::Locale::of(server)?.clause());
+            Ok(rows.into_iter().map(|[_, name, value]| (name, value)).chain([locale]).collect())
+        };
+        report.compare_all(
+            "properties of roles and the database",
+            &[read(&mut self.source)?, read(&mut self.target)?],
+        );
+        Ok(())
+    }
+
+    /// Settings that can change a result get a line each, and the others share one.
+    pub(super) fn compare_server_settings(&mut self, report: &mut Report) -> Result<()> {
+        let ([source, target], mut info) = (report.sides, self.options.target.clone());
+        info.set("dbname", &self.target.row::<1>("SELECT current_database()")?[0]);
+        let present = Settings::read(target, &info)?;
+        let of_database = self.source.column(
+            "SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
+             WHERE setrole = 0 AND setdatabase = d.oid AND datname = current_database()",
+        )?;
+        for (name, value) in self.settings.0.iter().filter(|(name, _)| !of_database.contains(name)) {
+            let values =
+                [Some(value), present.0.get(name)].map(|value| value.map(|value| usual_spelling(value)));
+            report.compare(
+                "settings",
+                &format!("the server's SETTING {name}"),
+                values.each_ref().map(Option::as_ref),
+            );
+        }
+        let all = Connection::with_own_settings(target, &info)?
+            .rows("SELECT lower(name), reset_val FROM pg_settings")?;
+        let mut others =
+            Connection::with_own_settings(source, &self.options.source)?.rows::<2>(CONFIGURED)?;
+        others.retain(|row| {
+            !all.contains(row) && !self.settings.0.contains_key(&row[0]) && !of_database.contains(&row[0])
+        });
+        let names: Vec<_> =
+            ["pg_hba.conf".into()].into_iter().chain(others.into_iter().map(|[name, _]| name)).collect();
+        report.lines.push(format!("Not moved: the server's {}", names.join(", ")));
+        Ok(())
+    }
+
+    /// In a transaction of the target.
+    pub(super) fn compare_undumped(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
+        report.lines.extend(self.source.column(NEVER_MOVED)?.iter().map(|what| format!("Not moved: {what}")));
+        let undumped = self.source.rows(UNDUMPED)?;
+        if undumped.is_empty() {
+            return Ok(());
+        }
+        let present = BTreeSet::from_iter(self.target.column(OBJECTS)?);
+        for [object, extension] in undumped.iter().filter(|[object, _]| !present.contains(object)) {
+            if extension.is_empty() {
+                report.lines.push(format!("Not moved: {object}, which is in a system schema"));
+            } else if object.starts_with("table ")
+                || !schema.excluded.contains(&format!("EXTENSION {extension}"))
+            {
+                report.lines.push(format!("Not moved: {object}, which belongs to extension {extension}"));
+            }
+        }
+        let members = format!(
+            "c.oid IN (SELECT objid FROM pg_depend, pg_extension e
+                       WHERE classid = 'pg_class'::regclass AND deptype = 'e' AND refobjid = e.oid AND e.oid = ANY ({})
+                         AND extcondition[array_position(extconfig, objid)] IS DISTINCT FROM '')
+             AND relkind IN ('r', 'm', 'S') AND relispopulated",
+            schema.oids("EXTENSION")
+        );
+        self.compare_rows(schema, ("tables of extensions", "the extension's"), &members, report)
+    }
+
+    /// Of the source's relations that meet a condition, and that the target has.
+    fn compare_rows(
+        &mut self,
+        schema: &Schema,
+        (kind, label): (&'static str, &str),
+        condition: &str,
+        report: &mut Report,
+    ) -> Result<()> {
+        let relations = format!("pg_class c, CAST(NULL AS text) condition WHERE {condition}");
+        for table in tables::describe(&mut self.source, schema, &relations)? {
+            if self.target.holds(&format!("to_regclass({}) IS NULL", quote_literal(&table.name)))? {
+                continue;
+            }
+            let name = format!("the rows of {label} {}", table.name);
+            match (table.checksum(&mut self.source), self.target.savepoint(|target| table.checksum(target))?)
+            {
+                (Ok(old), Ok(new)) => {
+                    report.compare(kind, &name, [Some(&old.to_string()), Some(&new.to_string())])
+                }
+                (Err(error), _) | (_, Err(error)) => {
+                    report.lines.push(format!("Not compared: {name}: {error}"))
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Applications keep keys in settings of their own, which have a dot in their names.
+fn may_be_secret(name: &str) -> bool {
+    ["the password ", "USER MAPPING ", "SERVER "].iter().any(|start| name.starts_with(start))
+        || name.contains("SETTING ") && name.contains('.')
+}
+
+/// The first lines of `text` that `other` lacks.
+fn own_lines(side: &str, text: &str, other: &str) -> String {
+    const MAX_LINES: usize = 4;
+    fn lines(text: &str) -> impl Iterator<Item = &str> {
+        text.lines().map(|line| line.trim().trim_end_matches(','))
+    }
+    let shared: BTreeSet<_> = lines(other).collect();
+    let own = lines(text).filter(|line| !shared.contains(line)).take(MAX_LINES);
+    own.flat_map(|line| ["\n  ", side, ": ", line]).collect()
+}
+
+fn usual_spelling(value: &str) -> String {
+    match value {
+        "GMT" | "Etc/UTC" | "Etc/GMT" => "UTC",
+        "POSIX" | "C.UTF-8" | "C.utf8" => "C",
+        other => other,
+    }
+    .into()
+}
