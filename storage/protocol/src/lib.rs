@@ -38,6 +38,7 @@ mod segment;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod wall_clock;
 mod wire;
 mod writer;
 
@@ -73,6 +74,7 @@ pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
 pub use segment::{ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
 pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
+pub use wall_clock::{ClockWatch, Crossing, Located, Stamp, elapsed_us, locate_time};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
     AppendedMtr, Budget, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace, SegmentView,

@@ -3,6 +3,7 @@
 
 mod archives;
 mod checks;
+mod clocks;
 mod compute;
 mod disk;
 mod faults;
@@ -26,6 +27,7 @@ mod truth;
 mod world;
 
 pub use archives::run_archives;
+pub use clocks::{ClockBug, run_clocks};
 pub use disk::FlushBug;
 pub use faults::{Coverage, Fault, FaultPlan, MUST_HAPPEN};
 pub use growth::run_growth;

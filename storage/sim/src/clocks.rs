@@ -1,0 +1,171 @@
+//! The archive's times under one seed. The wall clock jumps in both directions, while a writer runs and between two writers,
+//! and the store is away at times. The checks know the true order and the true time of everything.
+
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{ClockWatch, Located, Stamp, elapsed_us, locate_time};
+
+use crate::readers::ensure;
+use crate::rng::Rng;
+
+const TICKS: usize = 300;
+const TICK_US: i64 = 1_000_000;
+const START_US: i64 = 1 << 50;
+
+/// A mistake in the use of the clock, which the checks must notice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClockBug {
+    /// The archiver does not mark jumps.
+    Unmarked,
+    /// A restore stops at the first commit with a later time, wherever that is.
+    FirstLateCommit,
+    /// A restore takes the first of several places.
+    FirstCrossing,
+    /// An age is the difference of two readings.
+    WallAge,
+}
+
+/// The time from one look at the clock to the next, if it did not jump.
+struct Tick {
+    from_us: i64,
+    /// How many commits there were at its middle.
+    commits: usize,
+}
+
+#[derive(Default)]
+struct World {
+    true_us: i64,
+    offset_us: i64,
+    epoch: u64,
+    watch: ClockWatch,
+    /// The time in each commit. Its LSN is its number, from 1.
+    commits: Vec<i64>,
+    archived: Vec<Stamp>,
+    /// Every reading, with its true time.
+    readings: Vec<(Stamp, i64)>,
+    ticks: Vec<Tick>,
+    /// The true times of starts at which the clock had jumped ahead, and of the last start or jump.
+    wrong_starts_us: Vec<i64>,
+    steady_since_us: i64,
+}
+
+/// Runs a seed.
+///
+/// # Errors
+/// When a restore to a time has the wrong commits or is refused without a reason, or something expires early or never.
+pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
+    let (mut rng, mut world, mut away_until) = (Rng::new(seed, 0), World::default(), 0);
+    world.archive(bug);
+    for tick in 0..TICKS {
+        if rng.permille(10) {
+            world.restart(&mut rng, bug);
+        }
+        if rng.permille(20) {
+            away_until = tick + rng.below(30);
+        }
+        world.tick(&mut rng);
+        if tick >= away_until && rng.permille(400) {
+            world.archive(bug);
+            world.check_age(rng.below(world.archived.len()), bug)?;
+        }
+    }
+    world.archive(bug);
+    world.ticks.iter().try_for_each(|tick| world.check_restore(tick, bug))
+}
+
+impl World {
+    fn wall_us(&self) -> i64 {
+        START_US + self.true_us + self.offset_us
+    }
+
+    /// By seconds or by weeks, or back to the right time.
+    fn jump(&mut self, rng: &mut Rng) {
+        let by_us = (TICK_US << rng.below(22)) + rng.between(1, 100_000).cast_signed();
+        self.offset_us = match self.offset_us != 0 && rng.permille(600) {
+            true if self.offset_us.abs() >= TICK_US => 0,
+            _ => self.offset_us + if rng.permille(500) { by_us } else { -by_us },
+        };
+        self.steady_since_us = self.true_us;
+    }
+
+    fn restart(&mut self, rng: &mut Rng, bug: Option<ClockBug>) {
+        self.archive(bug);
+        let before_us = self.offset_us;
+        self.true_us += TICK_US << rng.below(12);
+        if rng.permille(500) {
+            self.jump(rng);
+        }
+        self.wrong_starts_us.extend((self.offset_us > before_us).then_some(self.true_us));
+        (self.epoch, self.watch, self.steady_since_us) =
+            (self.epoch + 1, ClockWatch::default(), self.true_us);
+        self.archive(bug);
+    }
+
+    fn tick(&mut self, rng: &mut Rng) {
+        let from_us = self.wall_us();
+        self.half_tick(rng);
+        match rng.permille(15) {
+            true => self.jump(rng),
+            false => self.ticks.push(Tick { from_us, commits: self.commits.len() }),
+        }
+        self.half_tick(rng);
+        self.look();
+    }
+
+    fn half_tick(&mut self, rng: &mut Rng) {
+        self.commits.extend(rng.permille(300).then_some(self.wall_us() + TICK_US / 4));
+        self.true_us += TICK_US / 2;
+    }
+
+    fn look(&mut self) -> Stamp {
+        let (lsn, epoch) = (Lsn::new(self.commits.len() as u64), VolumeEpoch::new(self.epoch));
+        let now = Stamp { lsn, time_us: self.wall_us(), epoch };
+        self.watch.observe(now, self.true_us);
+        self.readings.push((now, self.true_us));
+        now
+    }
+
+    fn archive(&mut self, bug: Option<ClockBug>) {
+        let now = self.look();
+        while let Some(owed) = self.watch.owed() {
+            self.archived.extend((bug != Some(ClockBug::Unmarked)).then_some(owed));
+            self.watch.on_archived();
+        }
+        self.archived.push(now);
+    }
+
+    fn check_age(&self, first: usize, bug: Option<ClockBug>) -> Result<(), String> {
+        let stamps = &self.archived[first..];
+        let Some((_, then_us)) = self.readings.iter().find(|(read, _)| *read == stamps[0]) else {
+            return Ok(());
+        };
+        let age_us = match bug {
+            Some(ClockBug::WallAge) => (self.wall_us() - stamps[0].time_us).max(0),
+            _ => elapsed_us(stamps.iter().copied()).cast_signed(),
+        };
+        let is_knowable = self.wrong_starts_us.iter().filter(|at_us| *at_us > then_us).count() <= 1;
+        ensure(!is_knowable || age_us <= self.true_us - then_us, "something expires early")?;
+        ensure(
+            age_us + TICK_US >= self.true_us - self.steady_since_us.max(*then_us),
+            "something does not age",
+        )
+    }
+
+    fn check_restore(&self, tick: &Tick, bug: Option<ClockBug>) -> Result<(), String> {
+        let target_us = tick.from_us + TICK_US / 2;
+        let shows = |other: &&Tick| (1..=TICK_US).contains(&(target_us - other.from_us));
+        let crossing = match locate_time(self.archived.iter().copied(), target_us) {
+            Located::At { crossing, .. } => crossing,
+            Located::Ambiguous(all) if bug == Some(ClockBug::FirstCrossing) => all[0],
+            _ => {
+                return ensure(
+                    self.ticks.iter().filter(shows).count() > 1,
+                    "a time that was shown once is refused",
+                );
+            }
+        };
+        let timed_from = if bug == Some(ClockBug::FirstLateCommit) { 0 } else { crossing.from.lsn.get() };
+        let is_taken = |(lsn, time_us): &(u64, &i64)| *lsn <= timed_from || **time_us <= target_us;
+        let restored = (1..=crossing.upto.get()).zip(&self.commits).take_while(is_taken).count();
+        ensure(restored == tick.commits, "a restore has the wrong commits")
+    }
+}
