@@ -3,6 +3,7 @@
 pub(crate) mod archiving;
 pub(crate) mod backtrack;
 pub(crate) mod cloning;
+pub(crate) mod drill;
 pub(crate) mod location;
 pub(crate) mod offline;
 pub(crate) mod reservation;

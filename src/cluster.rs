@@ -1,6 +1,7 @@
 //! A writer and readers on one volume, behind addresses that stay. `src/cluster/README.md` says how they work together.
 
 mod addresses;
+pub(crate) mod archive_view;
 mod feed;
 mod instance;
 mod link;

@@ -148,7 +148,7 @@ impl Error {
             Self::MayLoseData(_) => Class::MayLoseData,
             Self::ArchiveDamaged(_)
             | Self::DataDamaged
-            | Self::Archive(ArchiveError::Damaged { .. })
+            | Self::Archive(ArchiveError::Damaged { .. } | ArchiveError::Unsound(_))
             | Self::Metadata(MetadataError::Damaged(_)) => Class::Damaged,
             _ => Class::Other,
         }

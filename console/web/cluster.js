@@ -24,8 +24,10 @@ function storageTile(status) {
 function archiveTile(about, archiver) {
   if (!about.archives) return tile('#backups', 'Archive', '', 'Off', 'No backups are made');
   if (!archiver) return tile('#backups', 'Archive', 'warn', 'Unknown', 'The archiver does not answer');
-  return tile('#backups', 'Archive', archiver.error ? 'bad' : 'good', archiver.error ? 'Failing' : 'Running',
-    archiver.error ?? `${archiver.lag_ms} ms behind`);
+  if (archiver.error) return tile('#backups', 'Archive', 'bad', 'Failing', archiver.error);
+  if (archiver.warnings.length) return tile('#backups', 'Archive', 'bad', 'In doubt', archiver.warnings[0]);
+  return tile('#backups', 'Archive', 'good', 'Running',
+    `${archiver.lag_ms} ms behind; ${archiver.proven ? `proven ${archiver.proven.time.slice(0, 16)} UTC` : 'not proven yet'}`);
 }
 
 export function clusterTiles({ about, status }) {
@@ -103,6 +105,10 @@ export async function backupsPage({ about, status }) {
       table(list.windows, 'Nothing yet: there is no complete base backup.', { From: row => row.from.time, To: row => row.to.time }),
       empty([`${megabytes(list.bytes)} in `, code(list.location)]),
     ], about.may_operate && button('Clone', clone)),
+    section('Proven by a drill', [
+      table([list.archiver?.proven].filter(Boolean), 'Nothing yet: run redoubt ctl backup drill.', { Time: at => at.time, LSN: at => at.lsn }),
+      ...[list.warning, ...list.archiver?.warnings ?? []].filter(Boolean).map(warning => empty(warning)),
+    ]),
     section('Snapshots', table(list.snapshots, 'There are none.', { Name: row => row.name, ...moment }),
       about.may_operate && button('Take snapshot', snapshot)),
     section('Base backups', table(list.base_backups, 'There are none.', moment)),

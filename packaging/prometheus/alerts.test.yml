@@ -126,6 +126,40 @@ tests:
               summary: An archived object was read back damaged.
   - interval: 1m
     input_series:
+      - { series: 'redoubt_archive_drill_failed{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveDrillFailed, eval_time: 20m }
+      - alertname: RedoubtArchiveDrillFailed
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: A drill could not restore the archive. See redoubt ctl status.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_proven_timestamp_seconds{job="redoubt"}', values: 600+0x200 }
+      - { series: 'redoubt_archive_drill_interval_seconds{job="redoubt"}', values: 1800+0x200 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveUnproven, eval_time: 120m }
+      - alertname: RedoubtArchiveUnproven
+        eval_time: 140m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: No drill has proven the archive for two of its intervals.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_unshared_instances{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveUnshared, eval_time: 20m }
+      - alertname: RedoubtArchiveUnshared
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: An instance does not see the writer's archive. See redoubt ctl status.
+  - interval: 1m
+    input_series:
       - { series: 'redoubt_damaged_reads_total{job="redoubt"}', values: 0+0x20 1+0x20 }
     alert_rule_test:
       - { alertname: RedoubtDamagedReads, eval_time: 20m }

@@ -66,6 +66,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: An archived object was read back damaged.
+      - alert: RedoubtArchiveDrillFailed
+        expr: redoubt_archive_drill_failed == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: A drill could not restore the archive. See redoubt ctl status.
+      - alert: RedoubtArchiveUnproven
+        expr: time() - redoubt_archive_proven_timestamp_seconds > 2 * (redoubt_archive_drill_interval_seconds > 0)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: No drill has proven the archive for two of its intervals.
+      - alert: RedoubtArchiveUnshared
+        expr: redoubt_archive_unshared_instances > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: An instance does not see the writer's archive. See redoubt ctl status.
       - alert: RedoubtDamagedReads
         expr: increase(redoubt_damaged_reads_total[1h]) > 0
         labels: { severity: warning }

@@ -3,12 +3,13 @@
 //! A `place` is a cluster's directory or an archive.
 
 use crate::admin::status::Status;
-use crate::backup::archiving;
-use crate::cluster::Recipient;
+use crate::backup::archiving::{self, Question};
+use crate::backup::drill::Drilled;
+use crate::cluster::{Recipient, archive_view};
 use crate::error::{Error, Result};
-use crate::instance::reports::ArchiverStatus;
+use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
 use crate::progress;
-use redoubt_archive::{Archive, CatalogSource, Kind, Moment, Name, Position, Request, Time, Window};
+use redoubt_archive::{Archive, CatalogSource, Kind, Name, Position, Request, Target, Time, Window};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -31,13 +32,6 @@ pub(crate) struct Listing {
     pub(crate) archiver: Option<ArchiverStatus>,
     /// Why the archive lacks commits of its cluster, if that is known.
     pub(crate) warning: Option<String>,
-}
-
-/// In the forms that users give as targets.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct ArchivedMoment {
-    pub(crate) time: String,
-    pub(crate) lsn: String,
 }
 
 /// Every moment between the two can be restored.
@@ -78,13 +72,17 @@ pub(crate) struct Hold {
     pub(crate) clone: Option<String>,
 }
 
-/// The archive is sound if there are no problems.
+/// The archive is sound if there are no problems and nothing is unverified.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Verified {
     pub(crate) location: String,
     pub(crate) objects: usize,
     pub(crate) snapshots: usize,
     pub(crate) problems: Vec<String>,
+    /// What could not be read, and why.
+    pub(crate) unverified: Vec<String>,
+    /// As in [`Listing`].
+    pub(crate) warning: Option<String>,
 }
 
 /// Has the running cluster make a base backup. Returns how far it has archived then.
@@ -98,12 +96,14 @@ pub(crate) fn claim(place: &str) -> Result<Position> {
 }
 
 /// Before an archive is read: a writer that runs may have a second's commits to add. One that cannot is the reason for many
-/// a restore.
-pub(crate) fn flush(place: &str) {
-    match Recipient::Archiver.ask::<u64>(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT)) {
+/// a restore. Returns whether one has.
+pub(crate) fn flush(place: &str) -> bool {
+    let flushed = Recipient::Archiver.ask::<u64>(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT));
+    match &flushed {
         Ok(_) | Err(Error::NotRunning { .. }) => {}
         Err(error) => tracing::warn!(%error, "the archive may lack the running server's last commits"),
     }
+    flushed.is_ok()
 }
 
 /// Has the writer's archiver do something. Returns a position that can be restored then.
@@ -111,8 +111,23 @@ fn ask(place: &str, request: &Request) -> Result<Lsn> {
     Recipient::Archiver.ask(Path::new(place), request, None).map(Lsn::new)
 }
 
+/// Has the writer compare the archive with the volume. This process must find and read the same archive.
+pub(crate) fn drill(place: &str) -> Result<Drilled> {
+    let drilled = Recipient::Archiver.ask(Path::new(place), &Question::Drill, None)?;
+    check_current(place)?;
+    let archive = archiving::open(place, CatalogSource::SavedListing)?;
+    archive.files(&archive.plan(&Target::Latest)?)?;
+    Ok(drilled)
+}
+
+/// Fails if a writer runs, and archives to another place than this machine sees.
+pub(crate) fn check_current(place: &str) -> Result<()> {
+    archive_view::staleness(Path::new(place)).map_or(Ok(()), |stale| Err(stale.into()))
+}
+
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
     let lsn = ask(place, &Request::Flush)?;
+    check_current(place)?;
     archiving::open(place, CatalogSource::Store)?.create_snapshot(name, lsn)?;
     Ok(Position(lsn))
 }
@@ -133,16 +148,20 @@ pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
 
 pub(crate) fn verify(place: &str) -> Result<Verified> {
     let check = |archive: &Archive| {
-        progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
+        progress::show("verifying", |progress| archive.examine(&std::env::temp_dir(), progress))
     };
     let archive = archiving::open(place, CatalogSource::Store)?;
-    let (mut problems, snapshots) = (check(&archive)?, archive.snapshots()?);
+    let (mut found, snapshots) = (check(&archive)?, archive.snapshots()?);
+    found.damaged.extend(archive_view::staleness(Path::new(place)));
     for name in &snapshots {
-        match archive.snapshot(name) {
-            Ok(snapshot) => problems
-                .extend(check(&snapshot)?.iter().map(|problem| format!("snapshot \"{name}\": {problem}"))),
-            Err(redoubt_archive::ArchiveError::Refused(problem)) => problems.extend([problem]),
-            Err(error) => return Err(error.into()),
+        let within = |finding| format!("snapshot \"{name}\": {finding}");
+        match archive.snapshot(name).and_then(|snapshot| check(&snapshot)) {
+            Ok(own) => {
+                found.damaged.extend(own.damaged.into_iter().map(within));
+                found.unverified.extend(own.unverified.into_iter().map(within));
+            }
+            Err(redoubt_archive::ArchiveError::Refused(problem)) => found.damaged.extend([problem]),
+            Err(error) => found.unverified.extend([within(error.to_string())]),
         }
     }
     let (objects, snapshots) = (archive.catalog.names().len(), snapshots.len());
@@ -150,7 +169,9 @@ pub(crate) fn verify(place: &str) -> Result<Verified> {
         location: archive.location().to_string(),
         objects,
         snapshots,
-        problems: Vec::from_iter(problems),
+        problems: Vec::from_iter(found.damaged),
+        unverified: Vec::from_iter(found.unverified),
+        warning: archiving::shortfall(place, &archive),
     })
 }
 
@@ -158,7 +179,7 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
     let archiver = Status::of(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
     let archive = archiving::open(place, CatalogSource::Store)?;
     let catalog = &archive.catalog;
-    let moment = |at: Moment| ArchivedMoment { time: at.time.to_string(), lsn: Position(at.lsn).to_string() };
+    let moment = ArchivedMoment::from;
     let window = |window: Window| Restorable { from: moment(window.from), to: moment(window.to) };
     let base = |base: &Name| BaseBackup {
         at: moment(base.end()),
@@ -189,6 +210,6 @@ pub(crate) fn list(place: &str) -> Result<Listing> {
         snapshots,
         holds: holds.into_iter().map(hold).collect(),
         archiver,
-        warning: archiving::shortfall(place, &archive),
+        warning: archive_view::staleness(Path::new(place)).or_else(|| archiving::shortfall(place, &archive)),
     })
 }

@@ -1,5 +1,6 @@
 //! The archive of a running writer: its settings, and what it tells SQL, `ctl` and `/metrics`.
 
+use crate::backup::drill::Drills;
 use crate::backup::{location, restore};
 use crate::datadir::requests::{self, Call};
 use crate::datadir::{config, directory, settings};
@@ -16,12 +17,14 @@ use redoubt_page::{Lsn, Page};
 use redoubt_protocol::ClusterHome;
 use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{ArchiverStatistics, Archiving, Instance};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// What is archived beside the volume. Keys are not.
 pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
@@ -37,11 +40,69 @@ const LOG_PER_PINNED: usize = 32;
 pub(crate) const SOCKET: &str = "archiver";
 /// How often a session that waits for the archive looks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
+/// An instance that has not repeated for so long that it does not see the archive has left the cluster.
+const VIEW_LIFETIME: Duration = Duration::from_secs(120);
 
 /// A process has one writer at most, which it may become long after it began to answer `ctl` and `/metrics`.
-static RUNNING: Mutex<Option<(Archiver, Volume, PathBuf)>> = Mutex::new(None);
+static RUNNING: Mutex<Option<Arc<Running>>> = Mutex::new(None);
 /// From the opening of the volume until the process ends: a writer that stops still tells the nodes its read floor.
 static PINNED: Mutex<Option<LogPin>> = Mutex::new(None);
+
+/// What the archiver's socket takes.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Question {
+    Drill,
+    /// The name of the newest object of the log, which no other place and no older copy has.
+    NewestObject,
+    /// Whether an instance finds that object.
+    View {
+        instance: String,
+        problem: Option<String>,
+    },
+    #[serde(untagged)]
+    Archiver(Request),
+}
+
+struct Running {
+    archiver: Archiver,
+    volume: Volume,
+    directory: PathBuf,
+    drills: Arc<Drills>,
+    /// The instances that do not see the archive: why, and when they last said so.
+    unshared: parking_lot::Mutex<BTreeMap<String, (String, Instant)>>,
+}
+
+impl Running {
+    fn answer(&self, question: Question, call: Call) {
+        match question {
+            Question::Archiver(request) => {
+                call.answer(self.archiver.wait_for(request).map(Lsn::get).map_err(Error::from))
+            }
+            Question::Drill => {
+                call.answer(self.drills.run(false).and_then(|drilled| match self.unshared().pop() {
+                    Some(problem) => Err(problem.into()),
+                    None => Ok(drilled),
+                }))
+            }
+            Question::NewestObject => {
+                call.answer(Ok(self.archiver.status().last_archived.map(|(name, _)| name)))
+            }
+            Question::View { instance, problem } => {
+                match problem {
+                    Some(problem) => self.unshared.lock().insert(instance, (problem, Instant::now())),
+                    None => self.unshared.lock().remove(&instance),
+                };
+                call.answer(Ok(()));
+            }
+        }
+    }
+
+    fn unshared(&self) -> Vec<String> {
+        let mut unshared = self.unshared.lock();
+        unshared.retain(|_, (_, said)| said.elapsed() < VIEW_LIFETIME);
+        unshared.iter().map(|(instance, (problem, _))| format!("on {instance}, {problem}")).collect()
+    }
+}
 
 /// The archive that a user means: that of a data directory, or one by its own path.
 pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
@@ -69,7 +130,13 @@ pub(crate) fn shortfall(place: &str, archive: &Archive) -> Option<String> {
             "the server stopped at LSN {last}, beyond the archive's end; its next start archives the rest"
         )
     });
-    behind.or(archive.departure().map(String::from))
+    let lost = archive
+        .lost_end()
+        .map(|end| format!("the archive has lost its end: it once reached LSN {}", Position(end)));
+    let is_stale =
+        archive.owner_epoch().is_some_and(|epoch| Some(epoch) < location::last_epoch(Path::new(place)));
+    let stale = is_stale.then_some("the cluster's last writer has not reached this archive; redoubt.archive_location must be a place that all machines share");
+    behind.or(lost).or(stale.or(archive.departure()).map(String::from))
 }
 
 /// Whether a paused cluster should start a writer for the archive's sake.
@@ -112,14 +179,29 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     }
     let asked = Arc::clone(instance);
     let archiver = spawn(volume, directory, move || asked.settings())?;
-    let asked = archiver.clone();
-    let answer =
-        move |request, call: Call| call.answer(asked.wait_for(request).map(Lsn::get).map_err(Error::from));
+    let asked = Arc::downgrade(instance);
+    let interval_s =
+        move || asked.upgrade().map_or(0, |asked| asked.settings().int(Parameter::ArchiveDrillInterval));
+    let running =
+        Arc::new(Running {
+            drills: Drills::start(volume, &archiver, directory, move || {
+                Duration::from_secs(interval_s() as u64)
+            })?,
+            archiver: archiver.clone(),
+            volume: volume.clone(),
+            directory: directory.into(),
+            unshared: parking_lot::Mutex::default(),
+        });
+    let asked = Arc::downgrade(&running);
+    let answer = move |question, call: Call| match asked.upgrade() {
+        Some(running) => running.answer(question, call),
+        None => call.refuse(Error::Unavailable("the archiver has stopped".into())),
+    };
     if let Err(error) = requests::serve(directory, SOCKET, answer) {
         tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
     }
-    instance.set_archiving(Box::new(ForSessions(archiver.clone(), directory.into())));
-    *RUNNING.lock().expect("nothing panics under it") = Some((archiver, volume.clone(), directory.into()));
+    instance.set_archiving(Box::new(ForSessions(archiver, directory.into())));
+    *RUNNING.lock().expect("nothing panics under it") = Some(running);
     Ok(())
 }
 
@@ -129,7 +211,7 @@ pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
     let location = &*Location::parse(&noted, Path::new(""))?.parent().to_string();
     let most = &*i32::MAX.to_string();
     let mut settings = Settings::default();
-    for (name, value) in [("location", location), ("retention", most), ("size", most)] {
+    for (name, value) in [("location", location), ("retention", most), ("size", most), ("scrub_rate", "0")] {
         settings.set_base(&format!("redoubt.archive_{name}"), value, Source::CommandLine)?;
     }
     let settings = Arc::new(settings);
@@ -138,9 +220,10 @@ pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
 
 /// Archives the last records. For when sessions have ended and the volume has not. Only the first call counts.
 pub(crate) fn stop(stop: Stop) {
-    let Some((archiver, volume, directory)) = RUNNING.lock().expect("nothing panics under it").take() else {
+    let Some(running) = RUNNING.lock().expect("nothing panics under it").take() else {
         return;
     };
+    let Running { archiver, volume, directory, .. } = &*running;
     let (is_done, status, last) = (archiver.stop(stop), archiver.status(), Position(volume.vdl()));
     if stop == Stop::Handover {
         return;
@@ -157,8 +240,16 @@ pub(crate) fn stop(stop: Stop) {
 
 /// Nothing when nothing is archived here.
 pub(crate) fn describe() -> Option<ArchiverStatus> {
-    let status = running()?.status();
+    let running = running()?;
+    let (status, drills, mut warnings) =
+        (running.archiver.status(), running.drills.record(), running.unshared());
+    warnings.extend(drills.error.iter().map(|error| format!("the last drill has failed: {error}")));
+    warnings.extend(Some(status.unrepaired_count).filter(|count| *count > 0).map(|count| {
+        format!("damaged objects that could not be replaced: {count}; redoubt ctl backup verify names them")
+    }));
     Some(ArchiverStatus {
+        proven: drills.proven().map(Into::into),
+        warnings,
         archived_lsn: Position(status.archived.lsn).to_string(),
         lag_ms: Time::now().since(status.archived.time).as_millis() as u64,
         failures: status.failed_count,
@@ -168,7 +259,9 @@ pub(crate) fn describe() -> Option<ArchiverStatus> {
 
 /// Brings the archive's metrics up to date.
 pub(crate) fn measure() {
-    let Some(status) = running().map(|archiver| archiver.status()) else { return };
+    let Some(running) = running() else { return };
+    let (status, drills) = (running.archiver.status(), running.drills.record());
+    let proven = drills.proven().unwrap_or_default();
     let lag = Time::now().since(status.archived.time);
     let window = status.restorable_from.map_or(Duration::ZERO, |from| status.archived.time.since(from.time));
     for (name, value, help) in [
@@ -180,6 +273,23 @@ pub(crate) fn measure() {
             "How far back from there any moment can be restored.",
         ),
         ("redoubt_archive_bytes", status.bytes as f64, "Size of the archive."),
+        ("redoubt_archive_proven_lsn", proven.lsn.get() as f64, "The newest point that a drill has proven."),
+        (
+            "redoubt_archive_proven_timestamp_seconds",
+            proven.time.0 as f64 / 1e6,
+            "Its time; 0 before the first drill.",
+        ),
+        (
+            "redoubt_archive_drill_interval_seconds",
+            (running.drills.interval)().as_secs_f64(),
+            "How often drills are scheduled; 0 is never.",
+        ),
+        ("redoubt_archive_drill_failed", drills.error.is_some().into(), "1 if the last drill has failed."),
+        (
+            "redoubt_archive_unshared_instances",
+            running.unshared().len() as f64,
+            "Instances that do not see the writer's archive.",
+        ),
     ] {
         describe_gauge!(name, help);
         gauge!(name).set(value);
@@ -201,6 +311,8 @@ pub(crate) fn measure() {
             status.damaged_count,
             "Archived objects that were read back damaged.",
         ),
+        ("redoubt_archive_repaired_total", status.repaired_count, "Damaged objects that were replaced."),
+        ("redoubt_archive_scrubbed_bytes_total", status.scrubbed_bytes, "What the scrub has read back."),
     ] {
         describe_counter!(name, help);
         counter!(name).absolute(value);
@@ -224,8 +336,8 @@ fn spawn(
     Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::Threads)
 }
 
-fn running() -> Option<Archiver> {
-    RUNNING.lock().expect("nothing panics under it").as_ref().map(|(archiver, ..)| archiver.clone())
+fn running() -> Option<Arc<Running>> {
+    RUNNING.lock().expect("nothing panics under it").clone()
 }
 
 struct Server {
@@ -247,6 +359,7 @@ impl Host for Server {
             retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
             size_bytes: number(Parameter::ArchiveSize) << 20,
             head_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
+            scrub_bytes_per_s: number(Parameter::ArchiveScrubRate) << 10,
         }
     }
 

@@ -5,8 +5,9 @@ use crate::datadir::directory;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::error::{Error, Result};
-use redoubt_archive::{Location, claimed_home, note_departure};
+use redoubt_archive::{Location, claimed_epoch, claimed_home, note_departure};
 use redoubt_client::{MetadataError, MetadataStore, Volume};
+use redoubt_page::VolumeEpoch;
 use redoubt_protocol::ClusterHome;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
@@ -31,10 +32,19 @@ struct Noted {
 
 /// The folder of a directory's cluster.
 pub(crate) fn last_folder(dir: &Path) -> Option<String> {
-    let shared = || in_metadata(&*Cluster::read(dir).ok()?.metadata().ok()?);
+    on_several_machines(dir, in_metadata).or_else(|| in_file(dir))
+}
+
+/// On several machines: the epoch of the last writer that has archived, wherever that ran.
+pub(super) fn last_epoch(dir: &Path) -> Option<VolumeEpoch> {
+    on_several_machines(dir, claimed_epoch)
+}
+
+fn on_several_machines<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
+    let shared = || read(&*Cluster::read(dir).ok()?.metadata().ok()?);
     // A read may write the member's copy of the metadata, which root must not do in another user's directory.
     let is_own = dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
-    (is_own && matches!(Machine::read(dir), Ok(Some(_)))).then(shared).flatten().or_else(|| in_file(dir))
+    (is_own && matches!(Machine::read(dir), Ok(Some(_)))).then(shared).flatten()
 }
 
 pub(crate) fn in_metadata(metadata: &dyn MetadataStore) -> Option<String> {
@@ -121,7 +131,7 @@ pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<C
     })
 }
 
-fn in_file(dir: &Path) -> Option<String> {
+pub(super) fn in_file(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(FILE)).ok().map(|text| text.trim_end().into())
 }
 

@@ -10,7 +10,7 @@ use crate::datadir::directory::{self, Mode};
 use crate::datadir::join_token::Token;
 use crate::datadir::joining::{Joining, Machine, Part};
 use crate::datadir::members::Cluster;
-use crate::error::{Context, Result};
+use crate::error::{Class, Context, Result};
 use crate::progress;
 use redoubt_archive::{
     Archive, CatalogSource, Files, Location, Manifest, Plan, Position, Restored, Target, Time,
@@ -23,6 +23,8 @@ use std::fs;
 use std::path::Path;
 
 const UNFINISHED: &str = "unfinished-restore";
+/// What was fetched from a bucket, for the next attempt.
+const DOWNLOADS: &str = "restore-downloads";
 
 /// The moment that a restore, a clone or a backtrack goes to.
 pub(crate) enum RecoveryTarget {
@@ -86,7 +88,8 @@ pub(crate) fn make_directory<T>(
     make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
 ) -> Result<T> {
     check_empty(dir)?;
-    let (archive, plan) = target.plan(from, source)?;
+    let (mut archive, plan) = target.plan(from, source)?;
+    archive.keep_downloads_in(&dir.join(DOWNLOADS));
     if let Some(metadata) = joining.map(metadata_of).transpose()?
         && Reservation::read(&*metadata)?.has_data(&*metadata)?
     {
@@ -95,8 +98,11 @@ pub(crate) fn make_directory<T>(
     make_whole(dir, mode, joining, |unfinished| make(&archive, &plan, unfinished, mode))
 }
 
+/// What an interrupted attempt has left does not count.
 pub(crate) fn check_empty(dir: &Path) -> Result<()> {
-    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
+    let is_left_over =
+        |entry: fs::DirEntry| [UNFINISHED, DOWNLOADS].iter().any(|name| entry.file_name() == *name);
+    if fs::read_dir(dir).is_ok_and(|mut entries| !entries.all(|entry| entry.is_ok_and(is_left_over))) {
         return Err(format!("directory \"{}\" is not empty", dir.display()).into());
     }
     Ok(())
@@ -111,8 +117,25 @@ pub(crate) fn make_whole<T>(
 ) -> Result<T> {
     let unfinished = dir.join(UNFINISHED);
     let failed = format!("could not make directory \"{}\"", dir.display());
-    crate::datadir::permissions::create(dir).and_then(|()| fs::create_dir(&unfinished)).context(&failed)?;
-    let report = begin(&unfinished, joining).and_then(|()| fill(&unfinished)).inspect_err(|_| {
+    let lock =
+        crate::datadir::permissions::create(dir).and_then(|()| fs::File::open(dir)).context(&failed)?;
+    match lock.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => {
+            return Err(format!("{failed}: another command is making it").into());
+        }
+        // Without locks, a folder that is there may be in use.
+        Err(fs::TryLockError::Error(_)) => {}
+        Ok(()) => drop(check_empty(dir).map(|()| fs::remove_dir_all(&unfinished))?),
+    }
+    fs::create_dir(&unfinished).context(&failed)?;
+    let report = begin(&unfinished, joining).and_then(|()| fill(&unfinished));
+    if report.as_ref().is_err_and(|error| error.class() == Class::Unavailable) && dir.join(DOWNLOADS).exists()
+    {
+        tracing::info!("what was fetched stays in \"{}\"; repeat the command to go on", dir.display());
+    } else {
+        let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
+    }
+    let report = report.inspect_err(|_| {
         let _in_vain = fs::remove_dir_all(&unfinished);
     })?;
     if joining.is_none() {

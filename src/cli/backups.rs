@@ -1,8 +1,9 @@
 //! `redoubt ctl backup` and `snapshot`.
 
-use crate::admin::backups::{self, ArchivedMoment, Listing, Verified};
+use crate::admin::backups::{self, Listing, Verified};
 use crate::cli::output;
 use crate::error::{Error, Result};
+use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -19,6 +20,8 @@ pub(crate) enum Arguments {
         #[arg(long)]
         full: bool,
     },
+    /// Reads the archive as a new machine would, and compares every page with the running cluster.
+    Drill(Which),
     /// Declares a running cluster the primary after a copy of it has claimed its archive too, so that standbys follow again.
     Claim(Which),
     /// Releases the hold of a clone on demand that was deleted. A clone that still needs it loses its data.
@@ -81,25 +84,56 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             backups::release_hold(&which.place, id)?;
             output::either(which.json, &json!({ "id": id }), &format!("hold {id} is released\n"))
         }
-        Arguments::Verify(Which { place, json }) => {
-            let report = backups::verify(&place)?;
-            let Verified { location, objects, snapshots, problems } = &report;
-            if problems.is_empty() {
-                return output::either(
-                    json,
-                    &report,
-                    &format!("{objects} objects and {snapshots} snapshots are sound\n"),
-                );
-            }
-            output::either(json, &report, &(problems.join("\n") + "\n"))?;
-            Err(Error::ArchiveDamaged(location.clone()))
+        Arguments::Drill(Which { place, json }) => {
+            redoubt_archive::outlast_outages();
+            let drilled = backups::drill(&place)?;
+            let ArchivedMoment { time, lsn } = &drilled.proven;
+            let mut text =
+                format!("proven at {time} (LSN {lsn}): {} pages equal the volume's\n", drilled.pages);
+            text.extend(drilled.warnings.iter().map(|warning| format!("for older moments, {warning}\n")));
+            output::either(json, &drilled, &text)
         }
+        Arguments::Verify(Which { place, json }) => verify(&place, json),
     }
+}
+
+fn verify(place: &str, json: bool) -> Result<()> {
+    redoubt_archive::outlast_outages();
+    let report = backups::verify(place)?;
+    let Verified { location, objects, snapshots, problems, unverified, warning } = &report;
+    let mut lines = problems.clone();
+    lines.extend(unverified.iter().map(|reason| format!("unverified: {reason}")));
+    if lines.is_empty() {
+        lines.push(format!("{objects} objects and {snapshots} snapshots are sound"));
+    }
+    lines.extend(warning.iter().map(|warning| format!("warning: {warning}")));
+    output::either(json, &report, &(lines.join("\n") + "\n"))?;
+    match (problems.is_empty(), unverified.is_empty()) {
+        (false, _) => Err(Error::ArchiveDamaged(location.clone())),
+        (true, false) => Err(Error::Unavailable(format!(
+            "archive \"{location}\" is unverified: not all of it could be read"
+        ))),
+        (true, true) => Ok(()),
+    }
+}
+
+/// Labels and values for what is known of the archive's soundness.
+pub(super) fn proof_rows(archiver: &ArchiverStatus) -> impl Iterator<Item = (&'static str, String)> {
+    let proven = archiver
+        .proven
+        .as_ref()
+        .map_or("nothing yet; redoubt ctl backup drill proves the archive".into(), |at| {
+            format!("the archive at {} (LSN {})", at.time, at.lsn)
+        });
+    [("proven", proven)]
+        .into_iter()
+        .chain(archiver.warnings.iter().map(|warning| ("warning", warning.clone())))
 }
 
 pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
     match arguments {
         SnapshotArguments::Create(Named { name, which }) => {
+            redoubt_archive::outlast_outages();
             let lsn = backups::create_snapshot(&which.place, &name)?.to_string();
             let text = format!("snapshot \"{name}\" is at LSN {lsn}\n");
             output::either(which.json, &json!({ "name": name, "lsn": lsn }), &text)
@@ -123,6 +157,7 @@ fn table(list: &Listing) -> String {
         ("size", format!("{} in {} objects", size(list.bytes), list.objects)),
         ("archiver", state),
     ];
+    lines.extend(list.archiver.iter().flat_map(proof_rows));
     lines.extend(list.warning.clone().map(|warning| ("warning", warning)));
     if list.windows.is_empty() {
         lines.push(("restorable", "nothing: there is no complete base backup".into()));

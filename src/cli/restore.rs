@@ -7,7 +7,7 @@ use crate::cli::output;
 use crate::cluster::standby;
 use crate::datadir::copies;
 use crate::datadir::joining::Joining;
-use crate::error::Result;
+use crate::error::{Context, Result};
 use clap::Args;
 use redoubt_archive::{CatalogSource, Position, Target, Time};
 use redoubt_protocol::Copies;
@@ -142,12 +142,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         Some(_) if processes => return Err("--processes cannot be used with --join".into()),
         joining => joining,
     };
-    backups::flush(&from);
+    let target = prepare(&from, target)?;
     let make = if standby { standby::make } else { restore::make };
     let at = restore::make_directory(
         &from,
         CatalogSource::Store,
-        &target.into(),
+        &target,
         &directory,
         super::mode(processes),
         joining.as_ref(),
@@ -157,9 +157,21 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))
 }
 
+/// Before the archive at `from` is read.
+fn prepare(from: &str, target: TargetArguments) -> Result<RecoveryTarget> {
+    redoubt_archive::outlast_outages();
+    let (has_answered, target) = (backups::flush(from), target.into());
+    // These mean the newest of their kind. Other targets are in a stale archive, or refused.
+    if has_answered && matches!(target, RecoveryTarget::Log(Target::Latest | Target::Name(_))) {
+        backups::check_current(from).context("run this where the writer is, or give --lsn or --time")?;
+    }
+    Ok(target)
+}
+
 pub(super) fn backtrack(
     BacktrackArguments { directory, target, settings }: BacktrackArguments,
 ) -> Result<()> {
+    redoubt_archive::outlast_outages();
     let done = maintenance::backtrack(&directory, &target.into(), &settings)?;
     output::line(format!("{} pages backtracked to {}", done.pages, done.to))?;
     output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", Position(done.from)))
@@ -169,10 +181,10 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
     let CloneArguments { directory, from, target, processes, on_demand, join, copies, advertise, json } =
         arguments;
     let joining = join.is_some().then_some(Joining { join, advertise });
-    backups::flush(&from);
+    let target = prepare(&from, target)?;
     let at = cloning::run(
         &from,
-        &target.into(),
+        &target,
         &directory,
         super::mode(processes),
         copies,

@@ -30,6 +30,8 @@ fn table(status: &Status) -> String {
             .map(|_| "disk        full: writes fail until space is freed\n"),
     );
     out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.copies, writer.tolerates?))));
+    let proofs = writer.iter().flat_map(|writer| &writer.archiver).flat_map(super::backups::proof_rows);
+    out.extend(proofs.map(|(label, value)| format!("{label:<11} {value}\n")));
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
         out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";
         out.extend(instances.iter().map(instance_row));

@@ -95,6 +95,9 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
         Nodes::dial(&cluster)?.for_server(options.owned, Duration::from_millis(state.read_lease_ms()))?;
     let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
     let server = run.take_first_role(front, &found, assignments)?;
+    if run.cluster.machine.is_some() {
+        super::archive_view::watch(&options.directory, own.name())?;
+    }
     match run.serve(server, options.owned)? {
         None => return Ok(()),
         // The router appoints the next writer now, and not when the kernel has taken this program's memory apart.

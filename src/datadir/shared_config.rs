@@ -28,13 +28,15 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 /// A failover must not change these, so they are shared even from a command line.
-pub(crate) const ARCHIVE_SETTINGS: [Parameter; 9] = [
+pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
     Parameter::ArchiveMode,
     Parameter::ArchiveLocation,
     Parameter::ArchiveBuffers,
+    Parameter::ArchiveDrillInterval,
     Parameter::ArchiveHeadLag,
     Parameter::ArchiveInterval,
     Parameter::ArchiveRetention,
+    Parameter::ArchiveScrubRate,
     Parameter::ArchiveSize,
     Parameter::ArchiveThrottleRate,
     Parameter::ArchiveTimeout,

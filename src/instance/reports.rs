@@ -46,6 +46,24 @@ pub(crate) struct ArchiverStatus {
     pub(crate) lag_ms: u64,
     pub(crate) failures: u64,
     pub(crate) error: Option<String>,
+    /// The newest point that a drill has proven.
+    pub(crate) proven: Option<ArchivedMoment>,
+    /// What drills, the scrub and other instances have found.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
+}
+
+/// In the forms that users give as targets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ArchivedMoment {
+    pub(crate) time: String,
+    pub(crate) lsn: String,
+}
+
+impl From<redoubt_archive::Moment> for ArchivedMoment {
+    fn from(at: redoubt_archive::Moment) -> Self {
+        Self { time: at.time.to_string(), lsn: redoubt_archive::Position(at.lsn).to_string() }
+    }
 }
 
 /// A protection group.

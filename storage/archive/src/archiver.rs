@@ -3,7 +3,7 @@
 mod pin;
 mod shift;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_client::{Follower, Throttle, Volume};
 use redoubt_page::{Lsn, Page};
-use redoubt_protocol::{ArchiveWriter, ClusterHome};
+use redoubt_protocol::{ArchiveWriter, ClockWatch, ClusterHome, Stamp};
 
 use crate::Files;
 use crate::error::{ArchiveError, Result};
@@ -23,7 +23,7 @@ use crate::name::Name;
 use crate::restore::CommitTime;
 use crate::retention::Limits;
 pub use pin::LogPin;
-use shift::Shift;
+use shift::{Scrub, Shift};
 
 /// How often the thread looks for work, and tries a store that has failed.
 const LOOK: Duration = Duration::from_secs(1);
@@ -95,6 +95,8 @@ pub enum Request {
     FullBase,
     /// The operator declares this cluster the primary, whichever copy has claimed its folder too.
     Claim,
+    /// The configuration files are archived again and a full base backup is begun, so that the present needs no older object.
+    Renew,
 }
 
 impl Request {
@@ -128,6 +130,12 @@ pub struct Status {
     pub throttled: Duration,
     /// Objects that were found damaged when they were read back.
     pub damaged_count: u64,
+    /// Those of them that were replaced.
+    pub repaired_count: u64,
+    /// Those that could not be, and have not expired.
+    pub unrepaired_count: u64,
+    /// What the scrub has read.
+    pub scrubbed_bytes: u64,
     /// Why objects do not expire or are not read back, while the log is archived all the same.
     pub review_error: Option<String>,
     /// Since when the thread has been working without getting an object archived.
@@ -183,6 +191,9 @@ impl Archiver {
             host,
             status: Arc::clone(&status),
             serial,
+            started: Instant::now(),
+            clock: RefCell::default(),
+            scrub: RefCell::default(),
         };
         std::thread::Builder::new().name("redoubt-archive".into()).spawn(move || worker.run(&called))?;
         Ok(Self { calls, status, _pin: pin })
@@ -242,6 +253,9 @@ struct Worker {
     host: Box<dyn Host>,
     status: Arc<Mutex<Status>>,
     serial: Cell<u64>,
+    started: Instant,
+    clock: RefCell<ClockWatch>,
+    scrub: RefCell<Scrub>,
 }
 
 impl Worker {
@@ -264,6 +278,7 @@ impl Worker {
                 pause = LOOK / 10;
                 continue;
             }
+            self.read_clock();
             self.status.lock().busy_since = Some(Instant::now());
             let turn = self.in_shift(&mut shift, |shift| match &stop {
                 Some((why, _)) => shift.finish(*why).map(|()| LOOK),
@@ -303,6 +318,17 @@ impl Worker {
                 done => return done,
             }
         }
+    }
+
+    /// The present. It may be archived once the clock's watch is owed nothing.
+    fn read_clock(&self) -> Stamp {
+        // The clock comes first: whatever was acknowledged before that time is at or below this VDL.
+        let (time, monotonic) = (Time::now(), self.started.elapsed());
+        let now = Stamp { lsn: self.volume.vdl(), time_us: time.0, epoch: self.identity.epoch };
+        if let Some(jump_us) = self.clock.borrow_mut().observe(now, monotonic.as_micros() as i64) {
+            tracing::warn!(by_ms = jump_us / 1000, "the clock has jumped");
+        }
+        now
     }
 
     /// For whenever the store is seen to work.

@@ -17,7 +17,7 @@ use crate::store::Store;
 /// Object `n` has those of the pages from `n` times this on that were ever written.
 pub(crate) const PART_PAGES: u64 = 512;
 /// Pages asked for together.
-const READ_PAGES: usize = 32;
+pub(crate) const READ_PAGES: usize = 32;
 /// Objects of the log that are read in one turn of the archiver.
 const SCAN_OBJECTS: usize = 16;
 
@@ -135,14 +135,7 @@ impl Copying {
         };
         let ids: Vec<_> =
             (part * PART_PAGES..(part + 1) * PART_PAGES).filter(is_wanted).map(PageId::new).collect();
-        let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
-        for ids in ids.chunks(READ_PAGES) {
-            for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
-                highest = highest.max(page.lsn());
-                page.seal(page.page_id());
-                content.extend_from_slice(page.bytes());
-            }
-        }
+        let (content, highest) = read_images(follower, &ids)?;
         self.name.part = part + 1;
         Ok(Some((self.name.images(part), content, highest)))
     }
@@ -167,6 +160,24 @@ impl Copying {
             .fold(self.page_count.div_ceil(PART_PAGES), u64::max)
             .max(self.name.full().part)
     }
+}
+
+/// The content of an object of images with these pages as they are now, and the highest LSN in it.
+pub(crate) fn read_images(follower: &Follower, ids: &[PageId]) -> Result<(Vec<u8>, Lsn)> {
+    let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
+    for ids in ids.chunks(READ_PAGES) {
+        for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
+            highest = highest.max(page.lsn());
+            page.seal(page.page_id());
+            content.extend_from_slice(page.bytes());
+        }
+    }
+    Ok((content, highest))
+}
+
+/// The pages of a part, in a volume that uses so many.
+pub(crate) fn pages_of(part: u64, page_count: u64) -> Vec<PageId> {
+    (part * PART_PAGES..page_count.min((part + 1) * PART_PAGES)).map(PageId::new).collect()
 }
 
 /// The pages in an object of images, checked and still sealed.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use redoubt_page::Lsn;
 
-use crate::moment::Moment;
+use crate::moment::{Moment, Time};
 use crate::name::{Kind, Name};
 
 /// A small file takes a whole block, and a quiet server writes many.
@@ -128,7 +128,7 @@ impl Catalog {
 
     /// What can be restored from a base backup: nothing without the records of the time in which it was made.
     pub(crate) fn window_of(&self, base: &Name) -> Option<Window> {
-        let later = |a: Moment, b: Moment| Moment { lsn: b.lsn, time: a.time.max(b.time) };
+        let later = |a: Moment, b: Moment| if b.time == Time::MARK { Moment { lsn: b.lsn, ..a } } else { b };
         let ends = self.log_from(base.after).map(Name::end).filter(|end| end.lsn >= base.upto);
         Some(Window { from: base.end(), to: ends.reduce(later)? })
     }

@@ -144,6 +144,14 @@ impl OwnedFolder {
         put
     }
 
+    /// Writes a damaged object again.
+    pub(crate) fn put_again(&mut self, name: Name, content: &[u8]) -> Result<()> {
+        let newest = self.previous;
+        let put = self.confirm().and_then(|_| self.put(name, content));
+        self.previous = newest;
+        put
+    }
+
     pub(crate) fn put_json(&mut self, name: Name, content: &impl Serialize) -> Result<()> {
         self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
@@ -167,7 +175,7 @@ impl OwnedFolder {
         owner.write(&self.store)
     }
 
-    fn confirm(&self) -> Result<Owner> {
+    pub(crate) fn confirm(&self) -> Result<Owner> {
         let has_previous = self.previous.map_or(Ok(true), |name| self.store.has(&name))?;
         let owner = Owner::read(&self.store)?;
         match self.core.confirms(&owner.record, has_previous) {
@@ -180,6 +188,19 @@ impl OwnedFolder {
 /// Where the last writer that archived has run.
 pub fn claimed_home(metadata: &dyn MetadataStore) -> Option<ClusterHome> {
     decode(&metadata.read(KEY).ok()??.value).ok()?.home
+}
+
+/// The epoch of the last writer that has archived, or tried to.
+pub fn claimed_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
+    Some(decode(&metadata.read(KEY).ok()??.value).ok()?.epoch)
+}
+
+/// Whether a volume's folder, as this machine sees it, has an object.
+///
+/// # Errors
+/// When the store fails.
+pub fn has_object(folder: &Location, name: &Name) -> Result<bool> {
+    Store::existing(folder.clone())?.map_or(Ok(false), |store| store.has(name))
 }
 
 /// Tells the standbys of a folder that the writer of this epoch archives elsewhere, or not at all.

@@ -28,6 +28,9 @@ pub enum ArchiveError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The archive lacks something that the volume has, or has something else.
+    #[error("{0}")]
+    Unsound(String),
     /// What was asked for cannot be done with what the archive holds.
     #[error("{0}")]
     Refused(String),

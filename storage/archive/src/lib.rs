@@ -5,6 +5,7 @@ mod archiver;
 mod base;
 mod catalog;
 mod claim;
+mod drill;
 mod error;
 mod holds;
 mod keys;
@@ -23,13 +24,15 @@ mod retention;
 mod s3;
 mod snapshot;
 mod store;
+mod times;
 mod verify;
 mod writing;
 
 pub use archiver::{Archiver, Host, LogPin, Request, Status, Stop};
 pub use base::Manifest;
 pub use catalog::{Catalog, Window};
-pub use claim::{claimed_home, note_departure};
+pub use claim::{claimed_epoch, claimed_home, has_object, note_departure};
+pub use drill::{Drill, Proof};
 pub use error::ArchiveError;
 pub use holds::Hold;
 pub use keys::master_keys_in;
@@ -41,6 +44,8 @@ pub use origin::Origin;
 pub use replay::Restored;
 pub use restore::{Archive, CatalogSource, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
+pub use store::outlast_outages;
+pub use verify::Findings;
 pub use writing::{Backtrack, fill_volume};
 
 /// Configuration files: their names and texts.

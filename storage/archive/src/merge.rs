@@ -28,10 +28,15 @@ const MERGED_BYTES: usize = 16 << 20;
 pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option<(Vec<Name>, u64)> {
     let old = catalog.of(Kind::Log).count().checked_sub(KEPT_OBJECTS)?;
     (1..=LEVELS).find_map(|level| {
-        let (mut run, mut weight) = (Vec::<Name>::new(), 0);
+        let (mut run, mut weight, mut before) = (Vec::<Name>::new(), 0, Time(i64::MIN));
         for log in catalog.of(Kind::Log).take(old) {
-            let is_small =
-                log.level() < level && catalog.bytes_of(log) < LARGE_BYTES && !unreadable.contains(log);
+            // A listing must show where the clock has jumped, and how far back.
+            let is_at_jump = log.time < before || [log.time, before].contains(&Time::MARK);
+            before = log.time;
+            let is_small = !is_at_jump
+                && log.level() < level
+                && catalog.bytes_of(log) < LARGE_BYTES
+                && !unreadable.contains(log);
             if !is_small || run.last().is_some_and(|last| !(log.after..=log.upto).contains(&last.upto)) {
                 if weight >= MIN_FAN_IN {
                     return Some((run, level));
@@ -73,6 +78,8 @@ pub(crate) fn merge(store: &Store, run: &[Name], level: u64) -> Result<Merged> {
         records_above(log, &content, name.upto)?
             .iter()
             .for_each(|record| records.extend_from_slice(record.bytes()));
+        // Nobody has watched the clock between two writers.
+        ends.extend((log.epoch != name.epoch).then_some((name.upto.get(), Time::MARK.0)));
         ends.extend(own_ends.iter().map(|end| (end.lsn.get(), end.time.0)));
         // With the epoch and end of an object that is not void, it is not void either.
         name = Name { after, part: level + 1, time: name.time.max(log.time), ..*log };
@@ -114,7 +121,14 @@ mod tests {
         for serial in 0..10_000 {
             let after = Lsn::new(end);
             end += serial % 7;
-            let name = Name { kind: Kind::Log, after, upto: Lsn::new(end), serial, ..Name::default() };
+            let name = Name {
+                kind: Kind::Log,
+                after,
+                upto: Lsn::new(end),
+                serial,
+                time: Time(1),
+                ..Name::default()
+            };
             catalog.extend([(name, if serial == 300 { LARGE_BYTES } else { 100 })]);
             if let Some((run, level)) = next_run(&catalog, &BTreeSet::new()) {
                 catalog.extend([(Name { after: run[0].after, part: level + 1, ..run[run.len() - 1] }, 100)]);

@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use redoubt_page::Lsn;
+use redoubt_protocol::Stamp;
 
 /// A time of the writer's clock, in microseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub i64);
 
 impl Time {
+    /// That of an object of the log which marks a jump of the clock.
+    pub(crate) const MARK: Self = Self(Stamp::MARK_US);
+
     /// What the clock says.
     pub fn now() -> Self {
         Self(Utc::now().timestamp_micros())

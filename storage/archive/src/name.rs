@@ -3,6 +3,7 @@
 use std::fmt;
 
 use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::Stamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::moment::{Moment, Time};
@@ -93,6 +94,15 @@ impl Name {
     /// Where and when it ends.
     pub fn end(&self) -> Moment {
         Moment { lsn: self.upto, time: self.time }
+    }
+
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp { lsn: self.upto, time_us: self.time.0, epoch: self.epoch }
+    }
+
+    /// Orders objects as their names were given out, whatever the clock said.
+    pub(crate) fn sequence(&self) -> (Lsn, VolumeEpoch, u64) {
+        (self.upto, self.epoch, self.serial)
     }
 
     /// Whether this object of the log is the last one of a cluster that was stopped.

@@ -23,6 +23,7 @@ use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
+use crate::times::last_commit;
 use source::{Held, Source};
 
 /// Records are saved by parts when so many have gathered.
@@ -135,7 +136,7 @@ impl Origin {
         progress: Progress<'_>,
     ) -> Result<Self> {
         let (store, source) =
-            (Store::create(directory.to_owned().into())?, Source::open(archive.location(), &plan.base())?);
+            (Store::create(directory.to_owned().into())?, Source::of(archive.store.clone(), &plan.base()));
         let checkpoint = if uses_head { source.checkpoint(plan) } else { None };
         // A backtrack reads all that it needs before it relies on it.
         let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.is_whole(index));
@@ -157,7 +158,7 @@ impl Origin {
         let mut log = archive.log_of(plan, &base);
         log.retain(|name| name.upto > lsn);
         for (done, content) in ahead(&log, |name| archive.store.get(name)).enumerate() {
-            if self.take(&log[done], &content?, commit_time, base.upto, plan.upto, plan.until)?.is_break() {
+            if self.take(&log[done], &content?, commit_time, Some(plan))?.is_break() {
                 break;
             }
             if self.is_save_due() {
@@ -204,12 +205,23 @@ impl Origin {
         state.pages.copy(id)
     }
 
+    /// How many parts it has.
+    pub(crate) fn part_count(&self) -> u64 {
+        let state = self.state.lock();
+        state.index.parts.keys().chain(state.unsaved.keys()).max().map_or(0, |last| last + 1)
+    }
+
+    /// The sealed pages of a part, without those that were never written. They are not kept.
+    pub(crate) fn read_part(&self, part: u64) -> Result<Vec<Page>> {
+        self.assemble_current(&self.state.lock(), part)
+    }
+
     /// Moves on by the next records, which are from the object `name`.
     ///
     /// # Errors
     /// When they do not fit their pages. It must be opened again then.
     pub fn advance(&self, name: &Name, content: &[u8], commit_time: CommitTime) -> Result<()> {
-        self.take(name, content, commit_time, Lsn::ZERO, Lsn::MAX, None).map(drop)
+        self.take(name, content, commit_time, None).map(drop)
     }
 
     /// Whether it holds as many records in memory as it should.
@@ -222,31 +234,30 @@ impl Origin {
         Ok(Self { store, source, state: Mutex::new(State { index, lsn, unsaved, unpacked, pages }) })
     }
 
-    /// Takes whole mini-transactions, and breaks at the target. Up to `consistent` a page may be ahead of its record.
+    /// Takes whole mini-transactions, and breaks at the target. Up to its base backup's end a page may be ahead of its record.
     fn take(
         &self,
         name: &Name,
         content: &[u8],
         commit_time: CommitTime,
-        consistent: Lsn,
-        upto: Lsn,
-        until: Option<Time>,
+        plan: Option<&Plan>,
     ) -> Result<ControlFlow<()>> {
-        let (state, is_late) = (&mut *self.state.lock(), |time| until.is_some_and(|until| time > until));
+        let (state, consistent) = (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.base().upto));
+        let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.excludes(cpl, committed));
         for mtr in
             records_above(name, content, state.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
             for record in mtr.iter().filter(|_| cpl > consistent) {
                 if let Some((kind, time)) = commit_time(record)
-                    && (is_late(time) || name.time.since(time).as_secs() < IMPLAUSIBLE_S)
+                    && (is_beyond(cpl, Some(time)) || name.time.since(time).as_secs() < IMPLAUSIBLE_S)
                 {
                     self.unpack(state, record.page_id().get() / PART_PAGES)?;
                     committed =
                         committed.or((state.pages.page(record.page_id())?.kind() == kind).then_some(time));
                 }
             }
-            if cpl > upto || committed.is_some_and(is_late) {
+            if is_beyond(cpl, committed) {
                 return Ok(ControlFlow::Break(()));
             }
             for record in mtr {
@@ -258,16 +269,20 @@ impl Origin {
                 }
             }
             state.lsn = cpl;
-            state.index.last_commit_us = committed.map(|time| time.0).max(state.index.last_commit_us);
+            state.index.last_commit_us =
+                last_commit(state.index.last_commit_us.map(Time), committed, name).map(|time| time.0);
         }
         Ok(ControlFlow::Continue(()))
     }
 
+    fn assemble_current(&self, state: &State, part: u64) -> Result<Vec<Page>> {
+        let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
+        self.assemble(part, objects, state.unsaved.get(&part).map_or(&[][..], Vec::as_slice))
+    }
+
     fn unpack(&self, state: &mut State, part: u64) -> Result<()> {
         if !state.unpacked.contains(&part) {
-            let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
-            let unsaved = state.unsaved.get(&part).map_or(&[][..], Vec::as_slice);
-            self.assemble(part, objects, unsaved)?.iter().try_for_each(|page| state.pages.write(page))?;
+            self.assemble_current(state, part)?.iter().try_for_each(|page| state.pages.write(page))?;
             state.unpacked.insert(part);
         }
         Ok(())

@@ -12,6 +12,7 @@ use crate::name::Name;
 use crate::pages::Pages;
 use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
+use crate::times::last_commit;
 
 /// A volume as it was.
 pub struct Restored<'a> {
@@ -95,13 +96,13 @@ impl<'a> Restored<'a> {
                     committed = committed.or((self.page(record.page_id())?.kind() == kind).then_some(time));
                 }
             }
-            if cpl > plan.upto || committed.zip(plan.until).is_some_and(|(time, until)| time > until) {
+            if plan.excludes(cpl, committed) {
                 return Ok(ControlFlow::Break(()));
             }
             for record in mtr {
                 apply(self.page(record.page_id())?, record).map_err(|error| damaged(name, error))?;
             }
-            (self.lsn, self.last_commit) = (cpl, committed.max(self.last_commit));
+            (self.lsn, self.last_commit) = (cpl, last_commit(self.last_commit, committed, name));
         }
         Ok(ControlFlow::Continue(()))
     }

@@ -3,19 +3,20 @@
 use std::fmt;
 use std::path::Path;
 
-use redoubt_page::{Lsn, PageKind, RecordRef};
+use redoubt_page::{Lsn, PageKind, RecordRef, VolumeEpoch};
 
 use crate::Files;
 use crate::catalog::Catalog;
 use crate::claim::listing;
 use crate::error::{ArchiveError, Result, damaged};
 use crate::location::Location;
-use crate::merge::ends_in;
-use crate::moment::{Moment, Position, Time};
+use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
 use crate::owner::Owner;
 use crate::replay::Restored;
 use crate::store::Store;
+
+pub(crate) const NO_FILES: &str = "the archived configuration files are missing";
 
 /// Is told how much of how much is done.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
@@ -54,14 +55,24 @@ pub struct Plan {
     pub(crate) bases: Vec<Name>,
     /// No record above this is applied,
     pub(crate) upto: Lsn,
-    /// and no commit after this.
-    pub(crate) until: Option<Time>,
-    /// Configuration files of a later time do not count.
-    pub(crate) files_until: Option<Time>,
+    /// and no commit that is above this position and later than this time.
+    until: Option<(Lsn, Time)>,
+    /// The configuration files.
+    pub(crate) files: Option<Name>,
     pub(crate) is_on_demand: bool,
 }
 
 impl Plan {
+    /// For the pages alone.
+    pub(crate) fn from_base(base: Name, upto: Lsn) -> Self {
+        Self { bases: vec![base], upto, until: None, files: None, is_on_demand: false }
+    }
+
+    /// Whether a mini-transaction that ends at `cpl`, and may have committed, is beyond the target.
+    pub(crate) fn excludes(&self, cpl: Lsn, committed: Option<Time>) -> bool {
+        cpl > self.upto || self.until.is_some_and(|(from, until)| cpl > from && committed > Some(until))
+    }
+
     /// The best base backup.
     pub(crate) fn base(&self) -> Name {
         self.bases[self.bases.len() - 1]
@@ -96,7 +107,10 @@ impl Archive {
     /// # Errors
     /// When the store fails, or has several.
     pub fn open(location: &Location, source: CatalogSource) -> Result<Self> {
-        let store = Store::open(location.clone())?.only_volume()?;
+        Self::in_store(Store::open(location.clone())?.only_volume()?, source)
+    }
+
+    pub(crate) fn in_store(store: Store, source: CatalogSource) -> Result<Self> {
         let mut catalog = match source {
             CatalogSource::Store => store.list()?,
             CatalogSource::SavedListing => listing::list(&store, Owner::read(&store)?.listing)?.0,
@@ -121,6 +135,22 @@ impl Archive {
         self.owner.departure()
     }
 
+    /// The epoch of the last writer that has archived here, if that is known.
+    pub fn owner_epoch(&self) -> Option<VolumeEpoch> {
+        self.owner.record.owner.map(|owner| owner.epoch)
+    }
+
+    /// Where its last writer stopped, if the log up to there has been lost since.
+    pub fn lost_end(&self) -> Option<Lsn> {
+        Some(Lsn::new(self.owner.heartbeat.lsn))
+            .filter(|end| self.owner.heartbeat.is_last && *end > self.catalog.end())
+    }
+
+    /// From now on, what is read from a bucket is kept in this directory, and what is there already is not fetched.
+    pub fn keep_downloads_in(&mut self, directory: &Path) {
+        self.store.downloads = Some(directory.into());
+    }
+
     /// Where it is.
     pub fn location(&self) -> &Location {
         &self.store.location
@@ -139,24 +169,39 @@ impl Archive {
     /// # Errors
     /// When there is none. The message says what can be restored.
     pub fn plan(&self, target: &Target) -> Result<Plan> {
-        let (upto, until, files_until) = match target {
-            Target::Latest => (Some(self.catalog.end()), None, None),
-            Target::Lsn(lsn) => (Some(*lsn), None, None),
-            Target::Name(name) => self.point(name).map(|point| (Some(point.upto), None, Some(point.time)))?,
-            Target::Time(time) => (self.lsn_past(*time)?, Some(*time), Some(*time)),
+        let (upto, point, timed) = match target {
+            Target::Latest => (self.catalog.end(), None, None),
+            Target::Lsn(lsn) => (*lsn, None, None),
+            Target::Name(name) => self.point(name).map(|point| (point.upto, Some(point), None))?,
+            Target::Time(time) => self.locate(*time).map(|at| (at.upto, None, Some((at.from, *time))))?,
         };
-        let upto = upto.ok_or_else(|| self.out_of_reach(target))?;
         let leads_there = |base: &&Name| {
             let window = self.catalog.window_of(base);
             window.is_some_and(|window| (window.from.lsn..=window.to.lsn).contains(&upto))
-                && until.is_none_or(|until| base.time <= until)
+                && timed.is_none_or(|(from, until)| {
+                    base.upto <= from.lsn || (Time(from.time_us)..=until).contains(&base.time)
+                })
         };
         let bases: Vec<_> = self.catalog.of(Kind::Base).filter(leads_there).copied().collect();
         if bases.is_empty() {
-            Err(self.out_of_reach(target))
-        } else {
-            Ok(Plan { bases, upto, until, files_until, is_on_demand: false })
+            return Err(self.out_of_reach(target));
         }
+        let was_there = |files: &&Name| {
+            files.upto <= upto
+                && point.is_none_or(|point| files.sequence() < point.sequence())
+                && timed.is_none_or(|(from, until)| {
+                    (files.upto, files.epoch) < (from.lsn, from.epoch) || files.time <= until
+                })
+        };
+        let all = || self.catalog.of(Kind::Files);
+        let files = all().rfind(was_there).or(all().next()).copied();
+        Ok(Plan {
+            bases,
+            upto,
+            until: timed.map(|(from, until)| (from.lsn, until)),
+            files,
+            is_on_demand: false,
+        })
     }
 
     /// The configuration files at a plan's target.
@@ -164,15 +209,11 @@ impl Archive {
     /// # Errors
     /// When their object cannot be read.
     pub fn files(&self, plan: &Plan) -> Result<Files> {
-        self.files_name(plan).map_or(Ok(Files::new()), |name| self.store.get_json(name))
-    }
-
-    pub(crate) fn files_name(&self, plan: &Plan) -> Option<&Name> {
-        let was_there = |files: &&Name| {
-            files.upto <= plan.upto && plan.files_until.is_none_or(|until| files.time <= until)
+        let Some(name) = &plan.files else {
+            tracing::warn!("{NO_FILES}; the defaults are used");
+            return Ok(Files::new());
         };
-        let all = || self.catalog.of(Kind::Files);
-        all().rfind(was_there).or(all().next())
+        self.store.get_json(name)
     }
 
     /// Puts the pages together, in a temporary file in `scratch`.
@@ -205,21 +246,6 @@ impl Archive {
     pub(crate) fn log_of(&self, plan: &Plan, base: &Name) -> Vec<Name> {
         let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
         self.catalog.log_from(base.after).filter(is_needed).copied().collect()
-    }
-
-    /// A position that every commit is below which was acknowledged before this time.
-    fn lsn_past(&self, time: Time) -> Result<Option<Lsn>> {
-        let Some(base) = self.catalog.of(Kind::Base).rfind(|base| base.time <= time) else { return Ok(None) };
-        let is_past = |end: &Moment| end.lsn >= base.upto && end.time >= time;
-        let Some(log) = self.catalog.log_from(base.after).find(|log| is_past(&log.end())) else {
-            return Ok(None);
-        };
-        let ends = match ends_in(&self.store, log) {
-            // The times of the commits still decide.
-            Err(ArchiveError::Damaged { .. }) => Vec::new(),
-            ends => ends?,
-        };
-        Ok(Some(ends.into_iter().find(is_past).map_or(log.upto, |end| end.lsn.min(log.upto))))
     }
 
     fn point(&self, wanted: &str) -> Result<&Name> {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use redoubt_protocol::Stamp;
+
 use crate::catalog::Catalog;
 use crate::moment::Time;
 use crate::name::{FullBase, Kind, Name};
@@ -22,15 +24,18 @@ pub struct Limits {
     pub size_bytes: u64,
     /// After so much log the head is moved on; 0 is never.
     pub head_lag_bytes: u64,
+    /// How fast objects are read back; 0 is never.
+    pub scrub_bytes_per_s: u64,
 }
 
 impl Limits {
     /// Whether the log since the last base backup is long or old enough for the next. Log as large as that backup is
     /// always waited for: however small the limit, pages are not copied faster than they are changed.
-    pub fn is_base_due(&self, catalog: &Catalog, now: Time) -> bool {
+    pub(crate) fn is_base_due(&self, catalog: &Catalog, now: Stamp) -> bool {
         let Some(base) = catalog.of(Kind::Base).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
-        let is_old = now.since(base.time) >= self.retention / 2;
+        // One too many does no harm, so either clock may call for it.
+        let is_old = catalog.age_of(base, now).max(Time(now.time_us).since(base.time)) >= self.retention / 2;
         log_bytes >= catalog.base_bytes(&base.full()).max(self.size_bytes / 6) || (is_old && log_bytes > 0)
     }
 
@@ -41,21 +46,20 @@ impl Limits {
             base.parent.map_or(0, |_| catalog.base_bytes(base)) + log_bytes_since(catalog, base);
         let is_near = changed_bytes < catalog.base_bytes(&base.full()) / CHANGES_PER_FULL
             && parts <= base.full().part + base.full().part / CHANGES_PER_FULL;
-        (is_near && now.since(base.full().time) < self.retention * RETENTIONS_PER_FULL)
-            .then(|| base.as_parent())
+        let apart = Duration::from_micros(now.0.abs_diff(base.full().time.0));
+        (is_near && apart < self.retention * RETENTIONS_PER_FULL).then(|| base.as_parent())
     }
 
     /// The oldest base backup and the log that only it needs, if it may go; the manifest first. For the sake of size the last two
     /// never do: the window would shrink to nothing each time that one is made.
-    pub fn expired(&self, catalog: &Catalog, now: Time) -> Vec<Name> {
+    pub(crate) fn expired(&self, catalog: &Catalog, now: Stamp) -> Vec<Name> {
         let bases: Vec<_> = catalog.of(Kind::Base).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };
         let is_too_large = catalog.bytes() > self.size_bytes && !newer.is_empty();
-        if !is_too_large && now.since(next.time) < self.retention {
+        if !is_too_large && catalog.age_of(next, now) < self.retention {
             return Vec::new();
         }
-        let files =
-            catalog.of(Kind::Files).rfind(|files| files.upto <= next.after && files.time <= next.time);
+        let files = catalog.of(Kind::Files).rfind(|files| files.sequence() < next.images(0).sequence());
         let goes = |name: &&Name| match name.kind {
             Kind::Base => name == oldest,
             Kind::Point => name.upto < next.upto,

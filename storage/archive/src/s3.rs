@@ -1,16 +1,18 @@
 //! A bucket of S3, or of a store that speaks its protocol.
 
+mod credentials;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::{ClientOptions, RetryConfig};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::{ClientOptions, RetryConfig, StaticCredentialProvider};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
-/// Enough for a busy store's passing errors. Those that last are reported, and the archiver tries again by itself.
+/// Enough for a busy store's passing errors. The archiver tries again by itself, and long jobs do in `store/retrying.rs`.
 const RETRIES: usize = 4;
 const RETRY_LIMIT: Duration = Duration::from_secs(10);
 
@@ -22,7 +24,16 @@ pub(crate) struct Bucket {
     pub(crate) options: String,
     region: Option<String>,
     endpoint: Option<String>,
-    uses_role: bool,
+    credentials: Credentials,
+    omits_checksums: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Credentials {
+    #[default]
+    Environment,
+    File,
+    Role,
 }
 
 impl Bucket {
@@ -40,10 +51,12 @@ impl Bucket {
                 ("endpoint", url) if is_plain(url, "-._:/[]") && is_http(url) => {
                     bucket.endpoint = Some(url.into())
                 }
-                ("credentials", "role") => bucket.uses_role = true,
+                ("credentials", "role") => bucket.credentials = Credentials::Role,
+                ("credentials", "file") => bucket.credentials = Credentials::File,
+                ("checksums", "off") => bucket.omits_checksums = true,
                 (key, _) => {
                     return Err(format!(
-                        "invalid option \"{key}\"; expected region=NAME, endpoint=http[s]://HOST[:PORT] or credentials=role"
+                        "invalid option \"{key}\"; expected region=NAME, endpoint=http[s]://HOST[:PORT], credentials=role, credentials=file or checksums=off"
                     ));
                 }
             }
@@ -65,7 +78,18 @@ impl Bucket {
     }
 
     fn builder(&self) -> io::Result<AmazonS3Builder> {
-        let builder = if self.uses_role { AmazonS3Builder::from_env() } else { with_keys()? };
+        // A builder without credentials would ask the machine's metadata service, which only `credentials=role` may do.
+        let builder = match self.credentials {
+            Credentials::Role => AmazonS3Builder::from_env(),
+            Credentials::File => {
+                AmazonS3Builder::new().with_credentials(Arc::new(credentials::Profile::from_environment()?))
+            }
+            Credentials::Environment => AmazonS3Builder::new()
+                .with_credentials(Arc::new(StaticCredentialProvider::new(credentials::in_environment()?))),
+        };
+        // A bucket with Object Lock takes no upload without one.
+        let builder =
+            if self.omits_checksums { builder } else { builder.with_checksum_algorithm(Checksum::SHA256) };
         let is_plain_http = self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
         let builder = builder
             .with_bucket_name(&self.name)
@@ -76,7 +100,11 @@ impl Bucket {
                 ..RetryConfig::default()
             });
         let builder = self.region.iter().fold(builder, AmazonS3Builder::with_region);
-        Ok(self.endpoint.iter().fold(builder, AmazonS3Builder::with_endpoint))
+        // This key outranks every endpoint that the environment names.
+        Ok(self
+            .endpoint
+            .iter()
+            .fold(builder, |builder, url| builder.with_config(AmazonS3ConfigKey::S3Endpoint, url)))
     }
 }
 
@@ -90,21 +118,6 @@ pub(crate) fn runtime() -> io::Result<&'static Runtime> {
             .build()
     });
     RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
-}
-
-/// A builder without keys would ask the machine's metadata service, which only `credentials=role` may do.
-fn with_keys() -> io::Result<AmazonS3Builder> {
-    let variable = |name| {
-        // They go into headers, and the client panics at what does not fit there.
-        let is_sound =
-            |value: &String| !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
-        let value = std::env::var(name).ok().filter(is_sound);
-        value.ok_or_else(|| io::Error::other(format!("the environment has no valid {name}")))
-    };
-    let builder = AmazonS3Builder::new()
-        .with_access_key_id(variable("AWS_ACCESS_KEY_ID")?)
-        .with_secret_access_key(variable("AWS_SECRET_ACCESS_KEY")?);
-    Ok(variable("AWS_SESSION_TOKEN").into_iter().fold(builder, AmazonS3Builder::with_token))
 }
 
 fn is_http(text: &str) -> bool {

@@ -7,19 +7,20 @@ use crate::base::Contents;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
+use crate::moment::Time;
 use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 use crate::restore::{Archive, Target};
 use crate::store::Store;
 
-const FOLDER: &str = "snapshots";
+pub(crate) const FOLDER: &str = "snapshots";
 const MAX_NAME_BYTES: usize = 63;
 
 impl Archive {
     /// Keeps a position that the archiver has answered a request with, until the snapshot is dropped.
     ///
     /// # Errors
-    /// When the name is taken or no name, or the store fails.
+    /// When the name is taken or no name, the store fails, or an object cannot be read back.
     pub fn create_snapshot(&self, name: &str, lsn: Lsn) -> Result<()> {
         let place = self.place_of(name)?;
         if self.has_snapshot(name)? {
@@ -28,7 +29,7 @@ impl Archive {
         let plan = self.plan(&Target::Lsn(lsn))?;
         let base = plan.base();
         let mut names = self.store.get_json::<Contents>(&base)?.images(&base);
-        names.extend(self.files_name(&plan));
+        names.extend(plan.files);
         let is_needed = |log: &&Name| log.upto <= lsn || log.level() > 0 && log.after < lsn;
         let log = self.catalog.log_from(base.after).filter(is_needed);
         // Of a merged object that goes further, only the first records are kept.
@@ -40,16 +41,21 @@ impl Archive {
             )
             .collect();
         // It marks the end, so that the loss of the last records is noticed.
-        let end = Name { kind: Kind::Point, after: lsn, upto: lsn, ..*log.last().unwrap_or(&base) };
+        let last = log.iter().rfind(|log| log.time != Time::MARK).unwrap_or(&base);
+        let end = Name { kind: Kind::Point, after: lsn, upto: lsn, ..*last };
+        let replayed: Vec<_> = log.iter().filter(|log| log.upto > base.after).copied().collect();
         let kept = Store::create(place)?;
         let made = self
             .share_log(&log, &kept)
             .and_then(|()| self.store.share(&names, &kept))
+            .and_then(|()| ahead(&[&names[..], &replayed].concat(), |name| kept.check(name)).collect())
             .and_then(|()| kept.put(&end, name.as_bytes()));
         // Until it has the manifest, nothing can be restored from it.
-        made.and_then(|_| self.store.share(&[base], &kept)).inspect_err(|_| {
-            let _in_vain = kept.destroy();
-        })
+        made.and_then(|_| self.store.share(&[base], &kept)).and_then(|()| kept.check(&base)).inspect_err(
+            |_| {
+                let _in_vain = kept.destroy();
+            },
+        )
     }
 
     /// The names of all snapshots, those that were not finished too.

@@ -7,17 +7,19 @@
 //! ```
 
 mod conditional;
+mod retrying;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 use parking_lot::Mutex;
 use redoubt_crypto::{KeyId, MasterKeys};
 use redoubt_page::Lsn;
@@ -34,6 +36,7 @@ use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 use crate::s3;
 pub(crate) use conditional::Version;
+pub use retrying::outlast_outages;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
@@ -46,6 +49,7 @@ const INCOMING: &str = "incoming";
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
 
 /// One volume's objects. Every call blocks.
+#[derive(Clone)]
 pub(crate) struct Store {
     objects: Arc<dyn ObjectStore>,
     prefix: ObjectPath,
@@ -53,8 +57,16 @@ pub(crate) struct Store {
     runtime: Option<&'static Runtime>,
     pub(crate) location: Location,
     /// The merged object of the log that was last read in the place of another.
-    merged: Mutex<Option<(Name, Vec<u8>)>>,
+    merged: Arc<Mutex<Option<Unpacked>>>,
+    /// Whether it repeats requests through an outage.
+    is_patient: Arc<AtomicBool>,
+    /// In the place of the keys of this process.
+    keys: Option<Arc<MasterKeys>>,
+    /// Where objects of a bucket are kept once they have been read.
+    pub(crate) downloads: Option<PathBuf>,
 }
+
+type Unpacked = (Name, Vec<u8>);
 
 impl Store {
     pub(crate) fn open(location: Location) -> Result<Self> {
@@ -67,7 +79,24 @@ impl Store {
             })
         };
         let (objects, prefix, runtime) = connect().map_err(|error| location.failed(error))?;
-        Ok(Self { objects, prefix, runtime, location, merged: Mutex::default() })
+        let is_patient = Arc::new(retrying::IS_PATIENT.load(Ordering::Relaxed).into());
+        Ok(Self {
+            objects,
+            prefix,
+            runtime,
+            location,
+            merged: Arc::default(),
+            is_patient,
+            keys: None,
+            downloads: None,
+        })
+    }
+
+    /// As a restore on a new machine would open it, which has the current master key and no other.
+    pub(crate) fn open_afresh(location: Location) -> Result<Self> {
+        let keys = redoubt_crypto::is_on().then(MasterKeys::read_current).transpose();
+        let keys = keys.map_err(|error| location.failed(error))?.map(Arc::new);
+        Ok(Self { keys, is_patient: Arc::new(true.into()), ..Self::open(location)? })
     }
 
     /// Nothing for a directory that is missing.
@@ -109,18 +138,20 @@ impl Store {
 
     /// The folders within one, in order. Some stores show those too that have become empty.
     pub(crate) fn folders(&self, within: &str) -> Result<Vec<String>> {
-        let listed = self.ask(self.objects.list_with_delimiter(Some(&self.path(within))))?.common_prefixes;
+        let listed = self
+            .ask(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
+            .common_prefixes;
         let mut names: Vec<_> = listed.iter().filter_map(ObjectPath::filename).map(String::from).collect();
         names.sort();
         Ok(names)
     }
 
     pub(crate) fn has_objects_in(&self, folder: &str) -> Result<bool> {
-        Ok(self.ask(self.objects.list(Some(&self.path(folder))).try_next())?.is_some())
+        Ok(self.ask(async || self.objects.list(Some(&self.path(folder))).try_next().await)?.is_some())
     }
 
     pub(crate) fn has(&self, name: &Name) -> Result<bool> {
-        match self.wait(self.objects.head(&self.path(&name.to_string()))) {
+        match self.retrying(|| self.wait(self.objects.head(&self.path(&name.to_string())))) {
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             found => found.map(|_| true).map_err(|error| self.location.failed(error)),
         }
@@ -154,14 +185,14 @@ impl Store {
         catalog.extend(named.into_iter().flatten());
         // The dot sorts just after the dash that the newest one's images have there.
         let offset = self.path(&format!("{folder}/{0:016X}-{0:016X}-{epoch}-{serial}.", after.get()));
-        catalog.absorb(self.catalog_of(self.objects.list_with_offset(Some(&self.path(folder)), &offset))?);
+        catalog.absorb(self.catalog_of(|| self.objects.list_with_offset(Some(&self.path(folder)), &offset))?);
         Ok(catalog)
     }
 
     pub(crate) fn list_kinds(&self, kinds: &[Kind]) -> Result<Catalog> {
-        self.catalog_of(
-            stream::iter(kinds).flat_map(|kind| self.objects.list(Some(&self.path(kind.folder())))),
-        )
+        self.catalog_of(|| {
+            stream::iter(kinds).flat_map(|kind| self.objects.list(Some(&self.path(kind.folder()))))
+        })
     }
 
     /// The objects of one kind that begin at `after` or later.
@@ -172,7 +203,7 @@ impl Store {
     /// Up to `most` of those: the first, if the store lists in order.
     pub(crate) fn list_some(&self, kind: Kind, after: Lsn, most: usize) -> Result<Catalog> {
         let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
-        self.catalog_of(self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(most))
+        self.catalog_of(|| self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(most))
     }
 
     /// Gives another store these objects: as links on one file system, as the store's own copies in one bucket, or else
@@ -191,7 +222,7 @@ impl Store {
         }
         let copy = |name: &Name| match name.to_string() {
             path if Arc::ptr_eq(&self.objects, &to.objects) => {
-                self.ask(self.objects.copy(&self.path(&path), &to.path(&path)))
+                self.ask(async || self.objects.copy(&self.path(&path), &to.path(&path)).await)
             }
             _ => {
                 let object = self.read(name)?;
@@ -272,7 +303,7 @@ impl Store {
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
                     Err(error) => Err(error),
                 });
-            self.ask(deleted.try_collect::<()>())?;
+            self.wait(deleted.try_collect::<()>()).map_err(|error| self.location.failed(error))?;
         }
         Ok(())
     }
@@ -294,17 +325,23 @@ impl Store {
     pub(crate) fn has_current_key(&self, name: &Name) -> Result<bool> {
         let object = self.read(name)?;
         let used = KeyId::named_in(checked(name, &object)?).filter(|_| object.starts_with(ENCRYPTED_MAGIC));
-        Ok(used == redoubt_crypto::is_on().then(|| self.keys()).transpose()?.map(|keys| keys.current()))
+        Ok(used == self.current_key()?)
+    }
+
+    /// The key that encrypts new objects.
+    pub(crate) fn current_key(&self) -> Result<Option<KeyId>> {
+        Ok(redoubt_crypto::is_on().then(|| self.keys()).transpose()?.map(|keys| keys.current()))
     }
 
     fn keys(&self) -> Result<Arc<MasterKeys>> {
-        MasterKeys::get().map_err(|error| self.location.failed(error))
+        self.keys.clone().map_or_else(MasterKeys::get, Ok).map_err(|error| self.location.failed(error))
     }
 
     fn write(&self, name: &Name, object: Vec<u8>) -> Result<()> {
         let path = self.path(&name.to_string());
         let Some(root) = self.location.directory() else {
-            return self.ask(self.objects.put(&path, object.into())).map(drop);
+            let payload = PutPayload::from(object);
+            return self.ask(async || self.objects.put(&path, payload.clone()).await).map(drop);
         };
         let write = || -> io::Result<()> {
             let folder = root.join(name.kind.folder());
@@ -329,7 +366,7 @@ impl Store {
         let read = match self.location.directory() {
             // A clone's sessions come here, on whose threads the store would hand the work to the server's runtime.
             Some(root) => fs::read(root.join(path)),
-            None => self.wait(async { Ok(self.objects.get(&self.path(&path)).await?.bytes().await?.into()) }),
+            None => self.download(name).map_err(io::Error::from),
         };
         read.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => damaged(name, "it is missing"),
@@ -337,23 +374,25 @@ impl Store {
         })
     }
 
-    fn catalog_of(
+    fn catalog_of<S: stream::Stream<Item = object_store::Result<ObjectMeta>>>(
         &self,
-        objects: impl stream::Stream<Item = object_store::Result<ObjectMeta>>,
+        objects: impl Fn() -> S,
     ) -> Result<Catalog> {
         let ours = |object: ObjectMeta| {
             let path = object.location.as_ref().strip_prefix(self.prefix.as_ref())?;
             Some((Name::parse(path.trim_start_matches('/'))?, object.size))
         };
-        self.ask(objects.try_filter_map(|object| std::future::ready(Ok(ours(object)))).try_collect())
+        self.ask(async || {
+            objects().try_filter_map(|object| std::future::ready(Ok(ours(object)))).try_collect().await
+        })
     }
 
     fn path(&self, within: &str) -> ObjectPath {
         self.prefix.parts().chain(ObjectPath::from(within).parts()).collect()
     }
 
-    fn ask<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T> {
-        self.wait(request).map_err(|error| self.location.failed(error))
+    fn ask<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
+        self.retrying(|| self.wait(request())).map_err(|error| self.location.failed(error))
     }
 
     fn wait<T>(&self, request: impl Future<Output = T>) -> T {
@@ -406,7 +445,7 @@ fn give_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn check_room(directory: &Path) -> io::Result<()> {
+pub(crate) fn check_room(directory: &Path) -> io::Result<()> {
     let space = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     if bytes(space.f_bavail) < RESERVE_BYTES.min(bytes(space.f_blocks) / 16) {

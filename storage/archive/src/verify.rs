@@ -3,20 +3,64 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use redoubt_page::Lsn;
+
+use crate::base::images_in;
 use crate::error::{ArchiveError, Result};
 use crate::moment::Position;
-use crate::name::Kind;
+use crate::name::{Kind, Name};
 use crate::origin::head;
 use crate::parallel::ahead;
-use crate::restore::{Archive, Plan, Progress, Target};
+use crate::replay::records_above;
+use crate::restore::{Archive, NO_FILES, Plan, Progress, Target};
+use crate::store::Store;
+
+/// An archive is sound if both are empty.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// What is wrong with it.
+    pub damaged: BTreeSet<String>,
+    /// What could not be read, for want of a key or an answer.
+    pub unverified: BTreeSet<String>,
+}
+
+impl Findings {
+    fn add(&mut self, place: &str, error: &ArchiveError) {
+        let is_damage = matches!(error, ArchiveError::Damaged { .. });
+        if is_damage { &mut self.damaged } else { &mut self.unverified }.insert(format!("{place}{error}"));
+    }
+}
+
+impl Store {
+    /// Reads an object, and checks its pages or its chain of records.
+    pub(crate) fn check(&self, name: &Name) -> Result<()> {
+        let content = self.get(name)?;
+        match name.kind {
+            Kind::Images => images_in(name, &content).map(drop),
+            Kind::Log => records_above(name, &content, name.after).map(drop),
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn describe_hole((after, upto): (Lsn, Lsn)) -> String {
+    format!("the log from LSN {} to {} is missing", Position(after), Position(upto))
+}
 
 impl Archive {
-    /// Checks every object, and restores each base backup into nothing with the log up to the next one. Returns what is
-    /// wrong with the archive.
+    /// All findings of [`Archive::examine`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<BTreeSet<String>> {
+        self.examine(scratch, progress).map(|found| &found.damaged | &found.unverified)
+    }
+
+    /// Checks every object, and restores each base backup into nothing with the log up to the next one.
     ///
     /// # Errors
     /// When there is nothing to restore, or the store or the temporary file in `scratch` fails.
-    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<BTreeSet<String>> {
+    pub fn examine(&self, scratch: &Path, progress: Progress<'_>) -> Result<Findings> {
         let catalog = &self.catalog;
         let bases: Vec<_> = catalog.of(Kind::Base).copied().collect();
         if bases.is_empty() {
@@ -33,29 +77,26 @@ impl Archive {
         }
         for (at, base) in bases.iter().enumerate() {
             let upto = bases.get(at + 1).map_or(catalog.end(), |next| next.upto);
-            let (plan, before_bytes) = (
-                Plan { bases: vec![*base], upto, until: None, files_until: None, is_on_demand: false },
-                done_bytes,
-            );
+            let (plan, before_bytes) = (Plan::from_base(*base, upto), done_bytes);
             let restored = self.restore(&plan, |_| None, scratch, &mut |bytes, _| {
                 done_bytes = total_bytes.min(before_bytes + bytes);
                 progress(done_bytes, total_bytes);
             });
             found.extend(restored.err().map(|error| (*base, error)));
         }
-        let missing =
-            |(after, upto)| format!("the log from LSN {} to {} is missing", Position(after), Position(upto));
-        let mut problems: BTreeSet<_> = catalog.holes().into_iter().map(missing).collect();
-        problems.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
         // What has expired meanwhile is not missed.
-        let now = self.store.list()?;
+        let (now, mut findings) = (self.store.list()?, Findings::default());
+        let lost_end = Some((now.end(), Lsn::new(self.owner.heartbeat.lsn))).filter(|(end, once)| end < once);
+        findings.damaged.extend(catalog.holes().into_iter().chain(lost_end).map(describe_hole));
+        findings.damaged.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
+        findings.damaged.extend(catalog.of(Kind::Files).next().is_none().then(|| NO_FILES.into()));
         for (_, error) in found.into_iter().filter(|(name, _)| now.contains(name)) {
             match error {
                 ArchiveError::Scratch(_) => return Err(error),
-                _ => problems.insert(error.to_string()),
-            };
+                _ => findings.add("", &error),
+            }
         }
-        problems.extend(head::verify(&self.store)?.iter().map(|error| format!("in \"head\": {error}")));
-        Ok(problems)
+        head::verify(&self.store)?.iter().for_each(|error| findings.add("in \"head\": ", error));
+        Ok(findings)
     }
 }

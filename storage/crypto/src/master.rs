@@ -60,15 +60,27 @@ impl MasterKeys {
     /// # Errors
     /// When there is none, or it fails. The process keeps the keys that it had.
     pub fn reload() -> Result<Arc<Self>, KeyError> {
+        let keys = Arc::new(Self::read()?);
+        *LOADED.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&keys));
+        Ok(keys)
+    }
+
+    /// The first key that the source gives now, without the former ones. The process keeps the keys that it has.
+    ///
+    /// # Errors
+    /// As [`MasterKeys::reload`].
+    pub fn read_current() -> Result<Self, KeyError> {
+        Self::read().map(|keys| Self(keys.0.into_iter().take(1).collect()))
+    }
+
+    fn read() -> Result<Self, KeyError> {
         let text = match (variable(FILE), variable(COMMAND)) {
             (None, None) => return Err(KeyError::NoSource),
             (Some(_), Some(_)) => Err(format!("both {FILE} and {COMMAND} are set")),
             (Some(path), None) => fs::read(&path).map_err(|error| format!("\"{}\": {error}", path.display())),
             (None, Some(command)) => output_of(command),
         };
-        let keys = Arc::new(Self::parse(&String::from_utf8_lossy(&text.map_err(KeyError::Source)?))?);
-        *LOADED.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&keys));
-        Ok(keys)
+        Self::parse(&String::from_utf8_lossy(&text.map_err(KeyError::Source)?))
     }
 
     /// One key a line, in hexadecimal; empty lines and those that begin with `#` do not count.

@@ -328,10 +328,12 @@ parameters! {
     RecoveryTargetXid "recovery_target_xid" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [], "Write-Ahead Log / Recovery Target", "Where recovery stops; it always goes to the end.";
     RecursiveWorktableFactor "recursive_worktable_factor" Kind::Real(0.001, 1000000.0, Unit::None), "10", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_PLAN;
     ArchiveBuffers "redoubt.archive_buffers" Kind::Int(8192, MAX_INT, Unit::KB), "65536", Postmaster, [], "Write-Ahead Log / Archiving", "Memory for records that wait to be archived; older ones are fetched from storage nodes.";
+    ArchiveDrillInterval "redoubt.archive_drill_interval" Kind::Int(0, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How often the archive is compared with the volume; 0 is never.";
     ArchiveHeadLag "redoubt.archive_head_lag" Kind::Int(0, MAX_INT, Unit::KB), "32768", Sighup, [], "Write-Ahead Log / Archiving", "Log after which the archive sorts it for clones; 0 is never.";
     ArchiveInterval "redoubt.archive_interval_ms" Kind::Int(10, MAX_INT, Unit::Ms), "1000", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived, unless archive_timeout is set.";
     ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
+    ArchiveScrubRate "redoubt.archive_scrub_rate" Kind::Int(0, MAX_INT, Unit::KB), "1024", Sighup, [], "Write-Ahead Log / Archiving", "How much of the archive is read back per second to find damage; 0 is off.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
     ArchiveThrottleRate "redoubt.archive_throttle_rate" Kind::Int(0, MAX_INT, Unit::KB), "4096", Sighup, [], "Write-Ahead Log / Archiving", "Redo per second to which writers are slowed while the archive is behind; 0 is off.";
     RedoubtColumnCache "redoubt.column_cache" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Memory", "Memory for decoded columns of tables; -1 is half of shared_buffers.";

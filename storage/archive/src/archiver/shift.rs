@@ -1,10 +1,14 @@
 //! The archiver's work, from a listing of the store until something fails.
 
+mod scrub;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use redoubt_client::{STRETCH_BYTES, Stretch};
+use redoubt_crypto::KeyId;
 use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::Stamp;
 
 use super::{Asked, HEARTBEAT, LOOK, Request, Stop, Worker};
 use crate::Files;
@@ -19,6 +23,7 @@ use crate::origin::head::{self, HeadKeeper};
 use crate::owner::Heartbeat;
 use crate::parallel::ahead;
 use crate::retention::{Limits, orphans};
+pub(super) use scrub::Scrub;
 
 /// The whole catalog is looked at this often, and whenever it has grown by a part of its limit.
 const REVIEW: Duration = Duration::from_secs(60);
@@ -43,6 +48,8 @@ pub(super) struct Shift<'a> {
     from: Option<Moment>,
     copying: Option<Copying>,
     files: Option<Files>,
+    /// The master key that everything has which a restore of the present needs, once the base backup under way is done.
+    key: Option<KeyId>,
     head: HeadKeeper,
     /// The count of archived objects at which to look for some to merge, and those that could not be.
     merge_at: u64,
@@ -70,6 +77,12 @@ impl<'a> Shift<'a> {
         let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.to));
         let end = end.unwrap_or(Moment { lsn: worker.volume.vdl(), time: Time(0) });
         let files = catalog.of(Kind::Files).next_back().and_then(|name| store.get_json(name).ok());
+        let mut newest =
+            [Kind::Files, Kind::Base].into_iter().filter_map(|kind| catalog.of(kind).next_back());
+        let is_current = |name: &Name| {
+            name.kind == Kind::Base && unfinished.is_some() || store.has_current_key(name).unwrap_or(true)
+        };
+        let key = store.current_key()?.filter(|_| newest.all(is_current));
         let (from, now) =
             (window.filter(|window| window.to.lsn == end.lsn).map(|window| window.from), Instant::now());
         let mut shift = Self {
@@ -84,6 +97,7 @@ impl<'a> Shift<'a> {
             stretches: 1,
             knows_orphans: false,
             files,
+            key,
             flushed: now,
             reviewed: (now, 0),
             heard: now,
@@ -107,13 +121,17 @@ impl<'a> Shift<'a> {
     pub(super) fn turn(&mut self, asked: &mut Vec<Asked>) -> Result<Duration> {
         let (limits, begun) = (self.worker.host.limits(), Instant::now());
         self.worker.renew_throttle();
+        self.now()?;
+        if self.key != self.folder.store.current_key()? {
+            self.renew()?;
+        }
         if self.flushed.elapsed() >= limits.interval || self.has_backlog() {
             self.flush_if_changed()?;
         }
         if self.heard.elapsed() >= HEARTBEAT {
             self.send_heartbeat(false)?;
         }
-        if self.reviewed.0.elapsed() >= REVIEW.min(limits.retention / REVIEWS_PER_LIMIT)
+        if self.reviewed.0.elapsed() >= review_interval(&limits)
             || self.folder.catalog.bytes()
                 >= self.reviewed.1 + limits.size_bytes / u64::from(REVIEWS_PER_LIMIT)
         {
@@ -135,7 +153,7 @@ impl<'a> Shift<'a> {
             BACKLOG_LOOK.saturating_sub(begun.elapsed())
         } else {
             self.merge_log()?;
-            LOOK
+            self.scrub(&limits)?.min(LOOK)
         };
         Ok(match (&self.copying, self.from) {
             (_, None) => Duration::ZERO,
@@ -161,9 +179,9 @@ impl<'a> Shift<'a> {
     }
 
     fn send_heartbeat(&mut self, is_last: bool) -> Result<()> {
-        let time = Time::now();
-        if self.worker.volume.vdl() == self.end.lsn {
-            self.end.time = time;
+        let now = self.now()?;
+        if now.lsn == self.end.lsn {
+            self.end.time = Time(now.time_us);
         }
         self.heard = Instant::now();
         let heartbeat = Heartbeat { lsn: self.end.lsn.get(), time_us: self.end.time.0, is_last };
@@ -187,6 +205,9 @@ impl<'a> Shift<'a> {
             if matches!(asked[at].0, Request::Claim) {
                 self.folder.update(|owner| owner.record.departure = None)?;
             }
+            if matches!(asked[at].0, Request::Renew) {
+                self.renew()?;
+            }
             let _cancelled = asked.remove(at).1.send(Ok(self.end.lsn));
         }
         Ok(())
@@ -199,19 +220,43 @@ impl<'a> Shift<'a> {
     }
 
     fn flush_if_changed(&mut self) -> Result<()> {
-        let time = Time::now();
-        if self.worker.volume.vdl() > self.end.lsn {
+        let now = self.now()?;
+        if now.lsn > self.end.lsn {
             return self.flush();
         }
-        (self.flushed, self.end.time) = (Instant::now(), time);
+        (self.flushed, self.end.time) = (Instant::now(), Time(now.time_us));
         self.keep_files()
     }
 
     /// Archives all that is durable. If that is nothing new, an object without records says so.
     fn flush(&mut self) -> Result<()> {
         self.flushed = Instant::now();
-        // The clock comes first: whatever was acknowledged before that time is at or below this VDL.
-        let (time, vdl) = (Time::now(), self.worker.volume.vdl());
+        let now = self.now()?;
+        self.flush_to(now)?;
+        self.keep_files()
+    }
+
+    /// Reads the clock, and marks its jumps in the log.
+    fn now(&mut self) -> Result<Stamp> {
+        let (now, clock) = (self.worker.read_clock(), &self.worker.clock);
+        let owed = || clock.borrow().owed();
+        while let Some(stamp) = owed() {
+            if stamp.lsn >= self.end.lsn {
+                self.flush_to(stamp)?;
+            }
+            clock.borrow_mut().on_archived();
+        }
+        Ok(now)
+    }
+
+    /// The last reading of the clock with no jump before it that the log lacks. It needs no store.
+    fn marked_now(&self) -> Stamp {
+        let now = self.worker.read_clock();
+        self.worker.clock.borrow().owed().unwrap_or(now)
+    }
+
+    fn flush_to(&mut self, stamp: Stamp) -> Result<()> {
+        let (time, vdl) = (Time(stamp.time_us), stamp.lsn);
         loop {
             let begun = Instant::now();
             let Some(stretch) = self.next_records(vdl)? else {
@@ -233,10 +278,9 @@ impl<'a> Shift<'a> {
             status.busy_since = Some(self.heard);
             status.last_archived = Some((name, Time::now()));
             if name.upto == vdl {
-                break;
+                return Ok(());
             }
         }
-        self.keep_files()
     }
 
     /// The content of the next object of the log; nothing if its first records are gone.
@@ -296,6 +340,13 @@ impl<'a> Shift<'a> {
         Ok(())
     }
 
+    /// See [`Request::Renew`].
+    fn renew(&mut self) -> Result<()> {
+        (self.files, self.key) = (None, self.folder.store.current_key()?);
+        self.flush()?;
+        self.copy_from(self.name(Kind::Base))
+    }
+
     fn begin_base(&mut self, limits: &Limits) -> Result<()> {
         if self.copying.is_some() {
             return Ok(());
@@ -321,9 +372,9 @@ impl<'a> Shift<'a> {
         let first = getrandom::u64().unwrap_or(0) % parent.part.max(1);
         let (store, parts) = (&self.folder.store, (first..parent.part).chain(0..first).take(CHECKED_PARTS));
         for read in ahead(&parts.collect::<Vec<_>>(), |part| store.get(&parent.images(*part))) {
-            if self.is_damaged(read)? {
-                return Ok(false);
-            }
+            self.worker.status.lock().damaged_count +=
+                u64::from(matches!(read, Err(ArchiveError::Damaged { .. })));
+            read?;
         }
         // The catalog has these names from the manifest, whether or not the objects are still there.
         let listed = store.list_from(Kind::Images, parent.after)?;
@@ -406,7 +457,7 @@ impl<'a> Shift<'a> {
         Ok(())
     }
 
-    /// Deletes what has expired, reads a sample back, and begins a base backup if it is time for one.
+    /// Deletes what has expired, and begins a base backup if it is time for one.
     fn review(&mut self, limits: &Limits) -> Result<()> {
         let checked = self.folder.check_listing();
         if matches!(checked, Ok(false)) {
@@ -417,14 +468,11 @@ impl<'a> Shift<'a> {
                 .failed("its log has changed unexpectedly, and is listed again"));
         }
         let expired = self.expire(limits).and_then(|()| self.folder.save_listing(self.name(Kind::Listing)));
-        let sample = self.is_sample_damaged();
         self.reviewed = (Instant::now(), self.folder.catalog.bytes());
-        if matches!(sample, Ok(true)) {
-            self.begin_full_base()?;
-        } else if limits.is_base_due(&self.folder.catalog, Time::now()) {
+        if limits.is_base_due(&self.folder.catalog, self.marked_now()) {
             self.begin_base(limits)?;
         }
-        let error = match expired.and(checked).and(sample) {
+        let error = match expired.and(checked).and(self.worker.scrub.borrow().outcome()) {
             Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
             reviewed => reviewed.err().map(|error| error.to_string()),
         };
@@ -445,7 +493,7 @@ impl<'a> Shift<'a> {
             let unused = orphans(&self.folder.catalog, &others);
             self.folder.delete(&[unused, self.folder.garbage.clone()].concat())?;
             self.folder.garbage.clear();
-            let expired = limits.expired(&self.folder.catalog, Time::now());
+            let expired = limits.expired(&self.folder.catalog, self.marked_now());
             if expired.is_empty() {
                 return Ok(());
             }
@@ -458,35 +506,14 @@ impl<'a> Shift<'a> {
         }
     }
 
-    /// Reads back one of the objects that a restore of the present would need.
-    fn is_sample_damaged(&self) -> Result<bool> {
-        let Some(base) = self.folder.catalog.of(Kind::Base).next_back() else { return Ok(false) };
-        let log = self.folder.catalog.log_from(base.after).filter(|log| log.upto > base.after);
-        let lot = getrandom::u64().unwrap_or(0) as usize;
-        let images =
-            base.possible_images().filter(|name| name.parent.is_none() || self.folder.catalog.contains(name));
-        let names: Vec<_> =
-            if lot.is_multiple_of(2) { images.collect() } else { log.chain([base]).copied().collect() };
-        names
-            .get(lot / 2 % names.len().max(1))
-            .map_or(Ok(false), |name| self.is_damaged(self.folder.store.get(name)))
-    }
-
-    fn is_damaged(&self, read: Result<Vec<u8>>) -> Result<bool> {
-        match read {
-            Err(error @ ArchiveError::Damaged { .. }) => {
-                tracing::error!(%error, "making a new base backup; redoubt ctl backup verify tells what else is damaged");
-                self.worker.status.lock().damaged_count += 1;
-                Ok(true)
-            }
-            read => read.map(|_| false),
-        }
-    }
-
     /// A new name, at the end of the archived log.
     fn name(&self, kind: Kind) -> Name {
         let serial = self.worker.serial.replace(self.worker.serial.get() + 1);
         let (Moment { lsn, time }, epoch) = (self.end, self.worker.volume.volume_epoch());
         Name { kind, after: lsn, upto: lsn, epoch, serial, part: 0, time, parent: None }
     }
+}
+
+fn review_interval(limits: &Limits) -> Duration {
+    REVIEW.min(limits.retention / REVIEWS_PER_LIMIT)
 }

@@ -40,18 +40,17 @@ impl Held {
 
 impl Source {
     pub(super) fn open(archive: &Location, base: &Name) -> Result<Self> {
-        Ok(Self {
-            archive: Store::open(archive.clone())?,
-            head: Store::open(head::location(archive, base)).ok(),
-        })
+        Ok(Self::of(Store::open(archive.clone())?, base))
+    }
+
+    pub(super) fn of(archive: Store, base: &Name) -> Self {
+        Self { head: Store::open(head::location(&archive.location, base)).ok(), archive }
     }
 
     /// The head's last checkpoint that has no record or commit beyond a plan's target.
     pub(super) fn checkpoint(&self, plan: &Plan) -> Option<(Index, Lsn)> {
         let head = self.head.as_ref()?;
-        let is_before = |name: &&Name| {
-            name.upto <= plan.upto && plan.until.is_none_or(|until| name.serial.cast_signed() <= until.0)
-        };
+        let is_before = |name: &&Name| !plan.excludes(name.upto, Some(Time(name.serial.cast_signed())));
         let all = head.list_kinds(&[Kind::Index]).ok()?;
         let read = |name: &Name| Some((head.get_json::<Index>(name).ok()?, name.upto));
         all.of(Kind::Index)

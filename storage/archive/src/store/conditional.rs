@@ -27,7 +27,7 @@ impl Store {
             let content = read_file(&root.join(name)).map_err(|error| self.location.failed(error))?;
             return Ok(content.map(|content| (content.clone(), Version(content))));
         }
-        self.ask(async {
+        self.ask(async || {
             let object = match self.objects.get(&self.path(name)).await {
                 Err(Error::NotFound { .. }) => return Ok(None),
                 object => object?,

@@ -1,0 +1,177 @@
+//! The writer's drills: when they run, and what they have proven. The metadata keep that for the next writer.
+
+use crate::backup::{location, update_json};
+use crate::datadir::permissions;
+use crate::error::{Context, Error, Result};
+use crate::instance::reports::ArchivedMoment;
+use parking_lot::Mutex;
+use redoubt_archive::{ArchiveError, Archiver, Drill, Location, Moment, Proof, Request, Time};
+use redoubt_client::{MetadataError, Volume};
+use redoubt_page::Lsn;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+const KEY: &str = "archive-drill";
+const SCRATCH: &str = "drill.tmp";
+const LOOK: Duration = Duration::from_secs(1);
+/// A writer begins no scheduled drill in its first minutes, while its caches are cold.
+const WARM_UP: Duration = Duration::from_secs(300);
+/// One that has failed is repeated after this time at the latest.
+const RETRY_AFTER: Duration = Duration::from_secs(3600);
+
+/// The document of `redoubt ctl backup drill --json`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Drilled {
+    pub(crate) proven: ArchivedMoment,
+    pub(crate) pages: u64,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The drills of one folder.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    folder: Option<String>,
+    /// An LSN and its time.
+    proven: Option<(u64, i64)>,
+    /// When the last one ended, and why it failed.
+    ended_us: i64,
+    pub(super) error: Option<String>,
+}
+
+impl Record {
+    pub(super) fn proven(&self) -> Option<Moment> {
+        self.proven.map(|(lsn, time_us)| Moment { lsn: Lsn::new(lsn), time: Time(time_us) })
+    }
+}
+
+/// See the module.
+pub(super) struct Drills {
+    volume: Volume,
+    archiver: Archiver,
+    directory: PathBuf,
+    /// The setting as it is now; zero is never.
+    pub(super) interval: Box<dyn Fn() -> Duration + Send + Sync>,
+    record: Mutex<Record>,
+    /// Held while one runs.
+    turn: Mutex<()>,
+}
+
+impl Drills {
+    pub(super) fn start(
+        volume: &Volume,
+        archiver: &Archiver,
+        directory: &Path,
+        interval: impl Fn() -> Duration + Send + Sync + 'static,
+    ) -> Result<Arc<Self>> {
+        let drills = Arc::new(Self {
+            volume: volume.clone(),
+            archiver: archiver.clone(),
+            directory: directory.into(),
+            interval: Box::new(interval),
+            record: Mutex::default(),
+            turn: Mutex::default(),
+        });
+        let scheduled = Arc::clone(&drills);
+        let thread = thread::Builder::new().name("redoubt-drill".into());
+        thread.spawn(move || scheduled.keep_schedule()).map_err(Error::Threads)?;
+        Ok(drills)
+    }
+
+    /// What was proven of another folder does not count.
+    pub(super) fn record(&self) -> Record {
+        let (record, folder) = (self.record.lock().clone(), location::in_file(&self.directory));
+        if record.folder == folder { record } else { Record::default() }
+    }
+
+    /// Runs one after that under way. `is_paced` leaves half of the time of nodes and store to others.
+    pub(super) fn run(&self, is_paced: bool) -> Result<Drilled> {
+        let _turn = self.turn.lock();
+        let mut proof = self.prove(is_paced);
+        let _absent = fs::remove_dir_all(self.directory.join(SCRATCH));
+        self.volume.ended().map_or(Ok(()), Err)?;
+        if let Err(Error::Archive(ArchiveError::Damaged { .. } | ArchiveError::Unsound(_))) = proof
+            && self.archiver.wait_for(Request::Renew).is_ok()
+        {
+            proof = proof.context("the archive cannot restore the present, so a full base backup is begun");
+        }
+        let record = Record {
+            folder: location::in_file(&self.directory),
+            proven: proof
+                .as_ref()
+                .ok()
+                .map(|proof| (proof.at.lsn.get(), proof.at.time.0))
+                .or(self.record().proven),
+            ended_us: Time::now().0,
+            error: proof.as_ref().err().map(ToString::to_string),
+        };
+        if let Err(error) = self.update(|stored| stored.clone_from(&record)) {
+            tracing::warn!(%error, "the next writer will not know of this drill");
+        }
+        *self.record.lock() = record;
+        let Proof { at, pages, warnings } =
+            proof.inspect_err(|error| tracing::error!(%error, "a drill has failed"))?;
+        tracing::info!(%at, pages, "a drill has proven the archive");
+        Ok(Drilled { proven: at.into(), pages, warnings })
+    }
+
+    fn prove(&self, is_paced: bool) -> Result<Proof> {
+        let lsn = self.archiver.wait_for(Request::Flush)?;
+        let folder = location::last_folder(&self.directory).ok_or("the archive's location is not noted")?;
+        let (folder, scratch) = (Location::parse(&folder, &self.directory)?, self.directory.join(SCRATCH));
+        permissions::create(&scratch).context(scratch.display())?;
+        let drill = Drill {
+            volume: &self.volume,
+            archiver: &self.archiver,
+            folder: &folder,
+            scratch: &scratch,
+            pages_in_use: redoubt_buffer::pages_in_use,
+        };
+        let mut rested = Instant::now();
+        Ok(drill.run(lsn, &mut |_, _| {
+            if is_paced {
+                thread::park_timeout(rested.elapsed().min(LOOK));
+                rested = Instant::now();
+            }
+        })?)
+    }
+
+    fn keep_schedule(&self) {
+        let (started, turn) = (Instant::now(), self.turn.lock());
+        let _of_an_interrupted_one = fs::remove_dir_all(self.directory.join(SCRATCH));
+        *self.record.lock() = self.update(|_| ()).unwrap_or_default();
+        drop(turn);
+        while self.volume.ended().is_none() {
+            if self.is_due(started) {
+                let _recorded = self.run(true);
+            }
+            thread::park_timeout(LOOK);
+        }
+    }
+
+    fn is_due(&self, started: Instant) -> bool {
+        let interval = (self.interval)();
+        if interval.is_zero() || started.elapsed() < interval.min(WARM_UP) || self.turn.is_locked() {
+            return false;
+        }
+        let record = self.record();
+        // After a jump of the clock, in either direction, one comes early.
+        let since = Time::now()
+            .0
+            .checked_sub(record.ended_us)
+            .and_then(|us| us.try_into().ok())
+            .map(Duration::from_micros);
+        since.is_none_or(|since| {
+            since >= if record.error.is_some() { interval.min(RETRY_AFTER) } else { interval }
+        })
+    }
+
+    fn update(&self, change: impl Fn(&mut Record)) -> Result<Record, MetadataError> {
+        update_json(self.volume.follow(0, || ()).metadata(), KEY, |record| {
+            change(record);
+            Ok(())
+        })
+    }
+}

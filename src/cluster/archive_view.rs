@@ -1,0 +1,68 @@
+//! Whether this machine sees the archive that the writer writes to. One path may be another disk on each machine.
+//!
+//! The proof is the writer's newest object: its name has an LSN, an epoch and a time that no other place has.
+
+use super::Recipient;
+use crate::backup::archiving::Question;
+use crate::backup::location;
+use crate::error::{Error, Result};
+use redoubt_archive::{Location, Name, Position, has_object, note_departure};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+const PATIENCE: Option<Duration> = Some(Duration::from_secs(5));
+/// An instance looks soon after its start and after a change, and then ever less often.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// Why the archive of a directory's running cluster is not the one that is seen from here. Nothing if that cannot be told.
+pub(crate) fn staleness(dir: &Path) -> Option<String> {
+    let (folder, newest) = newest_object(dir)?;
+    matches!(has_object(&folder, &newest), Ok(false)).then(|| describe(&folder, &newest))
+}
+
+/// For an instance on several machines: keeps looking, and tells its log and the writer.
+pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
+    let (dir, mut pause, mut misses) = (dir.to_owned(), FIRST_PAUSE, 0_u32);
+    let watch = move || {
+        loop {
+            thread::park_timeout(pause);
+            pause = LONGEST_PAUSE.min(pause * 2);
+            let Some((folder, newest)) = newest_object(&dir) else { continue };
+            let problem = match has_object(&folder, &newest) {
+                Ok(true) => None,
+                Ok(false) => Some(describe(&folder, &newest)),
+                Err(error) => Some(error.to_string()),
+            };
+            misses = problem.as_ref().map_or(0, |_| misses.saturating_add(1));
+            if misses == 1 {
+                // The writer may just have taken another folder.
+                pause = FIRST_PAUSE;
+                continue;
+            }
+            if let Some(problem) = &problem {
+                if misses == 2 {
+                    tracing::warn!("this instance does not see the writer's archive: {problem}");
+                }
+                // So a restore from what is here warns, even when the cluster is gone.
+                let _tried_again = note_departure(&folder, newest.epoch);
+            }
+            let view = Question::View { instance: instance.clone(), problem };
+            let _told_again = Recipient::Archiver.ask::<()>(&dir, &view, PATIENCE);
+        }
+    };
+    thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::Threads)
+}
+
+fn newest_object(dir: &Path) -> Option<(Location, Name)> {
+    let newest = Recipient::Archiver.ask::<Option<Name>>(dir, &Question::NewestObject, PATIENCE).ok()??;
+    Some((Location::parse(&location::last_folder(dir)?, dir).ok()?, newest))
+}
+
+fn describe(folder: &Location, newest: &Name) -> String {
+    format!(
+        "\"{folder}\" is stale: it lacks what the writer has archived at LSN {}; redoubt.archive_location must be a place that all machines share",
+        Position(newest.upto)
+    )
+}

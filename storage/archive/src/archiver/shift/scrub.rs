@@ -1,0 +1,200 @@
+//! The scrub reads every object of the archive and of its snapshots back, at a bounded rate, and replaces the damaged ones.
+//!
+//! A *pass* goes once through the names that the archiver knows, so it also misses an object that was deleted. It begins at a
+//! random one, so writers that live shorter than a pass cover the archive between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::{Shift, review_interval};
+use crate::base::{pages_of, read_images};
+use crate::error::{ArchiveError, Result};
+use crate::name::{Kind, Name};
+use crate::retention::Limits;
+use crate::snapshot;
+use crate::store::Store;
+
+/// A request counts as so much at least, which bounds their number too.
+const REQUEST_BYTES: u64 = 64 << 10;
+/// After a pass the scrub rests so many times as long as the pass has taken, up to a day.
+const REST_PER_PASS: u32 = 20;
+const LONGEST_REST: Duration = Duration::from_secs(86_400);
+
+/// A snapshot's name, or nothing for the archive itself.
+type Folder = Option<String>;
+
+/// How far the scrub has come. It outlives a shift.
+#[derive(Default)]
+pub(crate) struct Scrub {
+    /// The folders that this pass has not listed yet, and what is left of the present one, with sizes.
+    folders: Vec<Folder>,
+    folder: Folder,
+    objects: Vec<(Name, u64)>,
+    /// When the last step ended, and what it has cost. Times are since the archiver's start.
+    last_step: (Duration, u64),
+    pass_bytes: u64,
+    unrepaired: BTreeMap<Folder, BTreeSet<Name>>,
+    /// Why something was not read in this pass.
+    error: Option<ArchiveError>,
+}
+
+impl Scrub {
+    pub(super) fn outcome(&self) -> Result<()> {
+        self.error.clone().map_or(Ok(()), Err)
+    }
+
+    fn due(&self, limits: &Limits) -> Duration {
+        let time_for = |bytes: u64| Duration::from_secs_f64(bytes as f64 / limits.scrub_bytes_per_s as f64);
+        let rest = match self.objects.is_empty() && self.folders.is_empty() {
+            true if self.error.is_some() => review_interval(limits),
+            true => (time_for(self.pass_bytes) * REST_PER_PASS).clamp(review_interval(limits), LONGEST_REST),
+            false => Duration::ZERO,
+        };
+        self.last_step.0 + time_for(self.last_step.1) + rest
+    }
+}
+
+impl Shift<'_> {
+    /// Reads one object or one listing, if that is due. Returns how long the next can wait.
+    pub(super) fn scrub(&mut self, limits: &Limits) -> Result<Duration> {
+        let worker = self.worker;
+        let scrub = &mut *worker.scrub.borrow_mut();
+        if limits.scrub_bytes_per_s == 0 {
+            scrub.error = None;
+            return Ok(Duration::MAX);
+        }
+        if scrub.due(limits) <= worker.started.elapsed() {
+            let (object, begun) = (scrub.objects.pop(), Instant::now());
+            let step = match object {
+                Some((name, _)) => self.scrub_object(scrub, name),
+                None => self.list_next_folder(scrub),
+            };
+            let bytes = object.map_or(0, |(_, bytes)| bytes);
+            // A slow link has half of its time for the log.
+            scrub.last_step = (worker.started.elapsed() + begun.elapsed(), bytes.max(REQUEST_BYTES));
+            scrub.pass_bytes += scrub.last_step.1;
+            match step {
+                Ok(()) => worker.status.lock().scrubbed_bytes += bytes,
+                Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
+                Err(error) => scrub.error = Some(error),
+            }
+        }
+        scrub.unrepaired.entry(None).or_default().retain(|name| self.folder.catalog.contains(name));
+        worker.status.lock().unrepaired_count =
+            scrub.unrepaired.values().map(|names| names.len() as u64).sum();
+        Ok(scrub.due(limits).saturating_sub(worker.started.elapsed()))
+    }
+
+    fn list_next_folder(&self, scrub: &mut Scrub) -> Result<()> {
+        let Some(folder) = scrub.folders.pop() else {
+            (scrub.pass_bytes, scrub.error) = (0, None);
+            let snapshots = self.folder.store.folders(snapshot::FOLDER)?;
+            scrub.folders = from_random_start(snapshots.into_iter().map(Some).collect());
+            scrub.folders.push(None);
+            scrub.unrepaired.retain(|folder, _| scrub.folders.contains(folder));
+            return Ok(());
+        };
+        let mut catalog = self.folder.catalog.clone();
+        if let Some(name) = &folder {
+            let Some(store) = self.snapshot_store(name)? else { return Ok(()) };
+            catalog = store.list_by_manifests()?;
+            catalog.absorb(store.list_kinds(&[Kind::Log])?);
+        }
+        scrub.unrepaired.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
+        scrub.objects =
+            from_random_start(catalog.names().map(|name| (*name, catalog.bytes_of(name))).collect());
+        scrub.folder = folder;
+        Ok(())
+    }
+
+    fn scrub_object(&mut self, scrub: &mut Scrub, name: Name) -> Result<()> {
+        let store = match &scrub.folder {
+            Some(snapshot) => self.snapshot_store(snapshot)?,
+            None => self.folder.catalog.contains(&name).then(|| self.folder.store.clone()),
+        };
+        let Some(store) = store else { return Ok(()) };
+        let unrepaired = scrub.unrepaired.entry(scrub.folder.clone()).or_default();
+        let error = match store.check(&name) {
+            Err(error @ ArchiveError::Damaged { .. }) => error,
+            checked => return checked.map(|()| unrepaired.retain(|other| *other != name)),
+        };
+        match scrub.folder {
+            // It may have been dropped, or made anew, since it was listed.
+            Some(_) if !store.has(&name)? && !store.list_by_manifests()?.contains(&name) => return Ok(()),
+            Some(_) => {}
+            // Where the disk is away, every object seems to be missing.
+            None => drop(self.folder.confirm()?),
+        }
+        if unrepaired.insert(name) {
+            tracing::error!(archive = %store.location, %error, "the scrub has found damage");
+            self.worker.status.lock().damaged_count += 1;
+        }
+        let sound = match scrub.folder.as_ref().and_then(|_| self.folder.store.get(&name).ok()) {
+            None => self.read_from_volume(&name)?,
+            sound => sound,
+        };
+        match (sound, &scrub.folder) {
+            (Some(content), Some(_)) => drop(store.put(&name, &content)?),
+            (Some(content), None) => self.folder.put_again(name, &content)?,
+            (None, None) if self.is_needed_for_present(&name) => {
+                tracing::warn!(%name, "the volume no longer has what the object held; making a full base backup");
+                return self.renew();
+            }
+            (None, _) => return Ok(()),
+        }
+        store.check(&name)?;
+        tracing::info!(archive = %store.location, %name, "a damaged object was replaced");
+        unrepaired.remove(&name);
+        self.worker.status.lock().repaired_count += 1;
+        Ok(())
+    }
+
+    /// A content that serves every restore which the object served, if the volume still has one.
+    fn read_from_volume(&self, name: &Name) -> Result<Option<Vec<u8>>> {
+        let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
+        Ok(match name.kind {
+            // Only what is in this folder is known to be of this volume's history.
+            _ if !catalog.contains(name) => None,
+            Kind::Gap => Some(Vec::new()),
+            Kind::Log if follower.is_durable(name.upto) => {
+                let (mut records, mut last) = (Vec::new(), name.after);
+                while last < name.upto {
+                    let Some(stretch) = follower.records(last, name.upto)? else { return Ok(None) };
+                    records.extend(stretch.records);
+                    last = stretch.upto;
+                }
+                Some(records)
+            }
+            Kind::Images => {
+                // A base backup's pages may be of any moment up to its end.
+                let base = catalog.of(Kind::Base).find(|base| base.images(name.part) == *name);
+                let (content, highest) = read_images(follower, &pages_of(name.part, self.pages_in_use()?))?;
+                (highest <= base.unwrap_or(name).upto).then_some(content)
+            }
+            Kind::Files if catalog.of(Kind::Files).next_back() == Some(name) => {
+                self.files.as_ref().map(|files| serde_json::to_vec(files).expect("texts are JSON"))
+            }
+            _ => None,
+        })
+    }
+
+    /// Whether a restore of the present needs an object, once the base backup under way is done.
+    fn is_needed_for_present(&self, name: &Name) -> bool {
+        let newest = self.folder.catalog.of(Kind::Base).next_back();
+        self.copying.as_ref().map(|copying| &copying.name).or(newest).is_some_and(|base| match name.kind {
+            Kind::Images => [base.images(name.part), base.full().images(name.part)].contains(name),
+            Kind::Log => name.upto > base.after,
+            _ => name == base,
+        })
+    }
+
+    fn snapshot_store(&self, name: &str) -> Result<Option<Store>> {
+        Store::existing(self.folder.store.location.join(snapshot::FOLDER).join(name))
+    }
+}
+
+fn from_random_start<T>(mut items: Vec<T>) -> Vec<T> {
+    let start = getrandom::u64().unwrap_or(0) as usize % items.len().max(1);
+    items.rotate_left(start);
+    items
+}

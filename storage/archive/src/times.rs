@@ -1,0 +1,89 @@
+//! Where a time is in the log, and how old a base backup is. `redoubt_protocol::Stamp` has the terms; README, rule 5.
+
+use std::time::Duration;
+
+use redoubt_protocol::{Crossing, Located, Stamp, elapsed_us, locate_time};
+
+use crate::catalog::Catalog;
+use crate::error::{ArchiveError, Result};
+use crate::merge::ends_in;
+use crate::moment::{Position, Time};
+use crate::name::{Kind, Name};
+use crate::restore::{Archive, Target};
+
+/// A commit's time may be so much later than that of its object, by a steady clock.
+const COMMIT_LEAD: Duration = Duration::from_secs(1);
+
+impl Archive {
+    pub(crate) fn locate(&self, time: Time) -> Result<Crossing> {
+        match locate_time(self.stamps_around(time)?, time.0) {
+            Located::Outside => Err(self.out_of_reach(&Target::Time(time))),
+            Located::At { crossing, is_disputed } => {
+                if is_disputed {
+                    tracing::warn!(
+                        "the writer's clock has jumped across {time}; going to where it showed that time, near LSN {}",
+                        Position(crossing.last_before)
+                    );
+                }
+                Ok(crossing)
+            }
+            Located::Ambiguous(all) => {
+                let place =
+                    |at: &Crossing| format!("from {} to {}", Position(at.last_before), Position(at.upto));
+                Err(ArchiveError::Refused(format!(
+                    "{time} is ambiguous, since the writer's clock has jumped: it passed that time in the log {}; choose with --lsn",
+                    all.iter().map(place).collect::<Vec<_>>().join(" and ")
+                )))
+            }
+        }
+    }
+
+    /// The stamps of the whole log. Those within a merged object are read only if the clock may have passed `time` there.
+    fn stamps_around(&self, time: Time) -> Result<Vec<Stamp>> {
+        let (log, mut stamps): (Vec<_>, _) = (self.catalog.of(Kind::Log).collect(), Vec::new());
+        for (at, name) in log.iter().enumerate() {
+            // Format 4 merged across jumps, and gave the result its latest time.
+            let may_pass = name.time >= time
+                && (at == 0
+                    || log[at - 1].time < time
+                    || log.get(at + 1).is_some_and(|next| next.time < name.time));
+            let ends = match may_pass.then(|| ends_in(&self.store, name)) {
+                // The times of the commits still decide.
+                None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end()],
+                Some(ends) => ends?,
+            };
+            stamps.extend(ends.iter().map(|end| Stamp {
+                lsn: end.lsn.min(name.upto),
+                time_us: end.time.0,
+                epoch: name.epoch,
+            }));
+        }
+        // The window begins with its base backup, also if no earlier stamp is left.
+        if let Some(base) = self.catalog.of(Kind::Base).next()
+            && let Some(first) = stamps.iter().find(|stamp| stamp.time_us != Stamp::MARK_US)
+            && first.time_us >= base.time.0
+        {
+            stamps.insert(0, Stamp { lsn: base.after.min(first.lsn), time_us: base.time.0 - 1, ..*first });
+        }
+        Ok(stamps)
+    }
+}
+
+impl Catalog {
+    /// How much time is known to have passed since a base backup. The log must have the marks of all jumps before `now`.
+    pub(crate) fn age_of(&self, base: &Name, now: Stamp) -> Duration {
+        let mut log = self.of(Kind::Log).filter(|log| log.sequence() > base.sequence()).peekable();
+        // An object of the log is written as a base backup ends. Once that is merged, the manifest stands in for it.
+        let first = log.peek().filter(|log| log.level() > 0).map(|_| base);
+        Duration::from_micros(elapsed_us(first.into_iter().chain(log).map(Name::stamp).chain([now])))
+    }
+}
+
+/// The time of the last commit, after a mini-transaction of the object `log`. Commits may overtake each other, so the latest
+/// time counts, unless the clock has been set back since.
+pub(crate) fn last_commit(before: Option<Time>, committed: Option<Time>, log: &Name) -> Option<Time> {
+    let is_taken_back = |before: &Time| {
+        committed.is_some_and(|time| time <= log.time) && before.since(log.time) > COMMIT_LEAD
+    };
+    committed.max(before.filter(|before| !is_taken_back(before)))
+}
