@@ -29,6 +29,7 @@ mod opening;
 mod ownership;
 mod planted;
 mod quorum;
+mod read_balancer;
 mod reader;
 mod recovery;
 mod refusal;
@@ -67,6 +68,7 @@ pub use ownership::{
 };
 pub use planted::Planted;
 pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, overlaps};
+pub use read_balancer::ReadBalancer;
 pub use reader::{Accepted, ReaderCore, StreamError};
 pub use recovery::{Decision, GroupReports, Undecided, decide};
 pub use refusal::{DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, USE_RESERVE_REQUEST};

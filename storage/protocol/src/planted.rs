@@ -82,6 +82,12 @@ pub enum Planted {
     VdlIgnoresCpl,
     /// A writer that paces sends nothing to the trailing segments while the leading ones are connected.
     TrailersLeftOut,
+    /// With several batches under way, a write quorum for the first counts for all.
+    FirstBatchCoversAll,
+    /// A node that was once slow is not asked for pages again.
+    SlowNodeNeverProbed,
+    /// Page reads go to a node however many it has left unanswered.
+    ReadQueueIgnored,
     /// Groups without changes are told every new position.
     IdleGroupsTold,
     /// A group falls quiescent once its positions were sent, whether they arrived or not.

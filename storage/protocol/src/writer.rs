@@ -41,6 +41,8 @@ const BULK_BYTES: usize = 64 * 1024;
 pub enum Pace {
     /// One batch at a time, to the write quorum that was fastest with the last one.
     Leading,
+    /// Up to so many batches at a time, to every segment: for nodes that are farther away than a flush takes.
+    Pipelined(usize),
     /// Every batch that has left for some segments, to the others.
     Trailing,
     /// Everything, to every segment.

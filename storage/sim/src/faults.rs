@@ -95,6 +95,8 @@ pub struct FaultPlan {
     pub has_discards: bool,
     /// Whether jobs on pages wait like flushes.
     pub shares_work: bool,
+    /// Whether writers keep several batches under way.
+    pub pipelines: bool,
     /// Groups begin on the first so many nodes. Where each has a host, they are rebalanced over the others of their zones.
     pub copies: Copies,
 }
@@ -144,6 +146,7 @@ impl FaultPlan {
             has_spares: false,
             has_discards: false,
             shares_work: false,
+            pipelines: false,
             copies: Copies::Six,
         }
     }
@@ -168,6 +171,7 @@ impl FaultPlan {
             has_spares: false,
             has_discards: false,
             shares_work: false,
+            pipelines: false,
             copies: Copies::Six,
         }
     }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--shared-log] [--shared-work]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--shared-log] [--shared-work] [--pipelined]";
 
 enum Wanted {
     One(u64),
@@ -33,6 +33,7 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
             "--tails" => Some(&mut options.has_tails),
             "--discards" => Some(&mut options.has_discards),
             "--shared-log" => Some(&mut options.shares_log),
+            "--pipelined" => Some(&mut options.pipelines),
             "--shared-work" => Some(&mut options.shares_work),
             _ => None,
         };

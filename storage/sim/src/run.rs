@@ -40,6 +40,8 @@ pub struct Options {
     pub shares_log: bool,
     /// Whether another thread does the nodes' work on pages, and takes its time.
     pub shares_work: bool,
+    /// Whether writers keep several batches under way, as they do across zones.
+    pub pipelines: bool,
     /// Whether groups fall idle at the end.
     pub idles: bool,
     /// Segments in each group. Scripts and tails need six.
@@ -99,6 +101,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
     }
     plan.has_discards = options.has_discards;
+    plan.pipelines = options.pipelines;
     plan.shares_work = options.shares_work;
     plan.copies = options.copies;
     let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);

@@ -553,6 +553,7 @@ impl World {
         let Compute { writer, rooms, is_paced, has_ticked, .. } = &mut self.computes[at];
         let Some(writer) = writer else { return };
         let pace = if *is_paced && !std::mem::take(has_ticked) { Pace::Leading } else { Pace::All };
+        let pace = if self.plan.pipelines { Pace::Pipelined(3) } else { pace };
         let mut out = Vec::new();
         for pg in (0..writer.group_count() as u32).map(PgId::new) {
             let segments: Vec<SegmentId> = writer.segments(pg).map(|s| s.segment).collect();

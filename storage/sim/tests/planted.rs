@@ -43,6 +43,21 @@ fn wrong_discards_are_caught() {
 }
 
 #[test]
+fn a_wrong_pipeline_is_caught() {
+    let wrong = Wrong { planted: Planted::FirstBatchCoversAll, flush: FlushBug::None };
+    let options = Options { wrong, pipelines: true, ..Options::default() };
+    assert!(SEEDS.into_iter().any(|seed| run(seed, &options, Trace::Off).failure.is_some()));
+}
+
+#[test]
+fn wrong_choices_of_a_node_are_caught() {
+    for planted in [Planted::SlowNodeNeverProbed, Planted::ReadQueueIgnored] {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        assert!(redoubt_sim::run_read_balancing(0, wrong).is_err(), "{planted:?} is not caught");
+    }
+}
+
+#[test]
 fn wrong_machines_are_caught() {
     let by_chance = [
         Planted::SclOverGaps,

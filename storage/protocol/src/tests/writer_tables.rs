@@ -459,3 +459,20 @@ fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
     core.on_disconnected(to(3));
     check(&mut core, Pace::Leading, [1, 0, 0, 0, 0, 1], "without a leading quorum everybody is needed");
 }
+
+#[test]
+fn several_batches_go_to_all_segments_and_count_in_order() {
+    let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..start() });
+    (1..=6).for_each(|s| connect(&mut core, s, 9));
+    let commit = |core: &mut WriterCore| {
+        append(core, &[1]);
+        (1..=6)
+            .filter(|s| core.is_due(to(*s), Pace::Pipelined(3)) && core.poll_send(to(*s)).is_some())
+            .count()
+    };
+    assert_eq!([(); 4].map(|()| commit(&mut core)), [6, 6, 6, 0]);
+    acks(&mut core, 4..=6, 53);
+    ack(&mut core, 3, 51);
+    assert_eq!(core.vdl(), lsn(51));
+    assert_eq!([(); 2].map(|()| commit(&mut core)), [6, 0]);
+}

@@ -138,11 +138,14 @@ impl Group {
             _ if !link.is_ready() || link.announce || link.probe => true,
             Pace::All => true,
             Pace::Trailing => is_behind,
-            Pace::Leading => {
-                let may_close = self.covered == self.kept.len() || self.open.len_bytes() >= BULK_BYTES;
-                (is_behind || may_close) && (link.leads || !self.leaders_suffice())
-            }
+            Pace::Leading => (is_behind || self.may_close(1)) && (link.leads || !self.leaders_suffice()),
+            Pace::Pipelined(batches) => is_behind || self.may_close(batches),
         }
+    }
+
+    /// Whether the open batch may leave if so many may be under way.
+    fn may_close(&self, batches: usize) -> bool {
+        self.kept.len() - self.covered < batches || self.open.len_bytes() >= BULK_BYTES
     }
 
     /// Whether the leading segments alone can make PGCL rise.
@@ -284,6 +287,9 @@ impl Group {
         }
         if reached <= self.pgcl {
             return false;
+        }
+        if bugs.has(Planted::FirstBatchCoversAll) {
+            reached = self.kept.back().map_or(reached, |batch| batch.summary().last());
         }
         self.pgcl = reached;
         self.links.iter_mut().for_each(|l| l.leads = l.scl >= reached);

@@ -13,6 +13,7 @@ fn a_few_seeds_of_each_kind_find_nothing() {
             Options::default(),
             Options { has_tails: true, ..Options::default() },
             Options { has_discards: true, ..Options::default() },
+            Options { pipelines: true, ..Options::default() },
             Options { copies: Copies::One, ..Options::default() },
             Options { copies: Copies::Three, ..Options::default() },
             Options { shares_log: true, shares_work: seed == 0, has_discards: true, ..Options::default() },
@@ -31,6 +32,24 @@ fn the_first_250_seeds_find_nothing() {
 #[test]
 fn the_next_250_seeds_find_nothing() {
     check_seeds(250..500);
+}
+
+#[test]
+fn several_batches_under_way_lose_nothing() {
+    for seed in 0..40 {
+        assert_eq!(
+            run(seed, &Options { pipelines: true, ..Options::default() }, Trace::Off).failure,
+            None,
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn reads_go_to_the_best_node() {
+    for seed in 0..4 {
+        assert_eq!(redoubt_sim::run_read_balancing(seed, Default::default()), Ok(()), "seed {seed}");
+    }
 }
 
 fn check_seeds(seeds: Range<u64>) {

@@ -1,0 +1,85 @@
+//! Page reads from three zones, over nodes that turn slow or silent and recover. The nodes are a model: a latency with
+//! jitter, and a queue.
+
+use std::collections::BTreeSet;
+
+use redoubt_protocol::{NodeId, ReadBalancer, RequestId};
+
+use crate::rng::Rng;
+use crate::run::Wrong;
+
+const NEAR_US: u64 = 200;
+const FAR_US: u64 = 1000;
+const SILENT_US: u64 = 1 << 40;
+const PAGE_US: u64 = 20;
+const READS: u64 = 20_000;
+
+struct Zones {
+    rng: Rng,
+    balancer: ReadBalancer,
+    now_us: u64,
+    requests: u64,
+    busy_until_us: [u64; 3],
+    /// When each answer arrives.
+    answers: BTreeSet<(u64, RequestId)>,
+}
+
+impl Zones {
+    /// Reads so many pages every 100 us on average. Returns which percentage went to each node, probes included.
+    fn read(&mut self, trips_us: [u64; 3], pages: u64) -> [u64; 3] {
+        let mut asked = [0; 3];
+        for _ in 0..READS {
+            self.now_us += self.rng.interval(100);
+            while let Some(&(at_us, request)) = self.answers.first().filter(|answer| answer.0 <= self.now_us)
+            {
+                self.answers.pop_first();
+                self.balancer.on_answer(request, at_us);
+            }
+            let (mut nodes, id) = ([0, 1, 2], |node: &usize| NodeId::new(*node as u16));
+            nodes.rotate_left(self.rng.below(3));
+            self.balancer.order(&mut nodes, id, self.now_us);
+            for node in [0].into_iter().chain(self.balancer.probe(&nodes, id)).map(|at| nodes[at]) {
+                (self.requests, asked[node]) = (self.requests + 1, asked[node] + 1);
+                let request = RequestId::new(self.requests);
+                self.balancer.on_request(request, id(&node), pages, self.now_us);
+                self.busy_until_us[node] = self.busy_until_us[node].max(self.now_us) + pages * PAGE_US;
+                let jitter_us = if self.rng.permille(10) { 3000 } else { self.rng.interval(30) };
+                self.answers.insert((self.busy_until_us[node] + trips_us[node] + jitter_us, request));
+            }
+        }
+        asked.map(|count| count * 100 / READS)
+    }
+}
+
+/// One seed.
+///
+/// # Errors
+/// The first phase in which the first node got too large or too small a share of the reads.
+#[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
+pub fn run_read_balancing(seed: u64, wrong: Wrong) -> Result<(), String> {
+    let mut zones = Zones {
+        rng: Rng::new(seed, 0),
+        balancer: ReadBalancer::default(),
+        now_us: 0,
+        requests: 0,
+        busy_until_us: [0; 3],
+        answers: BTreeSet::new(),
+    };
+    #[cfg(feature = "planted-bugs")]
+    zones.balancer.plant(wrong.planted);
+    for (phase, trip_us, pages, percent) in [
+        ("as far as the others", FAR_US, 1, 28..40),
+        ("in the own zone", NEAR_US, 1, 95..101),
+        ("five times slower", 5 * FAR_US, 1, 0..2),
+        ("recovered", NEAR_US, 1, 95..101),
+        ("asked for twice what it can serve", NEAR_US, 10, 30..52),
+        ("relieved", NEAR_US, 1, 95..101),
+        ("silent", SILENT_US, 1, 0..2),
+    ] {
+        let shares = zones.read([trip_us, FAR_US, FAR_US], pages);
+        if !percent.contains(&shares[0]) {
+            return Err(format!("the first node is {phase}, and the shares are {shares:?} %"));
+        }
+    }
+    Ok(())
+}
