@@ -2,7 +2,10 @@
 
 use super::state::State;
 use crate::instance::group_commit::GroupCommit;
-use redoubt_buffer::{Appended, Budget, Filtering, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_buffer::{
+    Appended, Budget, Filtering, PageChange, PageVolume, PendingPages, blocking, pending_pages,
+    report_volume_error,
+};
 use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::{Lsn, Page, PageId};
@@ -35,12 +38,11 @@ impl PageVolume for ReaderVolume {
         }
     }
 
-    fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {
-        let pages = match self.state.written.get() {
-            Some(volume) => volume.read_pages(ids, at),
-            None => self.read_only.read_pages(ids, at),
-        };
-        pages.into_iter().map(|page| page.map_err(report_volume_error)).collect()
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+        match self.state.written.get() {
+            Some(volume) => pending_pages(volume.start_read(ids, at)),
+            None => pending_pages(self.read_only.clone().start_read(ids, at)),
+        }
     }
 
     fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {

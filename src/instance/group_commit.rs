@@ -2,7 +2,8 @@
 //!
 //! A flush on a quorum costs more processor time than a short transaction. Where processors are the limit, flushes are
 //! over before many commits have gathered, so each carries one or two. The size of a group follows the number of commits
-//! that a new one finds waiting: one that finds nobody, as with a single client, is never held.
+//! that a new one finds waiting: one that finds nobody, as with a single client, is never held. Nor is any
+//! when the nodes are distant: many wait then although processors are idle.
 
 use redoubt_client::Volume;
 use redoubt_error::PgResult;
@@ -92,6 +93,7 @@ impl GroupCommit {
             // Embedded nodes then write the log on this thread.
             redoubt_io::lend_thread(|| member.release());
         } else if is_full
+            || self.volume.is_distant()
             || is_first && tokio::time::timeout(HOLD, self.volume.watch_durable(lsn)).await.is_err()
         {
             member.release();

@@ -168,6 +168,10 @@ fn describe() {
     describe_counter!("redoubt_mtrs_total", "Mini-transactions appended to the log.");
     describe_counter!("redoubt_buffer_hits_total", "Pages asked for that were in shared_buffers.");
     describe_counter!("redoubt_page_reads_total", "Pages read from storage nodes.");
+    describe_counter!(
+        "redoubt_page_read_round_trips_total",
+        "Reads from storage nodes; those under way together count once."
+    );
     describe_gauge!("redoubt_buffer_pages", "Pages in shared_buffers now.");
     describe_counter!("redoubt_file_cache_hits_total", "Pages read from the file cache.");
     describe_gauge!("redoubt_file_cache_pages", "Pages in the file cache now.");
@@ -224,6 +228,7 @@ impl Sources {
         counter!("redoubt_mtrs_total").absolute(pool.mtrs);
         counter!("redoubt_buffer_hits_total").absolute(pool.hits);
         counter!("redoubt_page_reads_total").absolute(pool.pages_fetched);
+        counter!("redoubt_page_read_round_trips_total").absolute(pool.round_trips);
         gauge!("redoubt_buffer_pages").set(pool.pages as f64);
         counter!("redoubt_file_cache_hits_total").absolute(pool.file_hits);
         gauge!("redoubt_file_cache_pages").set(pool.file_pages as f64);

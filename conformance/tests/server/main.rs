@@ -19,6 +19,7 @@ mod postgres_versions;
 mod processes_wiped;
 mod readme;
 mod reuse_build;
+mod round_trips;
 mod small_log;
 mod soak;
 mod starting;

@@ -67,8 +67,8 @@ fn check_part(name: &str) {
 }
 
 #[test]
-fn rechecking_every_row_changes_no_answer() {
-    const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on"];
+fn rechecking_every_row_and_looking_ahead_change_no_answer() {
+    const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on", "-c", "redoubt.always_look_ahead=on"];
     const TOPICS: &str = "changing_shapes changing_views current_of dml dml_plain foreign_keys_of_partitions \
                           foreign_keys_to_partitions inheritance merge merge_trees partition_triggers partitions \
                           postgres_fdw rechecks rules triggers";

@@ -67,11 +67,12 @@ pub fn visit_blocks(
     access: Access,
     mut visit: impl FnMut(BlockNo, &Page) -> PgResult<()>,
 ) -> PgResult<()> {
-    let (ahead, mut page) = (crate::heap::most_ahead(space.pool()), Page::absent(PageId::new(0)));
+    let (ahead, mut page) =
+        (redoubt_buffer::ReadAhead::max_window(space.pool()), Page::absent(PageId::new(0)));
     for (done, block) in blocks.clone().enumerate() {
         if done.is_multiple_of(ahead) {
             interrupts::check()?;
-            space.fetch_ahead(relation, (block..blocks.end).take(ahead), access)?;
+            space.read_ahead(relation, (block..blocks.end).take(ahead), access);
         }
         page.copy_from(&space.pin_for(relation, block, access)?.read());
         visit(block, &page)?;

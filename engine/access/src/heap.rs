@@ -25,7 +25,6 @@ mod vacuum;
 mod versions;
 mod visibility_map;
 
-pub(crate) use ahead::most_ahead;
 pub use check::{Damage, HeapCheck};
 pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
@@ -75,6 +74,8 @@ pub struct Heap {
     targets: [AtomicU32; TARGETS],
     /// How many blocks scans have had filtered in storage.
     filtered_blocks: AtomicU32,
+    /// In a fork of long values: the blocks that were last fetched together.
+    pieces_ahead: Mutex<ahead::PiecesAhead>,
     /// See [`Heap::take_pruned`].
     pruned: AtomicU32,
 }
@@ -101,6 +102,7 @@ impl Heap {
             is_overflow,
             targets,
             filtered_blocks: 0.into(),
+            pieces_ahead: Mutex::default(),
             pruned: 0.into(),
         })
     }

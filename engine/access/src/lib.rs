@@ -41,7 +41,7 @@ pub use brin::{Brin, BrinSummaries};
 pub use btree::check::TreeCheck;
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexVacuum, Inserted, KeyRange,
-    LongKey, MAX_ENTRY_BYTES, ScanMark, Skip, Unique,
+    LongKey, Lookups, MAX_ENTRY_BYTES, ScanMark, Skip, Unique,
 };
 pub use census::{Census, Items, visit_blocks};
 pub use engine::Engine;

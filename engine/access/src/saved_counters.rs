@@ -33,10 +33,10 @@ impl SavedCounters {
     pub fn load(space: &Space) -> PgResult<Self> {
         let mut records = Vec::new();
         let Some(relation) = space.relation(KEY)? else { return Ok(Self { records }) };
-        let ahead = crate::heap::most_ahead(space.pool());
+        let ahead = redoubt_buffer::ReadAhead::max_window(space.pool());
         for block in 0..relation.nblocks() {
             if (block as usize).is_multiple_of(ahead) {
-                space.fetch_ahead(&relation, (block..relation.nblocks()).take(ahead), Access::Normal)?;
+                space.read_ahead(&relation, (block..relation.nblocks()).take(ahead), Access::Normal);
             }
             let pin = space.pin(&relation, block)?;
             let page = pin.read();

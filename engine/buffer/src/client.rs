@@ -1,19 +1,21 @@
 //! The volume over storage nodes, as the pool wants it.
 
-use redoubt_client::{Filtering, Volume, VolumeError};
+use std::sync::Arc;
+
+use redoubt_client::{Filtering, StartedRead, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::{Lsn, Page, PageId};
 
 use crate::blocking::{blocking, check_interrupts};
-use crate::volume::{Appended, Budget, PageChange, PageVolume};
+use crate::volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
 
 impl PageVolume for Volume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
         blocking(|| Volume::read_page(self, id, at)).map_err(report)
     }
 
-    fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {
-        Volume::read_pages(self, ids, at).into_iter().map(|page| page.map_err(report)).collect()
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+        pending_pages(Volume::start_read(&self, ids, at))
     }
 
     fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
@@ -60,6 +62,11 @@ impl PageVolume for Volume {
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
         Volume::reserve_pages(self, up_to).map_err(report)
     }
+}
+
+/// A read from storage nodes, with errors as clients get them.
+pub fn pending_pages(read: impl StartedRead + 'static) -> PendingPages {
+    Box::new(|| read().into_iter().map(|page| page.map_err(report)).collect())
 }
 
 /// What clients are told when the volume fails under a statement. A fenced or failed writer ends the

@@ -5,6 +5,7 @@
 //! | to | call |
 //! |---|---|
 //! | get at a page | [`BufferPool::pin`] → [`PinnedPage`], then [`PinnedPage::read`] → [`ReadGuard`] (derefs to `Page`) |
+//! | read ahead | [`ReadAhead`] says how far, [`Space::read_ahead`] starts the fetch |
 //! | change pages | [`BufferPool::begin_mtr`] → [`Mtr`]: [`Mtr::latch`], [`Mtr::change`], [`Mtr::commit`] |
 //! | make, find, grow, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
 //! | ids that survive crashes | [`Space::raise_ceiling`] with a [`Ceiling`] |
@@ -25,27 +26,28 @@ mod latch;
 mod memory;
 mod mtr;
 mod pool;
-mod reader;
+mod read_ahead;
 mod space;
 mod usage;
 mod volume;
 mod wait;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
-pub use client::report as report_volume_error;
+pub use client::{pending_pages, report as report_volume_error};
 pub use file_cache::{CacheFiles, CachedPage};
 pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
 pub use mtr::{Latched, Mtr, last_appended};
 pub use pool::{Access, BufferPool, PoolStats};
+pub use read_ahead::{ColdReads, ReadAhead};
 pub use space::{
     BlockNo, CHANGE_LOG_NODE, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork,
     PREPARED_TRANSACTIONS_NODE, REPLICATION_STATE_NODE, Register, RelKey, RelNode, Relation, Space,
     TABLE_COUNTERS_NODE, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
 };
 pub use usage::{Count, Reads, Usage};
-pub use volume::{Appended, Budget, PageChange, PageVolume};
+pub use volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
 pub use wait::{Wait, WaitSign};
 
 pub use redoubt_client::{DeferredThrottle, Filtering, FreeingSpace};

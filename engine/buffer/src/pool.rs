@@ -16,11 +16,11 @@ use crate::file_cache::{FileCache, Unwritten};
 use crate::last_changes::LastChanges;
 use crate::latch::{Frame, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
-use crate::reader::Reader;
 use crate::volume::PageVolume;
-use crate::{Count, Wait};
+use crate::{ColdReads, Count, Wait};
 
 mod clock;
+mod fetch_ahead;
 mod file;
 mod filtered;
 mod replay;
@@ -60,7 +60,8 @@ pub(crate) struct PoolInner {
     pages_dropped: AtomicU64,
     mtrs: AtomicU64,
     checks_redo: AtomicBool,
-    reader: Reader,
+    round_trips: AtomicU64,
+    finisher: fetch_ahead::Finisher,
     file_cache: OnceLock<FileCache>,
     touched_pages: AtomicU64,
     replay: replay::Replay,
@@ -72,6 +73,13 @@ pub(crate) struct PoolInner {
 struct ReadPoints {
     in_flight: BTreeMap<Lsn, u32>,
     announced: Lsn,
+}
+
+/// Where in the log one fetch reads, and its place in the sequence of round trips.
+#[derive(Clone, Copy)]
+struct ReadPoint {
+    at: Lsn,
+    round_trip: u64,
 }
 
 struct Shard {
@@ -106,14 +114,18 @@ impl Slot {
     fn pin(&self) -> PinnedPage {
         if self.is_ahead.load(Ordering::Relaxed) && self.is_ahead.swap(false, Ordering::Relaxed) {
             Count::BlocksRead.note(1);
+            ColdReads::note();
         }
         PinnedPage::new(self.id, self.frame.clone())
     }
 }
 
 /// A fetch under way; whoever else wants the page waits here instead of fetching it a second time.
-#[derive(Default)]
 struct Loading {
+    /// Of a fetch ahead, until somebody begins to finish it.
+    batch: Mutex<Option<fetch_ahead::Batch>>,
+    /// What those who wait here show.
+    event: Wait,
     done: Mutex<bool>,
     finished: Condvar,
 }
@@ -127,6 +139,8 @@ pub struct PoolStats {
     pub hits: u64,
     /// Pages fetched from the volume.
     pub pages_fetched: u64,
+    /// The longest chain of fetches of which each began when the one before had ended.
+    pub round_trips: u64,
     /// Pages in the file cache now.
     pub file_pages: usize,
     /// Pages read from it.
@@ -164,16 +178,13 @@ impl BufferPool {
                 pages_dropped: AtomicU64::new(0),
                 mtrs: AtomicU64::new(0),
                 checks_redo: AtomicBool::new(true),
-                reader: Reader::default(),
+                round_trips: AtomicU64::new(0),
+                finisher: OnceLock::new(),
                 file_cache: OnceLock::new(),
                 touched_pages: AtomicU64::new(0),
                 replay: replay::Replay::default(),
             }),
         }
-    }
-
-    pub(crate) fn of(inner: Arc<PoolInner>) -> Self {
-        BufferPool { inner }
     }
 
     /// About how many pages it keeps.
@@ -247,45 +258,8 @@ impl BufferPool {
         Some(slot.pin())
     }
 
-    /// Fetches pages that will be wanted soon, together, but for those that are here or on their way. Whoever pins a page
-    /// that could not be fetched learns why. May block.
-    pub fn fetch_ahead(&self, ids: &[PageId], access: Access) {
-        let begin = |id: &PageId| {
-            let shard = self.shard(*id);
-            if self.is_local(*id) {
-                return None;
-            }
-            let mut table = shard.table.write();
-            let is_known = table.places.contains_key(id) || table.loading.contains_key(id);
-            (!is_known).then(move || {
-                table.loading.insert(*id, Arc::default());
-                drop(table);
-                self.begin_fetch(*id)
-            })
-        };
-        let fetching: Vec<Fetching<'_>> = ids.iter().filter_map(begin).collect();
-        if fetching.is_empty() {
-            return;
-        }
-        let ids: Vec<PageId> = fetching.iter().map(|fetching| fetching.id).collect();
-        let at = self.begin_read();
-        let pages = Wait::PageFetch.blocking(|| self.inner.volume.read_pages(&ids, at));
-        self.end_read(at, pages.iter().flatten().count());
-        for (mut fetching, page) in fetching.into_iter().zip(pages) {
-            fetching.is_ahead = true;
-            let _ = page.and_then(|page| self.take_in(fetching, page, access));
-        }
-    }
-
-    /// Has pages fetched as by [`BufferPool::fetch_ahead`] while the caller goes on. Never blocks.
-    pub fn fetch_meanwhile(&self, ids: Vec<PageId>, access: Access) {
-        if !ids.iter().all(|id| self.is_local(*id)) {
-            self.inner.reader.wish(|| Arc::downgrade(&self.inner), ids, access);
-        }
-    }
-
     /// Whether a page can be had without asking storage.
-    fn is_local(&self, id: PageId) -> bool {
+    pub(crate) fn is_local(&self, id: PageId) -> bool {
         self.shard(id).table.read().places.contains_key(&id)
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
@@ -328,6 +302,7 @@ impl BufferPool {
             pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
             hits: self.inner.shards.iter().map(|shard| shard.hits.load(Ordering::Relaxed)).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
+            round_trips: self.inner.round_trips.load(Ordering::Relaxed),
             file_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
             file_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
             pages_dropped: self.inner.pages_dropped.load(Ordering::Relaxed),
@@ -390,21 +365,19 @@ impl BufferPool {
     #[cold]
     fn pin_missing(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         loop {
-            let waiting_for = {
-                let mut table = self.shard(id).table.write();
-                if let Some(&place) = table.places.get(&id) {
-                    return Ok(table.slots[place].pin());
-                }
-                let other = table.loading.get(&id).cloned();
-                if other.is_none() {
-                    table.loading.insert(id, Arc::default());
-                }
-                other
-            };
-            match waiting_for {
-                Some(other) => Wait::BufferIo.blocking(|| other.wait()),
-                None => return self.fetch(id, access),
+            let mut table = self.shard(id).table.write();
+            if let Some(&place) = table.places.get(&id) {
+                return Ok(table.slots[place].pin());
             }
+            let Some(other) = table.loading.get(&id).cloned() else {
+                let own = Loading::new(Wait::BufferIo);
+                table.loading.insert(id, own.clone());
+                drop(table);
+                let _ending = own.ending();
+                return self.fetch(id, access);
+            };
+            drop(table);
+            self.await_loading(&other);
         }
     }
 
@@ -412,7 +385,7 @@ impl BufferPool {
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
         Count::BlocksRead.note(1);
-        let fetching = self.begin_fetch(id);
+        let fetching = Fetching { pool: self, id, is_replayed: self.keep_records_of(id), is_ahead: false };
         if let Some(page) =
             self.inner.file_cache.get().and_then(|cache| Wait::DataFileRead.during(|| cache.read(id)))
         {
@@ -420,24 +393,22 @@ impl BufferPool {
         }
         // The read point is taken after the entry was made: between the two, nobody else can have fetched
         // the page, changed it, and dropped it again.
-        let at = self.begin_read();
-        let fetched = Wait::PageFetch.during(|| self.inner.volume.read_page(id, at));
-        self.end_read(at, usize::from(fetched.is_ok()));
+        let point = self.begin_read();
+        ColdReads::note();
+        let fetched = Wait::PageFetch.during(|| self.inner.volume.read_page(id, point.at));
+        self.end_read(point, usize::from(fetched.is_ok()));
         Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)?))
     }
 
-    fn begin_fetch(&self, id: PageId) -> Fetching<'_> {
-        let replay = self.inner.replay.lock().map(|mut core| {
-            core.begin_fetch(id);
-            &self.inner.replay
-        });
-        Fetching { shard: self.shard(id), id, replay, is_ahead: false }
+    /// Has a reader keep the records of a page that is about to be fetched. Says whether this is a reader.
+    fn keep_records_of(&self, id: PageId) -> bool {
+        self.inner.replay.lock().map(|mut core| core.begin_fetch(id)).is_some()
     }
 
-    /// Installs a page that was fetched, and lets those go on who wait for it.
+    /// Installs a page that was fetched.
     fn take_in(&self, mut fetching: Fetching<'_>, mut page: Page, access: Access) -> PgResult<Frame> {
-        let Fetching { shard, id, .. } = fetching;
-        let mut core = fetching.replay.take().map(|replay| replay.core.lock());
+        let (shard, id) = (self.shard(fetching.id), fetching.id);
+        let mut core = std::mem::take(&mut fetching.is_replayed).then(|| self.inner.replay.core.lock());
         core.iter_mut().try_for_each(|core| core.finish_fetch(&mut page)).map_err(replay::broken)?;
         let table = shard.table.write();
         assert!(!table.places.contains_key(&id), "only the holder of the loading entry installs a page");
@@ -447,14 +418,19 @@ impl BufferPool {
         Ok(frame)
     }
 
-    fn begin_read(&self) -> Lsn {
+    fn next_round_trip(&self) -> u64 {
+        self.inner.round_trips.load(Ordering::Relaxed) + 1
+    }
+
+    fn begin_read(&self) -> ReadPoint {
         let mut points = self.inner.read_points.lock();
         let at = self.vdl().max(self.inner.replay.applied());
         *points.in_flight.entry(at).or_insert(0) += 1;
-        at
+        ReadPoint { at, round_trip: self.next_round_trip() }
     }
 
-    fn end_read(&self, at: Lsn, pages: usize) {
+    fn end_read(&self, ReadPoint { at, round_trip }: ReadPoint, pages: usize) {
+        self.inner.round_trips.fetch_max(round_trip, Ordering::Relaxed);
         self.inner.pages_fetched.fetch_add(pages as u64, Ordering::Relaxed);
         let mut points = self.inner.read_points.lock();
         let count = points.in_flight.get_mut(&at).expect("a read point ends once");
@@ -538,6 +514,14 @@ impl BufferPool {
 }
 
 impl Loading {
+    fn new(event: Wait) -> Arc<Self> {
+        Arc::new(Self { batch: Mutex::default(), event, done: Mutex::default(), finished: Condvar::new() })
+    }
+
+    fn ending(&self) -> Ending<'_> {
+        Ending(self)
+    }
+
     fn wait(&self) {
         let mut done = self.done.lock();
         while !*done {
@@ -546,24 +530,31 @@ impl Loading {
     }
 }
 
+/// Wakes those who wait for a fetch, however it ends.
+struct Ending<'a>(&'a Loading);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        *self.0.done.lock() = true;
+        self.0.finished.notify_all();
+    }
+}
+
 /// Takes the `loading` entry away again, however the fetch ends.
 struct Fetching<'a> {
-    shard: &'a Shard,
+    pool: &'a BufferPool,
     id: PageId,
-    /// On a reader: who keeps the page's records meanwhile.
-    replay: Option<&'a replay::Replay>,
+    /// Replay keeps the page's records meanwhile.
+    is_replayed: bool,
     is_ahead: bool,
 }
 
 impl Drop for Fetching<'_> {
     fn drop(&mut self) {
-        if let Some(replay) = self.replay {
-            replay.core.lock().abandon_fetch(self.id);
+        if self.is_replayed {
+            self.pool.inner.replay.core.lock().abandon_fetch(self.id);
         }
-        if let Some(loading) = self.shard.table.write().loading.remove(&self.id) {
-            *loading.done.lock() = true;
-            loading.finished.notify_all();
-        }
+        self.pool.shard(self.id).table.write().loading.remove(&self.id);
     }
 }
 

@@ -19,6 +19,7 @@ mod control;
 mod directory;
 mod discard;
 mod extents;
+mod read_ahead;
 mod relation;
 mod replay;
 mod sweep;
@@ -286,36 +287,6 @@ impl Space {
     pub fn pin_for(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
         let page = self.page_of(relation, block)?;
         relation.reads.pinning(|| self.pool.pin_for(page, access))
-    }
-
-    /// Fetches blocks that will be wanted soon, together ([`BufferPool::fetch_ahead`]).
-    ///
-    /// # Errors
-    /// What the volume says of the map that says where they are.
-    pub fn fetch_ahead(
-        &self,
-        relation: &Relation,
-        blocks: impl Iterator<Item = BlockNo>,
-        access: Access,
-    ) -> PgResult<()> {
-        let pages = blocks.map(|block| self.page_of(relation, block)).collect::<PgResult<Vec<PageId>>>()?;
-        self.pool.fetch_ahead(&pages, access);
-        Ok(())
-    }
-
-    /// The same while the caller goes on ([`BufferPool::fetch_meanwhile`]).
-    ///
-    /// # Errors
-    /// As there.
-    pub fn fetch_meanwhile(
-        &self,
-        relation: &Relation,
-        blocks: impl Iterator<Item = BlockNo>,
-        access: Access,
-    ) -> PgResult<()> {
-        let pages = blocks.map(|block| self.page_of(relation, block)).collect::<PgResult<Vec<PageId>>>()?;
-        self.pool.fetch_meanwhile(pages, access);
-        Ok(())
     }
 
     /// Adds one block, empty and initialised with `kind` and `special`, and pins it.

@@ -1,5 +1,7 @@
 //! What the pool needs from a volume: pages as of a position, room in the log, and the log's end.
 
+use std::sync::Arc;
+
 use redoubt_client::Filtering;
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
@@ -28,6 +30,9 @@ pub struct Appended {
     pub cpl: Lsn,
 }
 
+/// Waits for pages that were asked for, and returns them in order.
+pub type PendingPages = Box<dyn FnOnce() -> Vec<PgResult<Page>> + Send>;
+
 /// A volume as the pool sees it. `redoubt_client::Volume` is one; [`crate::MemVolume`] is another.
 pub trait PageVolume: Send + Sync + 'static {
     /// The page as of `at`, a durable position established by this instance. May block; announces it itself
@@ -37,14 +42,15 @@ pub trait PageVolume: Send + Sync + 'static {
     /// When this instance is fenced, or no segment can answer, or the page is damaged everywhere.
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page>;
 
-    /// Several pages, each as [`PageVolume::read_page`] gives it. May block.
-    fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {
-        ids.iter().map(|id| self.read_page(*id, at)).collect()
+    /// Asks for several pages, each as [`PageVolume::read_page`] gives it. Never blocks.
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+        let ids = ids.to_vec();
+        Box::new(move || ids.iter().map(|id| self.read_page(*id, at)).collect())
     }
 
-    /// The same, but a page may have only what the filter leaves of it. One that cannot be read is missing. May block.
+    /// Several pages that may have only what the filter leaves of them. One that cannot be read is missing. May block.
     fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &Filtering) -> Vec<Page> {
-        self.read_pages(ids, at).into_iter().flatten().collect()
+        ids.iter().flat_map(|id| self.read_page(*id, at)).collect()
     }
 
     /// Waits until the log may take so much more. Called without any latch held; may block.

@@ -5,13 +5,16 @@ use crate::pages::{PageStore, open_catalog, scan_heap};
 use crate::relation::has_storage;
 use crate::rows::{CatalogRow, PgClass};
 use crate::store::{WriteStore, catalog_of};
-use redoubt_access::Engine;
+use redoubt_access::{Engine, visit_blocks};
 use redoubt_buffer::{Access, PinnedPage, RelKey, RelNode};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_page::{Op, Page};
 use redoubt_txn::{Snapshot, Txn};
 use std::collections::HashSet;
+
+/// Most system relations of a new database have fewer.
+const CATALOG_BLOCKS_AHEAD: u32 = 32;
 
 /// Makes the storage of a new database: a copy of all that the template has. Nobody may be connected to
 /// the template meanwhile. `store` is a session's of any database.
@@ -39,6 +42,35 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
         }
     }
     Ok(())
+}
+
+/// Starts to fetch the catalogs that nearly every statement reads, unless they are open. Each would cost the first
+/// statement several round trips.
+pub fn read_catalogs_ahead(engine: &Engine, database: Oid) {
+    const NAMES: [&str; 16] = [
+        "pg_class",
+        "pg_attribute",
+        "pg_namespace",
+        "pg_index",
+        "pg_type",
+        "pg_operator",
+        "pg_proc",
+        "pg_cast",
+        "pg_am",
+        "pg_amop",
+        "pg_amproc",
+        "pg_opclass",
+        "pg_constraint",
+        "pg_language",
+        "pg_statistic",
+        "pg_statistic_ext",
+    ];
+    let catalogs = crate::system::system_catalogs().iter().filter(|catalog| NAMES.contains(&catalog.name));
+    let relations =
+        catalogs.flat_map(|catalog| catalog.indexes.iter().map(|index| index.oid).chain([catalog.oid]));
+    engine
+        .space()
+        .open_ahead(relations.map(|relation| system_node(database, relation)), CATALOG_BLOCKS_AHEAD);
 }
 
 /// Gives up the storage of a dropped database.
@@ -101,6 +133,10 @@ fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResu
 /// Copies the system relations of one database for another.
 pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: Oid) -> PgResult<()> {
     let forks = engine.space().relation_keys();
+    engine.space().open_ahead(
+        unshared_system_relations().map(|relation| system_node(from, relation)),
+        CATALOG_BLOCKS_AHEAD,
+    );
     for relation in unshared_system_relations() {
         copy_relation(engine, txn, &forks, system_node(from, relation), system_node(to, relation))?;
     }
@@ -113,12 +149,11 @@ fn copy_relation(engine: &Engine, txn: &Txn, forks: &[RelKey], from: RelNode, to
     for key in forks.iter().copied().filter(|key| key.node == from) {
         let source = space.existing_relation(key)?;
         let target = space.create_relation(RelKey { node: to, fork: key.fork }, txn.xid()?.get())?;
-        for block in 0..space.nblocks(&source) {
-            let page = space.pin_for(&source, block, Access::Once)?.read().clone();
+        visit_blocks(space, &source, 0..source.nblocks(), Access::Once, |block, page| {
             let (at, pin) = space.extend(&target, page.kind(), page.special())?;
             assert_eq!(at, block, "nobody else extends a new relation");
-            copy_items(engine, &page, &pin)?;
-        }
+            copy_items(engine, page, &pin)
+        })?;
     }
     Ok(())
 }

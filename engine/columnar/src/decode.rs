@@ -82,6 +82,9 @@ impl Decoder {
     #[inline]
     fn has_row(&mut self) -> PgResult<bool> {
         while self.rows_left_in_block == 0 {
+            if self.met.len().is_multiple_of(self.heap.most_ahead()) {
+                self.scan.read_ahead(self.blocks.as_slice().iter().copied());
+            }
             let Some(block) = self.blocks.next() else { return Ok(false) };
             let met = self.scan.enter(block)?;
             self.rows_left_in_block = met.0;

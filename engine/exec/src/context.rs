@@ -177,6 +177,12 @@ pub trait Relations {
     /// The events that wait for the end of the transaction.
     fn deferred(&self) -> &RefCell<DeferredEvents>;
 
+    /// `provolatile` of a function of the server or of its extensions; nothing for a user's code.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    fn native_volatility(&self, function: Oid) -> PgResult<Option<char>>;
+
     /// `redoubt.storage_pushdown`.
     fn pushdown_mode(&self) -> crate::PushdownMode;
 

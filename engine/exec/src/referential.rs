@@ -8,6 +8,7 @@ mod index_check;
 mod lookup;
 mod noting;
 mod queue;
+mod read_ahead;
 
 pub use deferred::DeferredEvents;
 pub(crate) use index_check::{conflicting, duplicate};
@@ -56,7 +57,7 @@ impl Event {
         let Some(rules) = ctx.storage.relations.rules_of(self.rules.relid)? else { return Ok(()) };
         self.rules = rules;
         let mut firing = Firing { ctx, events: EventQueue::default(), touched: Vec::new() };
-        firing.fire(&self)?;
+        firing.fire_and_read_ahead(&self, None)?;
         firing.finish()
     }
 
@@ -93,7 +94,7 @@ impl Firing<'_> {
             self.ctx.check_for_interrupts()?;
             let due = storage.relations.deferred().borrow_mut().keep_if_deferred(&storage.work, event)?;
             if let Some(event) = due {
-                self.fire(&event)?;
+                self.fire_and_read_ahead(&event, Some(position))?;
             }
         }
         storage.txn.advance_command()?;

@@ -59,7 +59,8 @@ impl<'a> Exec<'a> {
         if let (true, Ok(value)) = (subplan.is_kept, &result) {
             state.value = Some(value.clone());
         }
-        self.subplans[id.index()] = Some(state);
+        // A row that was read ahead may fail without ending the execution.
+        self.subplans[id.index()] = result.is_ok().then_some(state);
         result
     }
 

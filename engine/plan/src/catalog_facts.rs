@@ -44,6 +44,12 @@ pub trait FactsHost {
     /// Those of reading it.
     fn sampled(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>>;
 
+    /// Opens the storage of tables and of their indexes together.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    fn open_ahead(&self, tables: &[Oid]) -> PgResult<()>;
+
     /// How many pages a relation with storage has.
     ///
     /// # Errors
@@ -312,6 +318,10 @@ impl<'a> CatalogFacts<'a> {
 }
 
 impl PlanCatalog for CatalogFacts<'_> {
+    fn open_ahead(&self, tables: &[Oid]) -> PgResult<()> {
+        self.host.open_ahead(tables)
+    }
+
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {
         let relation = self.relation(relid)?;
         /// What a foreign table is taken to fill.

@@ -449,6 +449,10 @@ pub trait PlanCatalog {
     /// The size of a relation now and at its last ANALYZE.
     #[allow(missing_docs)]
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize>;
+    /// The sizes of these tables and of their indexes are about to be asked for.
+    fn open_ahead(&self, _tables: &[Oid]) -> PgResult<()> {
+        Ok(())
+    }
     /// The relation's indexes, in order of OID.
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexFacts>>>;
     /// A table and those that inherit from it, in the order in which they are read; `None` if none does.

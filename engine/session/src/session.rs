@@ -151,6 +151,7 @@ impl Session {
         let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
         let found =
             crate::login::find(instance, &backend, &registration, &user, &database_name, start.is_admitted)?;
+        redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, found.database);
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_kept(&mut settings);
         apply_startup(&mut settings, &start.parameters, found.superuser)?;

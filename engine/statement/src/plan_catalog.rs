@@ -17,6 +17,24 @@ impl FactsHost for StatementScope<'_> {
         self.catalog_sample(relation)
     }
 
+    fn open_ahead(&self, tables: &[Oid]) -> PgResult<()> {
+        let (space, mut nodes) = (self.engine().space(), Vec::new());
+        for table in tables {
+            let Some(table) = self.catalog().relation_by_oid(*table)? else { continue };
+            if table.has_storage() && space.opened(redoubt_buffer::RelKey::main(table.node)).is_none() {
+                nodes.push(table.node);
+                for index in &table.indexes {
+                    nodes.extend(self.catalog().index_by_oid(*index)?.map(|index| index.node));
+                }
+            }
+        }
+        if !nodes.is_empty() {
+            // An index's meta page, and all of a tiny relation.
+            space.open_ahead(nodes, 2);
+        }
+        Ok(())
+    }
+
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
         self.blocks_of(relation)
     }

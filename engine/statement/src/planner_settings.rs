@@ -81,6 +81,7 @@ impl<'s> Transaction<'s> {
             joins_row_lists: true,
             inlines_shared_ctes: false,
             verifies_plans: settings.bool(P::VerifyPlans),
+            always_looks_ahead: settings.bool(P::AlwaysLookAhead),
             rechecks_all_rows: settings.bool(P::RecheckAllRows),
         }
     }

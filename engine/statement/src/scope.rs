@@ -474,6 +474,17 @@ impl Relations for StatementScope<'_> {
         &self.tx.state.triggers.deferred
     }
 
+    fn native_volatility(&self, function: Oid) -> PgResult<Option<char>> {
+        /// The languages `internal` and `c`.
+        const NATIVE: [Oid; 2] = [12, 13];
+        let row = self.catalog().proc_by_oid(function)?;
+        Ok(row
+            .filter(|row| {
+                row.oid < redoubt_catalog::memory::FIRST_NORMAL_OID || NATIVE.contains(&row.prolang)
+            })
+            .map(|row| row.provolatile))
+    }
+
     fn pushdown_mode(&self) -> redoubt_exec::PushdownMode {
         redoubt_exec::PushdownMode::named(self.tx.settings.borrow().text(Parameter::StoragePushdown))
     }

@@ -142,10 +142,6 @@ impl PageVolume for Following {
         blocking(|| Inherited::page(&*self.origin, id)).map_err(report_volume_error)
     }
 
-    fn read_pages(&self, ids: &[PageId], _: Lsn) -> Vec<PgResult<Page>> {
-        ids.iter().map(|id| Inherited::page(&*self.origin, *id).map_err(report_volume_error)).collect()
-    }
-
     fn reserve(&self, _: u32, _: u32) -> PgResult<Budget> {
         read_only()
     }

@@ -36,7 +36,7 @@ pub use metadata::{MemoryMetadata, MetadataStore, Revised};
 pub use mirrored::{MIRRORED_KEYS, MirroredMetadata, without_version};
 pub use opening::{OpenOptions, Receiver, VolumeShape, WriterOptions};
 pub use placement::Placement;
-pub use ranges::Filtering;
+pub use ranges::{Filtering, StartedRead};
 pub use read_only::ReadOnlyVolume;
 pub use redoubt_protocol::{ChangeStatus, ChangeStep, ReaderCore, StreamError};
 pub use throttle::{DeferredThrottle, Throttle, throttled_until};

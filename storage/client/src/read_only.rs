@@ -15,7 +15,7 @@ use crate::error::VolumeError;
 use crate::growth::{read_groups, read_volume};
 use crate::metadata::MetadataStore;
 use crate::opening::Receiver;
-use crate::ranges::{self, Filtering};
+use crate::ranges::{self, Filtering, StartedRead};
 use crate::reads::{GIVE_UP_AFTER, Question, Reads, Source, take_turns};
 use crate::transport::Transport;
 
@@ -122,12 +122,12 @@ impl ReadOnlyVolume {
         as_known || Layout::read(&*self.metadata).is_ok_and(|layout| reaches(&layout))
     }
 
-    /// Several pages, asked for together and only once. Blocks.
-    pub fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
-        ranges::read(self, pages, at, None)
+    /// Asks for several pages, only once. The result waits for them.
+    pub fn start_read(self: Arc<Self>, pages: &[PageId], at: Lsn) -> impl StartedRead + use<> {
+        ranges::start_shared(self, pages, at)
     }
 
-    /// As `read_pages`, but the pages have only what a filter leaves of them.
+    /// Several pages with only what a filter leaves of them, asked for only once. Blocks.
     pub fn read_filtered(
         &self,
         pages: &[PageId],
@@ -184,7 +184,7 @@ impl Source for ReadOnlyVolume {
         let members = membership.members().iter().filter(|member| !unreachable.contains(&member.node));
         let mut targets: Vec<_> =
             members.map(|member| (Address { pg, segment: member.segment }, member.node, epochs)).collect();
-        take_turns(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
-        Ok(Question { targets, pg_tail: self.tails.read().get(&pg).copied().unwrap_or_default() })
+        let equals = take_turns(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
+        Ok(Question { targets, equals, pg_tail: self.tails.read().get(&pg).copied().unwrap_or_default() })
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, Message, NodeId, ReadPage, ReadRange, Refusal, RequestId, SharedBytes,
+    Address, Epochs, Message, NodeId, ReadBalancer, ReadPage, ReadRange, Refusal, RequestId, SharedBytes,
 };
 
 use crate::core::{Core, READ_REQUEST};
@@ -17,9 +17,7 @@ use crate::error::VolumeError;
 use crate::inheriting::Inheritance;
 use crate::transport::Transport;
 
-/// A second segment is asked when the first takes this many times as long as usual,
-const HEDGE_FACTOR: u32 = 8;
-/// and at least this long: a timer that runs out before the kernel's next tick costs every read its programming.
+/// A second segment is asked no sooner: a timer that runs out before the kernel's next tick costs every read its programming.
 const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
 const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
 /// So many neighbouring pages are asked of the same segment first: what its kernel reads ahead is then used.
@@ -36,8 +34,9 @@ pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 pub(crate) struct Reads {
     next: AtomicU64,
     waiting: Mutex<HashMap<RequestId, Arc<Pending>>>,
-    single: Usual,
-    pub(crate) together: Usual,
+    balancer: Mutex<ReadBalancer>,
+    /// The zero of its clock.
+    began: Instant,
     /// Reads for which a second segment was asked.
     pub(crate) hedged: AtomicU64,
     /// Answers that were damaged, in transit or at the segment.
@@ -50,8 +49,8 @@ impl Default for Reads {
         Self {
             next: AtomicU64::new(1),
             waiting: Mutex::default(),
-            single: Usual(500_000.into()),
-            together: Usual(500_000.into()),
+            balancer: Mutex::default(),
+            began: Instant::now(),
             hedged: AtomicU64::default(),
             damaged: AtomicU64::default(),
             inheritance: Inheritance::default(),
@@ -79,6 +78,8 @@ struct Answers {
 /// Whom to ask, in this order, and with what.
 pub(crate) struct Question {
     pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
+    /// How many of the first are equally likely to have the page.
+    pub(crate) equals: usize,
     pub(crate) pg_tail: Lsn,
 }
 
@@ -88,8 +89,24 @@ impl Reads {
         Self { next: AtomicU64::new(bit), ..Self::default() }
     }
 
+    fn now_us(&self) -> u64 {
+        self.began.elapsed().as_micros() as u64
+    }
+
+    /// Nobody waits for the answers to this read any more.
+    pub(crate) fn forget(&self, asking: &Asking) {
+        let mut waiting = self.waiting.lock();
+        for request in &asking.requests {
+            waiting.remove(request);
+        }
+    }
+
     /// Takes an answer in.
     pub(crate) fn answer(&self, request: RequestId, message: &Message) {
+        match message {
+            Message::Refused(_) => self.balancer.lock().on_refusal(request, self.now_us()),
+            _ => self.balancer.lock().on_answer(request, self.now_us()),
+        }
         let Some(pending) = self.waiting.lock().remove(&request) else { return };
         let mut state = pending.state.lock();
         match message {
@@ -142,23 +159,6 @@ impl Reads {
     }
 }
 
-/// A moving average of the nanoseconds that a page takes.
-#[derive(Debug)]
-pub(crate) struct Usual(AtomicU64);
-
-impl Usual {
-    /// How long so many pages are waited for before another segment is asked.
-    pub(crate) fn patience(&self, pages: usize) -> Duration {
-        let usual = Duration::from_nanos(self.0.load(Ordering::Relaxed));
-        (usual * HEDGE_FACTOR).saturating_mul(pages as u32).clamp(HEDGE_AT_LEAST, HEDGE_AT_MOST)
-    }
-
-    pub(crate) fn note(&self, taken: Duration, pages: usize) {
-        let taken_ns = taken.min(GIVE_UP_AFTER).as_nanos() as u64 / pages.max(1) as u64;
-        self.0.store((self.0.load(Ordering::Relaxed) * 7 + taken_ns) / 8, Ordering::Relaxed);
-    }
-}
-
 /// Takes an answer apart; nothing when it is damaged.
 type Check<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
 
@@ -173,8 +173,8 @@ pub(crate) struct Asking {
     page: PageId,
     /// The pages from that one on, and their filter, unless it is asked for alone.
     pub(crate) range: Option<(u64, Option<Arc<RowFilter>>)>,
-    /// How long each segment is waited for.
-    patience: Duration,
+    /// How long the segment that was asked last is waited for.
+    pub(crate) patience: Duration,
     at: Lsn,
     question: Question,
     pending: Arc<Pending>,
@@ -195,23 +195,41 @@ pub(crate) trait Source {
     /// The page as of `at`. Blocks.
     fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
-        let mut asking = self.begin_read(page, at, STRIPE_PAGES, self.reads().single.patience(1))?;
+        let mut asking = self.begin_read(page, at, STRIPE_PAGES)?;
         self.ask_next(&mut asking);
+        self.probe(&mut asking);
         let page = self.finish_read(asking, begun, &|image| checked_page(page, image))?;
-        self.reads().single.note(begun.elapsed(), 1);
         self.reads().inheritance.complete(page)
     }
 
-    fn begin_read(
-        &self,
-        page: PageId,
-        at: Lsn,
-        stripe_pages: u64,
-        patience: Duration,
-    ) -> Result<Asking, VolumeError> {
+    fn begin_read(&self, page: PageId, at: Lsn, stripe_pages: u64) -> Result<Asking, VolumeError> {
         let stripe = page.get() / (self.segment_pages() / LEAST_STRIPES).clamp(1, stripe_pages);
-        let (question, requests) = (self.question(page, at, stripe)?, Vec::with_capacity(2));
-        Ok(Asking { page, range: None, at, patience, question, pending: Arc::default(), requests })
+        let (mut question, requests) = (self.question(page, at, stripe)?, Vec::with_capacity(2));
+        if self.transport().is_network() {
+            let (equals, now_us) = (&mut question.targets[..question.equals], self.reads().now_us());
+            self.reads().balancer.lock().order(equals, |target| target.1, now_us);
+        }
+        Ok(Asking {
+            page,
+            range: None,
+            at,
+            patience: HEDGE_AT_LEAST,
+            question,
+            pending: Arc::default(),
+            requests,
+        })
+    }
+
+    /// Now and then asks a second segment at once, to measure its node.
+    fn probe(&self, asking: &mut Asking) {
+        if !self.transport().is_network() {
+            return;
+        }
+        let (equals, patience) = (&mut asking.question.targets[..asking.question.equals], asking.patience);
+        let Some(at) = self.reads().balancer.lock().probe(equals, |target| target.1) else { return };
+        equals.swap(1, at);
+        self.ask_next(asking);
+        asking.patience = patience;
     }
 
     /// Waits for a read whose first segment was asked at `begun`.
@@ -223,10 +241,7 @@ pub(crate) trait Source {
     ) -> Result<T, VolumeError> {
         let result = self.wait_in_turn(&mut asking, begun, check);
         if asking.requests.len() > 1 || result.is_err() {
-            let mut waiting = self.reads().waiting.lock();
-            for request in &asking.requests {
-                waiting.remove(request);
-            }
+            self.reads().forget(&asking);
         }
         result
     }
@@ -241,6 +256,10 @@ pub(crate) trait Source {
         let request = RequestId::new(READ_REQUEST | self.reads().next.fetch_add(1, Ordering::Relaxed));
         self.reads().waiting.lock().insert(request, Arc::clone(&asking.pending));
         asking.requests.push(request);
+        let pages = asking.range.as_ref().map_or(1, |(wanted, _)| wanted.count_ones().into());
+        let patience_us =
+            self.reads().balancer.lock().on_request(request, *node, pages, self.reads().now_us());
+        asking.patience = Duration::from_micros(patience_us).clamp(HEDGE_AT_LEAST, HEDGE_AT_MOST);
         let read = ReadPage {
             to: *address,
             request,
@@ -355,7 +374,7 @@ impl Source for Core {
         let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
         let is_away =
             |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable.contains(node));
-        take_turns(&mut views, stripe, |view| {
+        let equals = take_turns(&mut views, stripe, |view| {
             ((!view.ready).then(|| is_away(view.segment)), is_tail(view.segment), view.scl < needed)
         });
         let targets = views.iter().filter_map(|view| {
@@ -363,16 +382,17 @@ impl Source for Core {
             let node = *writing.nodes.get(&view.segment)?;
             Some((address, node, writer.epochs(address)?))
         });
-        Ok(Question { targets: targets.collect(), pg_tail })
+        let targets: Vec<_> = targets.collect();
+        Ok(Question { equals: equals.min(targets.len()), targets, pg_tail })
     }
 }
 
-/// Orders segments by rank. Of the best, the one whose turn it is with this stripe comes first.
-pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) {
+/// Orders segments by rank, and counts the best. Of those, the one whose turn it is with this stripe comes first.
+pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) -> usize {
     segments.sort_by_key(&rank);
-    if let Some(best) = segments.chunk_by_mut(|a, b| rank(a) == rank(b)).next() {
-        best.rotate_left(stripe as usize % best.len());
-    }
+    let Some(best) = segments.chunk_by_mut(|a, b| rank(a) == rank(b)).next() else { return 0 };
+    best.rotate_left(stripe as usize % best.len());
+    best.len()
 }
 
 /// The error that the refusals of all segments amount to.

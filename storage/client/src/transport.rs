@@ -19,6 +19,16 @@ pub trait Transport: Send + Sync {
         messages.into_iter().for_each(|(node, message)| self.send(node, message));
     }
 
+    /// Whether the nodes are other processes. Those of this process share threads and disks, so none is quicker.
+    fn is_network(&self) -> bool {
+        false
+    }
+
+    /// Whether the nodes are so far away that it keeps several batches under way.
+    fn is_distant(&self) -> bool {
+        false
+    }
+
     /// There is something to fetch with [`crate::Receiver::load`]. The transport fetches it when it can really
     /// send: until then it gathers.
     fn ring(&self);

@@ -102,6 +102,16 @@ impl Volume {
         ranges::read(&*self.core, pages, at, None)
     }
 
+    /// As `read_pages`, but it returns once they are asked for. The result waits for them.
+    pub fn start_read(&self, pages: &[PageId], at: Lsn) -> impl ranges::StartedRead + use<> {
+        ranges::start_shared(self.core.clone(), pages, at)
+    }
+
+    /// Whether commits wait for the network rather than for processors.
+    pub fn is_distant(&self) -> bool {
+        self.core.transport.is_distant()
+    }
+
     /// As `read_pages`, but the pages have only what a filter leaves of them.
     pub fn read_filtered(
         &self,

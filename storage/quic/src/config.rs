@@ -24,7 +24,9 @@ const REORDERED_PACKETS: u32 = 16;
 const MAX_DATAGRAM_BYTES: u16 = 16_000;
 
 /// Streams of each connection.
-const LANES: u32 = 2;
+const LANES: u32 = crate::link::Lane::ALL.len() as u32;
+/// A lost last packet is sent again only after this time. QUIC's 25 ms stay for loopback, which loses none.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
 
 /// The loopback interface takes the largest datagrams; on any other path the MTU is searched for.
 pub(crate) fn transport(other: SocketAddr) -> Arc<TransportConfig> {
@@ -33,6 +35,7 @@ pub(crate) fn transport(other: SocketAddr) -> Arc<TransportConfig> {
     mtu.upper_bound(MAX_DATAGRAM_BYTES);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(UNACKED_PACKETS.into()).reordering_threshold((REORDERED_PACKETS - 1).into());
+    acks.max_ack_delay((!other.ip().is_loopback()).then_some(MAX_ACK_DELAY));
     config
         .max_idle_timeout(Some(IDLE_LIMIT.try_into().expect("a few seconds can be encoded")))
         .keep_alive_interval(Some(KEEP_ALIVE))
@@ -41,7 +44,7 @@ pub(crate) fn transport(other: SocketAddr) -> Arc<TransportConfig> {
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
         .receive_window(VarInt::from_u32(LANES * STREAM_WINDOW_BYTES))
-        // More than both streams can have under way, so that records never take the room of reads.
+        // More than all streams can have under way, so that records never take the room of reads.
         .send_window(u64::from(2 * LANES * STREAM_WINDOW_BYTES))
         .packet_threshold(REORDERED_PACKETS)
         .ack_frequency_config(Some(acks))

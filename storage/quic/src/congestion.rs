@@ -1,5 +1,4 @@
-//! CUBIC, with a window that always has room for as many packets as the other end waits for before it acknowledges.
-//! Below that every window would end in a wait for the delayed acknowledgement.
+//! CUBIC with a floor under its window. In a data centre a lost packet seldom means a full link.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -10,20 +9,20 @@ use quinn_proto::congestion::{Controller, ControllerFactory, Cubic, CubicConfig}
 
 /// So many packets may go unacknowledged by QUIC. Mostly an answer carries the acknowledgement before that.
 pub(crate) const UNACKED_PACKETS: u32 = 14;
-const LEAST_WINDOW_PACKETS: u64 = UNACKED_PACKETS as u64 + 2;
+/// More than so many of the largest packets: otherwise every window would end in a wait for the delayed acknowledgement.
+const LEAST_WINDOW_BYTES: u64 = 256 << 10;
 
 pub(crate) struct FlooredCubicFactory;
 
 impl ControllerFactory for FlooredCubicFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(FlooredCubic { cubic: Cubic::new(Arc::new(CubicConfig::default()), now, mtu), mtu })
+        Box::new(FlooredCubic { cubic: Cubic::new(Arc::new(CubicConfig::default()), now, mtu) })
     }
 }
 
 #[derive(Clone)]
 struct FlooredCubic {
     cubic: Cubic,
-    mtu: u16,
 }
 
 impl Controller for FlooredCubic {
@@ -36,12 +35,11 @@ impl Controller for FlooredCubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
-        self.mtu = mtu;
         self.cubic.on_mtu_update(mtu);
     }
 
     fn window(&self) -> u64 {
-        self.cubic.window().max(LEAST_WINDOW_PACKETS * u64::from(self.mtu))
+        self.cubic.window().max(LEAST_WINDOW_BYTES)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

@@ -1,6 +1,6 @@
-//! One connection: two streams of messages, behind a greeting.
+//! One connection: three streams of messages, behind a greeting.
 //!
-//! The member that dials opens both streams, and begins the first with who it is and whom it means:
+//! The member that dials opens the streams, and begins the first with who it is and whom it means:
 //!
 //! ```text
 //!  0  magic        "RdQL"
@@ -32,12 +32,14 @@ const GREETING_LIMIT: Duration = Duration::from_secs(5);
 pub(crate) enum Lane {
     /// Everything that changes something, in order, and its answers.
     Changes,
-    /// Page reads and their answers.
+    /// Reads of single pages, and their answers.
     Reads,
+    /// Reads of several pages, and their answers: a scan holds up no single page.
+    Ranges,
 }
 
 impl Lane {
-    pub(crate) const BOTH: [Self; 2] = [Self::Changes, Self::Reads];
+    pub(crate) const ALL: [Self; 3] = [Self::Changes, Self::Reads, Self::Ranges];
 
     fn stream(self) -> StreamId {
         StreamId::new(Side::Client, Dir::Bi, self as u64)
@@ -80,7 +82,9 @@ pub(crate) struct Link {
     begun: Instant,
     /// The version of the list of members against which it was last checked.
     admitted_version: u64,
-    streams: [Stream; 2],
+    streams: [Stream; Lane::ALL.len()],
+    /// A node of release 0.3.0 or before has no third stream.
+    pub(crate) lane_for_ranges: Lane,
 }
 
 #[derive(Default)]
@@ -106,6 +110,7 @@ impl Link {
             begun: now,
             admitted_version: 0,
             streams: Default::default(),
+            lane_for_ranges: Lane::Reads,
         }
     }
 
@@ -127,7 +132,9 @@ impl Link {
                     self.streams.iter_mut().for_each(|stream| stream.may_have_bytes = true);
                 }
                 Event::Stream(StreamEvent::Readable { id }) => {
-                    self.streams[usize::from(id == Lane::Reads.stream())].may_have_bytes = true;
+                    let lane =
+                        Lane::ALL.into_iter().find(|lane| lane.stream() == id).unwrap_or(Lane::Changes);
+                    self.streams[lane as usize].may_have_bytes = true;
                 }
                 _ => {}
             }
@@ -143,14 +150,14 @@ impl Link {
 
     fn greet(&mut self) -> Result<(), LinkError> {
         let Stage::Dialling { own, other, incarnation } = self.stage else { return Ok(()) };
-        if !Lane::BOTH.iter().all(|lane| self.connection.streams().open(Dir::Bi) == Some(lane.stream())) {
-            return Err(LinkError::Rules("it allows too few streams"));
-        }
+        let is_granted = |lane: &Lane| self.connection.streams().open(Dir::Bi) == Some(lane.stream());
+        let last = Lane::ALL.into_iter().take_while(is_granted).last().filter(|lane| *lane != Lane::Changes);
+        self.lane_for_ranges = last.ok_or(LinkError::Rules("it allows too few streams"))?;
         let mut greeting = [&MAGIC[..], &incarnation.to_le_bytes(), own.to_string().as_bytes()].concat();
         greeting.resize(GREETING_BYTES, 0);
         self.streams[Lane::Changes as usize].writer.chunks().push_back(greeting.into());
         // Requests for pages overtake records.
-        self.open(other, Lane::Reads)
+        self.open(other, [self.lane_for_ranges, Lane::Reads])
     }
 
     fn hear_greeting(&mut self) -> Result<(), LinkError> {
@@ -170,15 +177,21 @@ impl Link {
         let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::Restarted)?;
         let name =
             std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
-        // Acknowledgements overtake pages.
-        self.open(name.ok_or(LinkError::Stranger("its name is no member's"))?, Lane::Changes)
+        // Acknowledgements overtake pages, and single pages overtake ranges.
+        self.open(name.ok_or(LinkError::Stranger("its name is no member's"))?, [Lane::Reads, Lane::Changes])
     }
 
-    fn open(&mut self, other: MemberName, first: Lane) -> Result<(), LinkError> {
+    /// The `urgent` lanes go before the third, and the last of them first.
+    fn open(&mut self, other: MemberName, urgent: [Lane; 2]) -> Result<(), LinkError> {
         if !names(&peer_chain(&self.connection), other) {
             return Err(LinkError::Stranger("its certificate is another member's"));
         }
-        self.connection.send_stream(first.stream()).set_priority(1).map_err(|_| LinkError::Closed)?;
+        for (lane, priority) in urgent.into_iter().zip(1..) {
+            self.connection
+                .send_stream(lane.stream())
+                .set_priority(priority)
+                .map_err(|_| LinkError::Closed)?;
+        }
         self.stage = Stage::Open;
         self.news.push_back(News::Opened(other));
         Ok(())
@@ -252,7 +265,7 @@ impl Link {
 
     /// Hands queued messages to QUIC, as far as the windows allow.
     pub(crate) fn write(&mut self) {
-        for lane in Lane::BOTH {
+        for lane in Lane::ALL {
             let writer = &mut self.streams[lane as usize].writer;
             let chunks = writer.chunks();
             if chunks.is_empty() {

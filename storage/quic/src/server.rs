@@ -27,7 +27,7 @@ use crate::tls::{Identity, MemberName};
 
 /// How often a node looks whether it lacks something that a peer has.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
-/// Pages that may be being read for one member.
+/// Pages that may be being read for one lane of a member.
 const MAX_READ_PAGES: u32 = 1024;
 /// How much is read of a stream before it is looked whether there is room for more.
 const READ_BYTES: usize = 16 << 10;
@@ -126,9 +126,9 @@ struct Member {
     /// This node dialled it, to ask for what it lacks.
     is_asked: bool,
     inbound: Arc<Inbound>,
-    /// Page reads that were not answered yet, and how many pages each is for.
-    reading: BTreeMap<RequestId, u32>,
-    reading_pages: u32,
+    /// Page reads that were not answered yet, with the lane and the number of pages of each.
+    reading: BTreeMap<RequestId, (Lane, u32)>,
+    reading_pages: [u32; Lane::ALL.len()],
 }
 
 impl Outbound for ShardServer {
@@ -181,7 +181,7 @@ impl Outbound for ShardServer {
             endpoint
                 .links
                 .get(origin)
-                .is_some_and(|link| Lane::BOTH.iter().any(|lane| member.may_read(link, *lane)))
+                .is_some_and(|link| Lane::ALL.iter().any(|lane| member.may_read(link, *lane)))
         };
         if members.iter().any(is_left) {
             context.waker().wake_by_ref();
@@ -209,7 +209,7 @@ impl Network {
                         is_asked,
                         inbound: Arc::default(),
                         reading: BTreeMap::new(),
-                        reading_pages: 0,
+                        reading_pages: Default::default(),
                     };
                     self.shard.set_cargo(origin, Arc::clone(&member.inbound) as _);
                     self.members.insert(origin, member);
@@ -233,7 +233,7 @@ impl Network {
     fn hand_in(&mut self) {
         for (origin, member) in &mut self.members {
             let Some(link) = self.endpoint.links.get_mut(origin) else { continue };
-            for lane in Lane::BOTH {
+            for lane in Lane::ALL {
                 while member.may_read(link, lane) {
                     let is_allowed = |message: &Message| {
                         member.is_asked && lane == Lane::Changes || may_say(member.name, lane, message)
@@ -257,7 +257,9 @@ impl Member {
         link.is_readable(lane)
             && match lane {
                 Lane::Changes => self.inbound.has_room(),
-                Lane::Reads => self.reading_pages < MAX_READ_PAGES && !link.is_blocked(lane),
+                Lane::Reads | Lane::Ranges => {
+                    self.reading_pages[lane as usize] < MAX_READ_PAGES && !link.is_blocked(lane)
+                }
             }
     }
 
@@ -267,14 +269,16 @@ impl Member {
             Message::Images(images) if self.is_asked => images.source == FillSource::Peer,
             Message::WriteMembership(write) if self.is_asked => write.is_notice_of_retirement(),
             _ if self.is_asked => matches!(message, Message::PageReply(_) | Message::Status(_)),
-            Message::ReadPage(read) if lane == Lane::Reads => self.begin_read(read.request, 1),
-            Message::ReadRange(range) => self.begin_read(range.first.request, range.wanted.count_ones()),
+            Message::ReadPage(read) if lane == Lane::Reads => self.begin_read(lane, read.request, 1),
+            Message::ReadRange(range) => {
+                self.begin_read(lane, range.first.request, range.wanted.count_ones())
+            }
             // What a fill is answered with says nothing to a peer.
             message => !matches!(message, Message::AppendAck(_) | Message::Refused(_)),
         });
         match lane {
             _ if messages.is_empty() => {}
-            Lane::Reads => shard.ask(origin, messages.drain(..)),
+            Lane::Reads | Lane::Ranges => shard.ask(origin, messages.drain(..)),
             Lane::Changes => {
                 self.inbound.put(messages);
                 shard.ring(origin);
@@ -283,10 +287,13 @@ impl Member {
     }
 
     /// Returns whether the request is new.
-    fn begin_read(&mut self, request: RequestId, pages: u32) -> bool {
-        let before = self.reading.insert(request, pages);
-        self.reading_pages = self.reading_pages + pages - before.unwrap_or(0);
-        before.is_none()
+    fn begin_read(&mut self, lane: Lane, request: RequestId, pages: u32) -> bool {
+        let is_new = !self.reading.contains_key(&request);
+        if is_new {
+            self.reading.insert(request, (lane, pages));
+            self.reading_pages[lane as usize] += pages;
+        }
+        is_new
     }
 
     /// An answer goes on the stream of its question.
@@ -297,9 +304,9 @@ impl Member {
             Message::Refused(refused) => refused.request,
             _ => return Lane::Changes,
         };
-        let Some(pages) = self.reading.remove(&request) else { return Lane::Changes };
-        self.reading_pages -= pages;
-        Lane::Reads
+        let Some((lane, pages)) = self.reading.remove(&request) else { return Lane::Changes };
+        self.reading_pages[lane as usize] -= pages;
+        lane
     }
 }
 
@@ -314,6 +321,7 @@ fn is_misconduct(ended: &LinkError) -> bool {
 fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
     match (member, lane) {
         (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_) | Message::ReadRange(_)),
+        (MemberName::Writer, Lane::Ranges) => matches!(message, Message::ReadRange(_)),
         (MemberName::Writer, Lane::Changes) => match message {
             Message::Fill(fill) => fill.source == FillSource::Recovery,
             // A recovery passes on what one node asks another, and what that one answers.
@@ -335,6 +343,6 @@ fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
             Message::AskGaps(_) | Message::AskStatus(_) | Message::AppendAck(_) | Message::Refused(_) => true,
             _ => false,
         },
-        (MemberName::Node(_), Lane::Reads) => false,
+        (MemberName::Node(_), Lane::Reads | Lane::Ranges) => false,
     }
 }

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -38,6 +38,12 @@ const TICKS_PER_RESEND: u32 = 4;
 /// How often segments outside the leading quorum get their records: also the most that a slow or dead leader adds to
 /// a commit.
 const TRAIL: Duration = Duration::from_millis(10);
+/// Nodes whose round trip takes less get one batch at a time.
+const DISTANT: Duration = Duration::from_micros(400);
+/// Distant ones get at most one batch in this time on average, which is about a flush,
+const BATCH_INTERVAL: Duration = Duration::from_micros(125);
+/// and so many in a round trip.
+const MAX_BATCHES: usize = 16;
 
 thread_local! {
     static OUTGOING: RefCell<Outgoing> = RefCell::default();
@@ -54,6 +60,8 @@ struct Shared {
     receiver: Receiver,
     connections: Mutex<Connections>,
     thread: AtomicWaker,
+    /// How many batches a group may have under way.
+    batches: AtomicUsize,
     is_rung: AtomicBool,
     is_stopped: AtomicBool,
 }
@@ -96,6 +104,7 @@ impl QuicTransport {
             receiver: receiver.clone(),
             connections,
             thread: AtomicWaker::new(),
+            batches: 1.into(),
             is_rung: false.into(),
             is_stopped: false.into(),
         });
@@ -152,16 +161,31 @@ impl Transport for QuicTransport {
         });
     }
 
+    fn is_network(&self) -> bool {
+        true
+    }
+
+    fn is_distant(&self) -> bool {
+        self.shared.pace() != Pace::Leading
+    }
+
     fn ring(&self) {
         self.shared.ring();
     }
 
     fn ring_and_lend_thread(&self) {
-        self.shared.transmit(|connections| self.shared.load(connections, Pace::Leading));
+        self.shared.transmit(|connections| self.shared.load(connections, self.shared.pace()));
     }
 }
 
 impl Shared {
+    fn pace(&self) -> Pace {
+        match self.batches.load(Ordering::Relaxed) {
+            1 => Pace::Leading,
+            batches => Pace::Pipelined(batches),
+        }
+    }
+
     fn ring(&self) {
         self.is_rung.store(true, Ordering::Release);
         self.thread.wake();
@@ -217,7 +241,8 @@ impl Connections {
         };
         let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(&link));
         match (link, &message) {
-            (Some(link), Message::ReadPage(_) | Message::ReadRange(_)) => link.send(Lane::Reads, &message),
+            (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
+            (Some(link), Message::ReadRange(_)) => link.send(link.lane_for_ranges, &message),
             (Some(link), _) => link.send(Lane::Changes, &self.packing.pack(message)),
             // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.
             (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::AskStatus(_)) => {}
@@ -229,6 +254,17 @@ impl Connections {
 
     fn write(&mut self) {
         self.endpoint.links.values_mut().filter(|link| link.is_touched).for_each(|link| link.write());
+    }
+
+    /// How many batches fill the round trip to a majority of the nodes. Over loopback that time is only processors'.
+    fn batches_per_round_trip(&self) -> usize {
+        let connections =
+            self.endpoint.links.values().filter(|link| link.is_open()).map(|link| &link.connection);
+        let remote = connections.filter(|connection| !connection.remote_address().ip().is_loopback());
+        let mut trips: Vec<Duration> = remote.map(|connection| connection.rtt()).collect();
+        trips.sort_unstable();
+        let trip = trips.get(trips.len() / 2).filter(|trip| **trip >= DISTANT);
+        trip.map_or(1, |trip| (trip.div_duration_f32(BATCH_INTERVAL) as usize).min(MAX_BATCHES))
     }
 
     fn blocked_links(&self) -> usize {
@@ -310,7 +346,7 @@ impl Listener<'_> {
         connections.endpoint.advance(now, &mut self.incoming, &mut self.outgoing);
         connections.keep_connected(&self.shared.receiver, &self.resolver, now);
         for link in connections.endpoint.links.values_mut() {
-            Lane::BOTH
+            Lane::ALL
                 .into_iter()
                 .for_each(|lane| link.receive(lane, usize::MAX, may_hear, &mut self.messages));
         }
@@ -332,11 +368,14 @@ impl Listener<'_> {
             self.shared.receiver.tick(self.ticks.is_multiple_of(TICKS_PER_RESEND));
         }
         let mut connections = self.shared.connections.lock();
+        if is_tick {
+            self.shared.batches.store(connections.batches_per_round_trip(), Ordering::Relaxed);
+        }
         if connections.trail_at.take_if(|trail_at| *trail_at <= now).is_some() {
             self.shared.load(&mut connections, Pace::Trailing);
         }
         if self.shared.is_rung.swap(false, Ordering::AcqRel) || is_tick {
-            self.shared.load(&mut connections, if is_tick { Pace::All } else { Pace::Leading });
+            self.shared.load(&mut connections, if is_tick { Pace::All } else { self.shared.pace() });
         }
         let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.tick_at);
         connections.wake_at = Some(deadline);

@@ -12,7 +12,7 @@ pub use skip::{ColumnEnd, ColumnFilter, Skip};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use redoubt_buffer::BlockNo;
+use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_txn::Keys;
 
@@ -77,6 +77,11 @@ impl KeyRange {
         Keys::Range(self.exact().low.as_deref().unwrap_or_default(), self.exact().high.as_deref())
     }
 
+    /// No key of it is below these bytes.
+    pub(super) fn start(&self) -> &[u8] {
+        self.low.as_deref().unwrap_or_default()
+    }
+
     /// Whether no key can lie in it.
     pub fn is_empty(&self) -> bool {
         self.is_empty
@@ -118,6 +123,7 @@ pub struct BTreeScan {
     vain_looks: u32,
     /// The head of the last long keys since the scan began to go forward.
     last_head: Vec<u8>,
+    ahead: ReadAhead,
 }
 
 #[derive(Default)]
@@ -216,6 +222,7 @@ impl BTreeScan {
             unjudged: 0,
             vain_looks: 0,
             last_head: Vec::new(),
+            ahead: ReadAhead::default(),
         }
     }
 
@@ -226,7 +233,7 @@ impl BTreeScan {
 
     /// Starts over with another range, keeping the allocations: for the inner side of a join.
     pub fn rescan(&mut self, range: KeyRange) {
-        self.range = range;
+        (self.range, self.ahead) = (range, ReadAhead::default());
         self.batch.clear();
         self.state = State::Fresh;
     }
@@ -352,10 +359,20 @@ impl BTreeScan {
             next = match next {
                 Next::Forward(block) if block != NONE => {
                     let found = Found { block, pin: self.tree.pin(block)? };
+                    if let window @ 1.. = self.ahead.step(self.tree.pool()) {
+                        let high = Node::new(&found.pin.read())?.high().map(<[u8]>::to_vec);
+                        high.inspect(|high| self.read_ahead(high, direction, window));
+                    }
                     self.load_forward(found, None)?
                 }
                 Next::From(from) => self.load_forward(self.tree.find(&from, 0)?, Some(&from))?,
-                Next::Backward(Some(bound)) => self.load_backward(Some(&bound))?,
+                Next::Backward(Some(bound)) => {
+                    if let window @ 1.. = self.ahead.step(self.tree.pool()) {
+                        // The first is the leaf that was just read.
+                        self.read_ahead(&bound, direction, window + 1);
+                    }
+                    self.load_backward(Some(&bound))?
+                }
                 Next::Long(head, _) => self.load_long(&head, direction, None)?,
                 Next::Forward(_) | Next::Backward(None) => {
                     self.state = State::End(direction);
@@ -363,6 +380,15 @@ impl BTreeScan {
                 }
             };
         }
+    }
+
+    #[cold]
+    fn read_ahead(&mut self, key: &[u8], direction: Direction, window: usize) {
+        let leaves = self.tree.leaves_from(key, &self.range, direction);
+        self.ahead.end_window_after(
+            leaves.len() - usize::from(direction == Direction::Backward && !leaves.is_empty()),
+        );
+        self.tree.space.read_ahead(&self.tree.main, leaves.into_iter().take(window), Access::Normal);
     }
 
     /// The first leaf to look at from where the scan is.

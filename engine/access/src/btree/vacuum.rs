@@ -5,7 +5,7 @@
 //! block is used again only when nobody can be on his way any more. The last child of a parent stays.
 
 use parking_lot::MutexGuard;
-use redoubt_buffer::{Access, BlockNo, PinnedPage};
+use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Op, PatchTarget};
@@ -17,7 +17,6 @@ use crate::btree::descend::Found;
 use crate::btree::item::LeafItem;
 use crate::btree::long_keys::AUXILIARY;
 use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
-use crate::heap::most_ahead;
 use crate::tuple::Tid;
 
 /// What a pass over an index found and did.
@@ -62,7 +61,7 @@ impl BTree {
         self.end_vacuum_cycle();
         let others: Vec<BlockNo> =
             (1..visited.len() as BlockNo).filter(|block| !visited[*block as usize]).collect();
-        for blocks in others.chunks(most_ahead(self.pool())) {
+        for blocks in others.chunks(ReadAhead::max_window(self.pool())) {
             interrupts::check()?;
             self.find_free_blocks(blocks, horizon)?;
         }
@@ -80,16 +79,9 @@ impl BTree {
         let Some(high) = self.high_of(&leaf.pin)?.filter(|_| self.height() > 0) else {
             return Ok(Vec::new());
         };
-        let parent = self.find(&high, 1)?;
-        let blocks: Vec<BlockNo> = {
-            let page = parent.pin.read();
-            let node = Node::new(&page)?;
-            (node.child_slot(&high)..node.end())
-                .take(most_ahead(self.pool()))
-                .map(|slot| node.child(slot))
-                .collect()
-        };
-        self.space.fetch_ahead(&self.main, blocks.iter().copied(), Access::Normal)?;
+        let mut blocks = self.leaves_from(&high, &super::KeyRange::all(), crate::Direction::Forward);
+        blocks.truncate(ReadAhead::max_window(self.pool()));
+        self.space.read_ahead(&self.main, blocks.iter().copied(), Access::Normal);
         Ok(blocks)
     }
 
@@ -217,7 +209,7 @@ impl BTree {
 
     /// Lists those of some blocks as free that are outside the tree and that nobody can be on the way to any more.
     fn find_free_blocks(&self, blocks: &[BlockNo], horizon: &Horizon) -> PgResult<()> {
-        self.space.fetch_ahead(&self.main, blocks.iter().copied(), Access::Normal)?;
+        self.space.read_ahead(&self.main, blocks.iter().copied(), Access::Normal);
         for &block in blocks {
             let pin = self.pin(block)?;
             // Held while the page is read: a block that is taken now is not found by us, and one that was used

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use redoubt_buffer::{BlockNo, PinnedPage};
+use redoubt_buffer::{BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_txn::Keys;
@@ -21,6 +21,7 @@ use crate::tuple::Tid;
 /// page had.
 pub(super) struct Walk {
     nodes: Vec<(BlockNo, u64)>,
+    ahead: ReadAhead,
 }
 
 /// A node that the walk has come to.
@@ -32,13 +33,15 @@ pub(super) struct Visit {
 
 impl Walk {
     pub(super) fn new() -> Self {
-        Walk { nodes: vec![(ROOT, u64::MAX)] }
+        Walk { nodes: vec![(ROOT, u64::MAX)], ahead: ReadAhead::default() }
     }
 
     /// The next node. It has to be entered under a latch.
     pub(super) fn next(&mut self, tree: &Gist) -> PgResult<Option<Visit>> {
         let Some((block, parent_lsn)) = self.nodes.pop() else { return Ok(None) };
-        Ok(Some(Visit { block, pin: tree.pin(block)?, parent_lsn }))
+        let following = self.nodes.iter().rev().map(|(block, _)| *block);
+        let pin = tree.space.pin_and_read_ahead(&tree.main, block, &mut self.ahead, following)?;
+        Ok(Some(Visit { block, pin, parent_lsn }))
     }
 
     /// Decides where to go from a latched node: to what was split off it, and to those of its children whose keys pass

@@ -1,86 +1,85 @@
-//! Reading ahead: blocks that will be wanted soon are fetched some at a time, because storage answers many questions at
-//! once in little more time than one.
+//! Reading ahead in a table and in its long values.
 
-use redoubt_buffer::{Access, BlockNo, BufferPool};
+use std::ops::Range;
+
+use redoubt_buffer::{Access, BlockNo, ColdReads, PageId, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 
 use crate::heap::Heap;
 
-/// So many blocks are fetched together at most,
-const MAX_AHEAD: usize = 32;
-/// and no more than this part of the pool: they, and as many that are fetched meanwhile, have to stay until they are read.
-const POOL_PART_AHEAD: usize = 64;
-
-/// How many blocks to fetch together.
-pub(crate) fn most_ahead(pool: &BufferPool) -> usize {
-    (pool.capacity_pages() / POOL_PART_AHEAD).clamp(1, MAX_AHEAD)
-}
-
 impl Heap {
     /// How many blocks to fetch together, for who knows beforehand which he will read.
     pub fn most_ahead(&self) -> usize {
-        most_ahead(self.pool())
+        ReadAhead::max_window(self.pool())
     }
 
-    /// Fetches those of the blocks that are not in memory.
-    ///
-    /// # Errors
-    /// What the volume says of the map that says where they are. Who reads a block that could not be fetched learns why.
-    pub fn fetch_ahead(&self, blocks: impl Iterator<Item = BlockNo>, access: Access) -> PgResult<()> {
-        self.space.fetch_ahead(&self.main, blocks, access)
+    /// Starts to fetch those of the blocks that are not cached.
+    pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
+        self.space.read_ahead(&self.main, blocks, access);
+    }
+
+    pub(crate) fn pages_of(&self, blocks: Vec<BlockNo>) -> impl Iterator<Item = PageId> {
+        self.space.pages_of(&self.main, blocks)
+    }
+
+    /// Pins the block of a long value's piece, which so many more pieces follow.
+    pub(super) fn pin_piece(&self, block: BlockNo, more_pieces: usize) -> PgResult<PinnedPage> {
+        let before = ColdReads::now();
+        let pin = self.pin(block)?;
+        if before.have_grown() {
+            let blocks = self.pieces_ahead.lock().around(self, block, more_pieces);
+            self.read_ahead(blocks, Access::Normal);
+        }
+        Ok(pin)
+    }
+}
+
+/// A guess at where pieces are, since each names only the next. Unless space was reused, a value's pieces descend, and the
+/// values of successive rows ascend. The window grows while the guess holds.
+#[derive(Default)]
+pub(super) struct PiecesAhead {
+    fetched: Range<BlockNo>,
+    window: ReadAhead,
+}
+
+impl PiecesAhead {
+    fn around(&mut self, heap: &Heap, block: BlockNo, more_pieces: usize) -> Range<BlockNo> {
+        /// Others may have written so many blocks in between.
+        const GAP: BlockNo = 4;
+        let (Range { start, end }, more) = (self.fetched.clone(), more_pieces as BlockNo);
+        if self.fetched.contains(&block) {
+            return 0..0;
+        }
+        if !(start.saturating_sub(GAP)..end.saturating_add(more + GAP)).contains(&block) {
+            self.window = ReadAhead::default();
+        }
+        let window = self.window.grow(heap.pool()) as BlockNo;
+        let later_values = if block >= end { window.saturating_sub(more) } else { 0 };
+        self.fetched = block.saturating_sub(more.min(window))..block.saturating_add(1 + later_values);
+        self.fetched.clone()
     }
 }
 
 /// How far a pass over a table is with fetching.
-#[derive(Debug)]
-pub(super) struct ReadAhead {
-    /// Blocks below this one have been fetched, or passed over.
-    fetched_to: BlockNo,
-    /// How many were fetched together last.
-    window: BlockNo,
-    /// How many may be.
-    most: BlockNo,
+#[derive(Debug, Default)]
+pub(super) struct ScanAhead {
+    window: ReadAhead,
+    is_stopped: bool,
 }
 
-impl ReadAhead {
-    pub(super) fn new(heap: &Heap) -> Self {
-        Self { fetched_to: 0, window: 0, most: heap.most_ahead() as BlockNo }
-    }
-
+impl ScanAhead {
     /// Nothing is fetched until the pass starts over.
     pub(super) fn stop(&mut self) {
-        self.fetched_to = BlockNo::MAX;
+        self.is_stopped = true;
     }
 
-    /// The pass starts over.
-    pub(super) fn restart(&mut self) {
-        (self.fetched_to, self.window) = (0, 0);
-    }
-
-    /// To be called before a block of a pass that ends at `end` is read. The first is fetched alone, because one may be all
-    /// that is wanted; the longer blocks have followed one another, the more are fetched together.
-    pub(super) fn approach(
-        &mut self,
-        heap: &Heap,
-        block: BlockNo,
-        end: BlockNo,
-        access: Access,
-    ) -> PgResult<()> {
-        if block < self.fetched_to {
-            return Ok(());
+    /// To be called before a block of a pass that ends at `end` is read.
+    pub(super) fn approach(&mut self, heap: &Heap, block: BlockNo, end: BlockNo, access: Access) {
+        let window = if self.is_stopped { 0 } else { self.window.step(heap.pool()) };
+        if window > 0 {
+            // Whoever has come this far will want the next window too: storage works while he does.
+            let windows = if window < heap.most_ahead() { 1 } else { 2 };
+            heap.read_ahead((block..end).take(windows * window), access);
         }
-        let follows = block == self.fetched_to;
-        self.window = if follows { (self.window * 2).clamp(1, self.most) } else { 1 };
-        self.fetched_to = block.saturating_add(self.window).min(end);
-        if self.window == 1 {
-            return Ok(());
-        }
-        heap.fetch_ahead(block..self.fetched_to, access)?;
-        if self.window < self.most {
-            return Ok(());
-        }
-        // Whoever has come this far will want the next ones too: storage works while he does.
-        let next = self.fetched_to..self.fetched_to.saturating_add(self.window).min(end);
-        if next.is_empty() { Ok(()) } else { heap.space.fetch_meanwhile(&heap.main, next, access) }
     }
 }

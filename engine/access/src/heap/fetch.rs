@@ -1,6 +1,6 @@
 //! Fetching single rows: by place, and through a chain of versions as an index entry points to it.
 
-use redoubt_buffer::{Access, BlockNo, PinnedPage};
+use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_txn::{Horizon, Read, RowKey, Snapshot, StatusMissing, ViewCache, Xid, XidState};
@@ -16,8 +16,7 @@ pub struct FetchBuf {
     pub(super) cache: ViewCache,
     /// The last row's page was not in memory.
     missed: bool,
-    /// How many blocks to read ahead at the next miss.
-    ahead: usize,
+    ahead: ReadAhead,
     keeps_references: bool,
 }
 
@@ -104,7 +103,7 @@ impl Heap {
         Ok(found)
     }
 
-    /// Pins the block of an index entry, if the table still has it, and notes a miss for [`Heap::read_ahead`].
+    /// Pins the block of an index entry, if the table still has it, and notes a miss for [`Heap::fetch_after_miss`].
     #[inline]
     pub(super) fn pin_indexed(&self, block: BlockNo, buf: &mut FetchBuf) -> PgResult<Option<PinnedPage>> {
         if block >= self.nblocks() {
@@ -166,21 +165,15 @@ impl Heap {
         Ok(is_there.then(|| self.row_key(next)))
     }
 
-    /// If the last [`Heap::fetch_from_index`] had to wait for storage, fetches some of the blocks that come next: none
-    /// the first time, because one row may be all that is wanted, and more with every miss.
-    ///
-    /// # Errors
-    /// As [`Heap::fetch_ahead`].
+    /// If the last [`Heap::fetch_from_index`] missed its page, fetches a window of the blocks that come next.
     #[inline]
-    pub fn read_ahead(&self, buf: &mut FetchBuf, next: impl Iterator<Item = BlockNo>) -> PgResult<()> {
-        if !std::mem::take(&mut buf.missed) {
-            return Ok(());
+    pub fn fetch_after_miss(&self, buf: &mut FetchBuf, next: impl Iterator<Item = BlockNo>) {
+        if std::mem::take(&mut buf.missed) {
+            let mut last = None;
+            let blocks =
+                next.filter(|block| last.replace(*block) != Some(*block)).take(buf.ahead.grow(self.pool()));
+            self.pool().fetch_ahead(&Vec::from_iter(self.space.pages_of(&self.main, blocks)), Access::Normal);
         }
-        let window = buf.ahead;
-        buf.ahead = (window * 2).max(2).min(self.most_ahead());
-        let mut last = None;
-        let blocks = next.filter(|block| last.replace(*block) != Some(*block) && *block < self.nblocks());
-        self.fetch_ahead(blocks.take(window), Access::Normal)
     }
 
     /// Keeps, in ascending order, those places from index entries whose rows no snapshot sees now or later. It fetches

@@ -43,6 +43,19 @@ impl FreeSpace {
         state.find_in(group, step_up(wanted)?)
     }
 
+    /// Up to `count` neighbours from `first` on that are known to have `wanted` bytes free.
+    pub(super) fn neighbours_with(&self, first: BlockNo, wanted: usize, count: usize) -> Vec<BlockNo> {
+        let (state, Some(wanted)) = (self.state.lock(), step_up(wanted)) else { return Vec::new() };
+        let rest_of_group =
+            state.blocks.iter().skip(first as usize).take(GROUP_BLOCKS - first as usize % GROUP_BLOCKS);
+        rest_of_group
+            .zip(first..)
+            .filter(|(free, _)| **free >= wanted)
+            .map(|(_, block)| block)
+            .take(count)
+            .collect()
+    }
+
     /// A block that is known to everybody to have `wanted` bytes free.
     pub(super) fn find(&self, wanted: usize) -> Option<BlockNo> {
         let wanted = step_up(wanted)?;

@@ -1,6 +1,6 @@
 //! Insertion: finding a page with room, and putting rows there.
 
-use redoubt_buffer::{BlockNo, Latched, Mtr};
+use redoubt_buffer::{Access, BlockNo, Latched, Mtr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_ITEM_BYTES, Op, PAGE_BYTES, SLOT_BYTES};
 use redoubt_txn::{CommandId, Txn, Write, Xid};
@@ -229,7 +229,15 @@ impl Heap {
             }
             Some((block, free)) => {
                 let neighbour = self.free.record_and_find(block, free, wanted);
-                neighbour.filter(|&other| other != block && other < self.nblocks())
+                neighbour.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {
+                    // The next insertions will go to the next scraps of free space, whoever makes them.
+                    if self.space.must_fetch(&self.main, other) {
+                        self.read_ahead(
+                            self.free.neighbours_with(other, wanted, self.most_ahead() / 2),
+                            Access::Normal,
+                        );
+                    }
+                })
             }
         };
         let block = match known {

@@ -274,17 +274,18 @@ impl Heap {
         let xid = txn.xid()?;
         let overflow = self.overflow()?.ok_or_else(missing_piece)?;
         for reference in references {
-            let mut at = reference.first;
+            let (mut at, mut more_pieces) = (reference.first, reference.len / PIECE_BYTES);
             while at.is_valid() {
-                at = overflow.end_piece(txn, xid, at)?;
+                at = overflow.end_piece(txn, xid, at, more_pieces)?;
+                more_pieces = more_pieces.saturating_sub(1);
             }
         }
         Ok(())
     }
 
     /// Marks one piece as ended, and returns the next.
-    fn end_piece(&self, txn: &Txn, xid: Xid, at: Tid) -> PgResult<Tid> {
-        let pin = self.pin(at.block)?;
+    fn end_piece(&self, txn: &Txn, xid: Xid, at: Tid, more_pieces: usize) -> PgResult<Tid> {
+        let pin = self.pin_piece(at.block, more_pieces)?;
         let mut mtr = self.pool().begin_mtr(1, 128)?;
         let page = mtr.latch(&pin);
         let piece = tuple(mtr.page(page), at.slot).ok_or_else(missing_piece)?;
@@ -327,7 +328,7 @@ impl Heap {
         let mut value = Vec::with_capacity(reference.len.min(1 << 20));
         let mut at = reference.first;
         while at.is_valid() {
-            let pin = overflow.pin(at.block)?;
+            let pin = overflow.pin_piece(at.block, (reference.len - value.len()) / PIECE_BYTES)?;
             let page = pin.read();
             let piece = tuple(&page, at.slot).ok_or_else(missing_piece)?;
             at = next_of(piece)?;

@@ -12,7 +12,7 @@ use redoubt_page::{Lsn, Page, PageId};
 use redoubt_txn::{Read, Snapshot, View, ViewCache};
 
 use crate::heap::Heap;
-use crate::heap::ahead::ReadAhead;
+use crate::heap::ahead::ScanAhead;
 use crate::heap::page::{Item, item};
 use crate::heap::pushdown::{Pushdown, Window};
 use crate::heap::stand_ins::StandIns;
@@ -47,7 +47,7 @@ pub struct HeapScan {
     visible: Vec<u16>,
     /// Where in `visible` the row handed out last is; beyond either end when the block is done.
     at: isize,
-    ahead: ReadAhead,
+    ahead: ScanAhead,
     filtered: Option<Window>,
     /// If storage has folded the block: a row for each of `visible`.
     stand_ins: StandIns,
@@ -93,7 +93,7 @@ impl HeapScan {
         let end = end.min(heap.nblocks());
         let is_large = heap.is_large(end.saturating_sub(first));
         let access = if is_large { Access::Once } else { Access::Normal };
-        let ahead = ReadAhead::new(&heap);
+        let ahead = ScanAhead::default();
         Self {
             heap,
             snapshot,
@@ -135,9 +135,16 @@ impl HeapScan {
         }
     }
 
+    /// Starts to fetch blocks that are sure to be read, unless storage is to filter them.
+    pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>) {
+        if self.filtered.is_none() {
+            self.heap.read_ahead(blocks.into_iter().take(self.heap.most_ahead()), self.access);
+        }
+    }
+
     /// Starts over, from either end.
     pub fn rewind(&mut self) {
-        self.ahead.restart();
+        self.ahead = ScanAhead::default();
         self.filtered = None;
         self.block = None;
         self.done = None;
@@ -198,7 +205,6 @@ impl HeapScan {
     /// # Errors
     /// What the volume says.
     pub fn enter(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
-        self.ahead.approach(&self.heap, block, self.end, self.access)?;
         self.load(block)?;
         self.at = -1;
         let (snapshot, mut is_settled) = (&self.snapshot, true);
@@ -232,7 +238,7 @@ impl HeapScan {
         match next.filter(|block| (self.first..self.end).contains(block)) {
             Some(block) => {
                 if direction == Direction::Forward {
-                    self.ahead.approach(&self.heap, block, self.end, self.access)?;
+                    self.ahead.approach(&self.heap, block, self.end, self.access);
                 }
                 self.load(block)?;
                 self.at = if direction == Direction::Forward { 0 } else { self.visible.len() as isize - 1 };

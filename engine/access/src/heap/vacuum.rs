@@ -260,7 +260,7 @@ impl Vacuum<'_> {
         Ok((plan, content))
     }
 
-    /// Fetches the next blocks that will be looked at, has as many fetched meanwhile, and says where the former end.
+    /// Starts to fetch two windows of the blocks that will be looked at, and says where the first ends.
     fn fetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
         let (heap, most, mut blocks) = (self.heap, self.heap.most_ahead(), Vec::new());
         for block in first..self.stats.pages {
@@ -271,10 +271,8 @@ impl Vacuum<'_> {
                 blocks.push(block);
             }
         }
-        let (now, next) = blocks.split_at(most.min(blocks.len()));
-        heap.fetch_ahead(now.iter().copied(), self.access)?;
-        heap.space.fetch_meanwhile(&heap.main, next.iter().copied(), self.access)?;
-        Ok(next.first().copied().unwrap_or(self.stats.pages))
+        heap.read_ahead(blocks.iter().copied(), self.access);
+        Ok(blocks.get(most).copied().unwrap_or(self.stats.pages))
     }
 
     /// Whether the dead rows are too few to read every index for. Their stubs then wait for a later vacuum.
@@ -311,7 +309,7 @@ impl Vacuum<'_> {
         let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.most_ahead());
         for (at, on_block) in by_block().enumerate() {
             if at.is_multiple_of(most) {
-                self.heap.fetch_ahead(ahead.by_ref().take(most), self.access)?;
+                self.heap.read_ahead(ahead.by_ref().take(most), self.access);
             }
             self.backend.check_for_interrupts()?;
             let slots: Vec<u16> = on_block.iter().map(|tid| tid.slot).collect();

@@ -11,7 +11,7 @@ use redoubt_page::{Page, PageId};
 use redoubt_txn::{Horizon, Snapshot, StatusMissing, Txn, View, ViewCache, XidState};
 
 use crate::heap::Heap;
-use crate::heap::ahead::ReadAhead;
+use crate::heap::ahead::ScanAhead;
 use crate::heap::fetch::Chain;
 use crate::heap::page::{Item, item};
 use crate::heap::prune::is_dead;
@@ -44,7 +44,7 @@ pub struct RowVersions<'a> {
     horizon: Horizon,
     block: BlockNo,
     end: BlockNo,
-    ahead: ReadAhead,
+    ahead: ScanAhead,
     page: Page,
     /// The next slot of the page to look at, from 1.
     slot: u16,
@@ -65,7 +65,7 @@ impl<'a> RowVersions<'a> {
         let end = heap.nblocks();
         let horizon = heap.txns.horizon();
         let page = Page::absent(PageId::new(0));
-        let ahead = ReadAhead::new(&heap);
+        let ahead = ScanAhead::default();
         let (slot, versions, wanted) = (u16::MAX, Vec::new(), Wanted::All);
         RowVersions { heap, txn, horizon, block: 0, end, ahead, page, slot, versions, wanted }
     }
@@ -95,7 +95,7 @@ impl<'a> RowVersions<'a> {
                 if self.block == self.end {
                     return Ok(None);
                 }
-                self.ahead.approach(&self.heap, self.block, self.end, Access::Once)?;
+                self.ahead.approach(&self.heap, self.block, self.end, Access::Once);
                 self.load(self.block, Access::Once)?;
                 continue;
             }

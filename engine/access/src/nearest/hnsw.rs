@@ -203,6 +203,16 @@ impl Graph for Nearest {
         Ok(Some(vector))
     }
 
+    fn read_ahead(&self, vectors: impl Iterator<Item = u64>, links: impl Iterator<Item = u64>, level: u8) {
+        let mut lookups = crate::Lookups::default();
+        // A long vector's first and last piece may be on different leaves.
+        let vectors = vectors.flat_map(|node| [key(VECTOR, node, &[1]), key(VECTOR, node, &[])]);
+        vectors
+            .chain(links.map(|node| key(LINKS, node, &[level])))
+            .for_each(|key| lookups.add_key(&self.tree, &key, None));
+        lookups.start();
+    }
+
     /// Most candidates are looked at once, so they do not enter the cache.
     fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         let class = self.class;

@@ -67,11 +67,11 @@ fn pages_are_fetched_ahead_from_the_second_miss_on() {
     let snapshot = txn.statement_snapshot().unwrap();
     engine.pool().drop_unpinned();
     let mut buf = FetchBuf::default();
-    let ahead = [0, 1, 2, 3, 4].map(|block| {
+    let ahead = [0, 1, 2, 5, 6].map(|block| {
         heap.fetch_from_index(Tid::new(block, 1), &snapshot, &mut buf).unwrap();
         let before = engine.pool().cached_pages().len();
-        heap.read_ahead(&mut buf, block + 1..100).unwrap();
+        heap.fetch_after_miss(&mut buf, block + 1..100);
         engine.pool().cached_pages().len() - before
     });
-    assert_eq!(ahead, [0, 2, 0, 0, 4]);
+    assert_eq!(ahead, [0, 4, 0, 0, 8]);
 }

@@ -70,7 +70,8 @@ impl Table {
         }
         let place = *self.places.get(&self.passing.pop_front()?)?;
         let slot = &self.slots[place];
-        (slot.usage.load(Ordering::Relaxed) == 0 && slot.is_droppable(vdl)).then_some(place)
+        let has_passed = slot.usage.load(Ordering::Relaxed) == 0 && !slot.is_ahead.load(Ordering::Relaxed);
+        (has_passed && slot.is_droppable(vdl)).then_some(place)
     }
 
     pub(super) fn remove(&mut self, place: usize) -> Slot {

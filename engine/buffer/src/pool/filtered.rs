@@ -18,9 +18,10 @@ impl BufferPool {
         let mut pages = Vec::new();
         if !missing.is_empty() {
             // Taken after the look: a page that was not here has no earlier change above this point.
-            let at = self.begin_read();
-            pages = Wait::PageFetch.blocking(|| self.inner.volume.read_filtered(&missing, at, filtering));
-            self.end_read(at, pages.len());
+            let point = self.begin_read();
+            pages =
+                Wait::PageFetch.blocking(|| self.inner.volume.read_filtered(&missing, point.at, filtering));
+            self.end_read(point, pages.len());
             Count::BlocksRead.note(pages.len() as u64);
         }
         let mut pages = pages.into_iter().peekable();

@@ -3,7 +3,6 @@
 use redoubt_page::{Page, PageId};
 
 use super::{Access, BufferPool, new_frame};
-use crate::Wait;
 use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
@@ -22,7 +21,7 @@ impl BufferPool {
                 return PinnedPage::new(id, frame);
             };
             drop(table);
-            Wait::BufferIo.blocking(|| loading.wait());
+            self.await_loading(&loading);
         }
     }
 

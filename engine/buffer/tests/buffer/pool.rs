@@ -64,7 +64,7 @@ fn pages_are_fetched_while_the_caller_goes_on() {
     (0..16).for_each(|id| make_counter(&pool, PageId::new(id)));
     pool.drop_unpinned();
     let before = pool.stats().pages_fetched;
-    pool.fetch_meanwhile((0..16).map(PageId::new).collect(), Access::Once);
+    pool.start_fetch(&Vec::from_iter((0..16).map(PageId::new)), Access::Once);
     let deadline = Instant::now() + Duration::from_secs(60);
     while pool.stats().pages_fetched < before + 16 {
         assert!(Instant::now() < deadline, "nobody has fetched them");
@@ -110,7 +110,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
                     if a == b || dice.roll(16) == 0 {
                         // Now and then somebody scans.
                         let ahead: Vec<PageId> = (a..PAGES.min(a + 16)).map(PageId::new).collect();
-                        pool.fetch_ahead(&ahead, Access::Once);
+                        pool.start_fetch(&ahead, Access::Once);
                         continue;
                     }
                     let pins = [a.min(b), a.max(b)].map(|id| pool.pin(PageId::new(id)).unwrap());

@@ -1,8 +1,11 @@
 //! Append: the rows of each child in turn.
 
 use crate::exec::Exec;
+use crate::look_ahead::{add_first_scans, hint, is_order_free};
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
+use redoubt_access::Lookups;
+use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
 use redoubt_plan::prune::Pruning;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
@@ -14,24 +17,49 @@ pub(super) struct Members {
     pub chosen: Vec<usize>,
     /// Of a node that prunes: all slots that have ever changed, for a child may have missed several scans.
     changed: Option<SlotSet>,
+    ahead: ReadAhead,
+}
+
+impl<'a> Exec<'a> {
+    /// The places of the children that have to be read for the values in the slots.
+    pub(crate) fn unpruned(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
+        let values = pruning
+            .operands
+            .iter()
+            .map(|operand| self.value(operand).cloned())
+            .collect::<PgResult<Vec<_>>>()?;
+        pruning.choose(&values, self.ctx.env)
+    }
 }
 
 impl Members {
     pub(super) fn new(states: Vec<PlanState>) -> Self {
-        Members { chosen: (0..states.len()).collect(), states, changed: None }
+        Members { chosen: (0..states.len()).collect(), states, changed: None, ahead: ReadAhead::default() }
     }
 
     /// Before a scan's first row.
     pub(super) fn choose<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
-        let values =
-            pruning.operands.iter().map(|operand| x.value(operand).cloned()).collect::<PgResult<Vec<_>>>()?;
-        self.chosen = pruning.choose(&values, x.ctx.env)?;
+        self.chosen = x.unpruned(pruning)?;
         let changed = self.changed.get_or_insert_default();
         self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
 
+    /// Before the first row of the child at this place among the chosen. The later ones have not begun either.
+    pub(super) fn read_ahead(&mut self, x: &mut Exec<'_>, place: usize) -> PgResult<()> {
+        let window = self.ahead.step(x.ctx.storage.engine.pool());
+        if window > 0 && is_order_free(x)? {
+            let mut lookups = Lookups::default();
+            for &at in self.chosen.iter().skip(place).take(window) {
+                hint(add_first_scans(x, self.states[at].id(), &mut lookups))?;
+            }
+            lookups.start();
+        }
+        Ok(())
+    }
+
     pub(super) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        self.ahead = ReadAhead::default();
         self.changed.iter_mut().for_each(|all| all.union_with(changed));
         // With pruning too: a scan that was left halfway gives up its page.
         self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
@@ -65,6 +93,7 @@ impl Node for AppendState {
                 return Ok(true);
             }
             *current += 1;
+            self.members.read_ahead(x, *current)?;
         }
         Ok(false)
     }

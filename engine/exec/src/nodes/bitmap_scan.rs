@@ -7,8 +7,10 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{
-    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Skip,
+    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Lookups,
+    Skip,
 };
+use redoubt_buffer::{Access, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinLayout, BrinTest};
 use redoubt_functions::{Datum, GinClass};
@@ -28,6 +30,7 @@ pub(crate) struct BitmapScanState {
     rows: BlockRows,
     /// The current page, when it is read as a whole.
     whole: Option<HeapScan>,
+    lossy_ahead: ReadAhead,
     buf: FetchBuf,
 }
 
@@ -41,6 +44,7 @@ impl BitmapScanState {
             slots: Vec::new(),
             rows: BlockRows::default(),
             whole: None,
+            lossy_ahead: ReadAhead::default(),
             buf: FetchBuf::default(),
         }
     }
@@ -55,10 +59,14 @@ impl BitmapScanState {
                 self.slots.clear();
                 self.slots.extend(slots(&words));
                 self.rows.fetch(heap, (block, &self.slots), &x.ctx.storage.snapshot, &mut self.buf)?;
-                heap.read_ahead(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks))?;
+                heap.fetch_after_miss(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks));
             }
             Page::Lossy => {
                 let heap = self.table.as_ref().expect("open").table.heap.clone();
+                if let window @ 1.. = self.lossy_ahead.step(x.ctx.storage.engine.pool()) {
+                    let following = self.bitmap.iter().flat_map(Bitmap::blocks).take(window);
+                    heap.read_ahead(following.chain([block]), Access::Normal);
+                }
                 let snapshot = x.ctx.storage.snapshot.clone();
                 self.whole = Some(HeapScan::over(heap, snapshot, block, block + 1).keeping_references());
             }
@@ -184,7 +192,15 @@ fn search_btree<'a>(
     let mut ranges = index_scan::ranges(x, &node.index, &node.conditions)?;
     let filter = index_scan::skip_filter(x, &node.index, &node.conditions, &mut ranges)?;
     *searches = ranges.len() as u64;
-    for range in ranges {
+    let (mut ranges, mut ahead) = (ranges.into_iter(), ReadAhead::default());
+    while let Some(range) = ranges.next() {
+        if let window @ 1.. = ahead.step(x.ctx.storage.engine.pool()) {
+            let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, Lookups::default());
+            for range in [&range].into_iter().chain(ranges.as_slice()).take(window) {
+                lookups.add_scan(&tree, range.clone(), Direction::Forward, None);
+            }
+            lookups.start();
+        }
         x.ctx.storage.index_locks(node.relid, &node.index)?.range(&range);
         match &mut scan {
             None => scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),

@@ -19,7 +19,8 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use only::IndexOnly;
-use redoubt_access::{BTreeScan, ColumnFilter, Direction, FetchBuf, KeyRange, NearestSearch, Skip};
+use redoubt_access::{BTreeScan, ColumnFilter, Direction, FetchBuf, KeyRange, Lookups, NearestSearch, Skip};
+use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, neighbours, types};
 use redoubt_plan::explain::NodeDetail;
@@ -38,6 +39,7 @@ pub(crate) struct IndexScanState {
     nearest: Option<Box<NearestSearch>>,
     /// Ranges still to be read, the next one last.
     ranges: Vec<KeyRange>,
+    ahead: ReadAhead,
     filter: Vec<ColumnFilter>,
     started: bool,
     buf: FetchBuf,
@@ -54,6 +56,7 @@ impl IndexScanState {
             search: None,
             nearest: None,
             ranges: Vec::new(),
+            ahead: ReadAhead::default(),
             filter: Vec::new(),
             started: false,
             buf: FetchBuf::keeping_references(),
@@ -94,6 +97,18 @@ impl IndexScanState {
 
     /// Goes to the next range; false when there is none.
     fn next_range(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<bool> {
+        if self.ranges.len() > 1
+            && let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool())
+        {
+            let heap = self.table.as_ref().filter(|_| self.only.is_none()).map(|table| &table.table.heap);
+            let direction = if node.backward { Direction::Backward } else { Direction::Forward };
+            let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, Lookups::default());
+            for range in self.ranges.iter().rev().take(window) {
+                lookups.add_scan(&tree, range.clone(), direction, heap);
+            }
+            self.ahead.end_window_after(self.ranges.len() - 1);
+            lookups.start();
+        }
         let Some(range) = self.ranges.pop() else {
             self.scan = None;
             return Ok(false);
@@ -160,9 +175,9 @@ impl Node for IndexScanState {
             };
             if !delivered {
                 let found = heap.fetch_from_index(entry.tid, &x.ctx.storage.snapshot, &mut self.buf)?;
-                if self.only.is_none() {
-                    heap.read_ahead(&mut self.buf, scan.next_blocks(&self.filter))?;
-                }
+                let is_needed =
+                    |block: &u32| self.only.is_none() || matches!(heap.is_all_visible(*block), Ok(false));
+                heap.fetch_after_miss(&mut self.buf, scan.next_blocks(&self.filter).filter(is_needed));
                 let Some(tid) = found else {
                     scan.row_missing(heap)?;
                     continue;
@@ -214,7 +229,7 @@ struct ColumnRange {
 }
 
 /// The ranges of the index that can hold rows, in the index's order.
-pub(super) fn ranges<'a>(
+pub(crate) fn ranges<'a>(
     x: &mut Exec<'a>,
     index: &IndexFacts,
     conditions: &'a [IndexCondition],

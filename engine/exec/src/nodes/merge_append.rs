@@ -59,6 +59,7 @@ impl Node for MergeAppendState {
             self.rows.clear();
             self.members.choose(x, node.pruning.as_deref())?;
             for at in 0..self.members.chosen.len() {
+                self.members.read_ahead(x, at)?;
                 let row = self.fetch(x, node, at)?;
                 self.rows.push(row);
             }

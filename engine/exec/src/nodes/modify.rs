@@ -8,6 +8,7 @@ mod foreign;
 mod formed;
 mod index_entries;
 mod insert;
+mod lookups;
 mod merge;
 mod returned;
 mod routing;
@@ -16,6 +17,7 @@ mod view;
 
 use crate::context::OpenIndex;
 use crate::exec::Exec;
+use crate::look_ahead::LookAhead;
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use redoubt_access::{FetchBuf, InsertOptions, Tid, TupleRef};
@@ -30,7 +32,7 @@ pub use feed::{Feed, RowSource};
 
 pub(crate) struct ModifyTableState {
     id: NodeId,
-    child: PlanState,
+    child: LookAhead,
     target: Option<Target>,
     /// The tables of an inheritance tree, those that a row was met of.
     tables: Vec<Option<Target>>,
@@ -94,7 +96,7 @@ impl ModifyTableState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
         ModifyTableState {
             id,
-            child,
+            child: LookAhead::new(child, id, lookups::add_for_row),
             target: None,
             tables: Vec::new(),
             leaves: Vec::new(),

@@ -1,7 +1,9 @@
 //! NestedLoop.
 
 use crate::exec::Exec;
+use crate::look_ahead::{LookAhead, add_first_scans};
 use crate::node::{Node, PlanState};
+use redoubt_access::Lookups;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::join::JoinType;
@@ -9,7 +11,7 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct NestedLoopState {
     id: NodeId,
-    outer: PlanState,
+    outer: LookAhead,
     inner: PlanState,
     /// The outer slots hold a row whose inner rows are being read.
     open: bool,
@@ -24,7 +26,7 @@ impl NestedLoopState {
     pub(crate) fn new(id: NodeId, outer: PlanState, inner: PlanState) -> Self {
         NestedLoopState {
             id,
-            outer,
+            outer: LookAhead::new(outer, id, add_lookups),
             inner,
             open: false,
             matched: false,
@@ -32,6 +34,11 @@ impl NestedLoopState {
             changed: SlotSet::new(),
         }
     }
+}
+
+fn add_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
+    let NodeKind::NestedLoop(node) = &x.plan.nodes[id.index()].kind else { unreachable!() };
+    add_first_scans(x, node.inner, lookups)
 }
 
 impl Node for NestedLoopState {

@@ -129,6 +129,16 @@ impl DeferredEvents {
         Ok(None)
     }
 
+    /// See [`EventQueue::upcoming`].
+    pub(super) fn upcoming(
+        &mut self,
+        source: Source,
+        pool: &redoubt_buffer::BufferPool,
+    ) -> PgResult<Vec<Vec<redoubt_functions::Datum>>> {
+        let waiting = self.state.waiting.get(&source);
+        waiting.map_or(Ok(Vec::new()), |waiting| self.queue.upcoming(source, waiting.range.start, pool))
+    }
+
     /// A subtransaction begins.
     pub fn begin_subtransaction(&mut self) {
         self.depth += 1;

@@ -102,7 +102,7 @@ impl Firing<'_> {
     }
 
     /// The index key for these values; nothing if no value of the referenced column's type is equal.
-    fn search_key(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<Option<Vec<u8>>> {
+    pub(super) fn search_key(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<Option<Vec<u8>>> {
         let mut search = Vec::new();
         for column in &key.index.columns[..key.index.key_columns] {
             let at = key.referenced_columns.iter().position(|attno| *attno == column.attno);

@@ -21,6 +21,7 @@ pub(crate) struct EventQueue {
     events: Vec<Event>,
     held: Option<Reservation>,
     spilled: Option<Box<Spilled>>,
+    pub(super) windows: Option<Box<super::read_ahead::Windows>>,
 }
 
 /// The events that came when memory was used up.
@@ -104,6 +105,7 @@ impl EventQueue {
 
     /// Takes back the events from a position on.
     pub(super) fn truncate(&mut self, position: Position) {
+        self.windows = None;
         let first = self.events.len() as u64;
         if let Some(spilled) = self.spilled.as_mut().filter(|_| position > first) {
             if position - first < spilled.end {

@@ -51,6 +51,8 @@ pub struct PlannerSettings {
     pub verifies_plans: bool,
     /// `redoubt.recheck_all_rows`.
     pub rechecks_all_rows: bool,
+    /// `redoubt.always_look_ahead`.
+    pub always_looks_ahead: bool,
 }
 
 /// Whose constraints are compared with a query's conditions, to spare reading the table.
@@ -101,6 +103,7 @@ impl Default for PlannerSettings {
             inlines_shared_ctes: false,
             verifies_plans: false,
             rechecks_all_rows: false,
+            always_looks_ahead: false,
         }
     }
 }

@@ -39,6 +39,9 @@ impl LevelPlanner<'_, '_> {
             false if relkind == 'p' => Some(self.builder.partitions_for(range, relid, clauses)?),
             false => self.builder.ctx.catalog.inheritance_tree(relid)?,
         };
+        let members: Option<Vec<_>> =
+            tables.as_ref().map(|tables| tables.iter().map(|table| table.relid).collect());
+        self.builder.ctx.catalog.open_ahead(members.as_deref().unwrap_or(&[relid]))?;
         match tables {
             Some(tables) => {
                 let members = tables.into_iter().map(|table| self.add_member(range, local, table));

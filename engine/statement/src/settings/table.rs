@@ -366,6 +366,7 @@ parameters! {
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
     ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";
+    AlwaysLookAhead "redoubt.always_look_ahead" Kind::Bool, "off", Postmaster, [NotInSample], "Developer Options", "Whether nested loops and changes compute rows before their turn, as over cold pages, even if all pages are cached.";
     RecheckAllRows "redoubt.recheck_all_rows" Kind::Bool, "off", Postmaster, [NotInSample], "Developer Options", "Whether every row that is changed or locked is first checked again, as after a concurrent update.";
     ReplaceAfter "redoubt.replace_after_s" Kind::Int(0, 31_536_000, Unit::S), "60", Postmaster, [], "Redoubt", "How long a storage node may be away before another of its zone takes its segments; 0 is for ever.";
     ScaleDownAfter "redoubt.scale_down_after_s" Kind::Int(1, 86_400, Unit::S), "20", Postmaster, [], "Redoubt", "How long capacity or a reader must have been spare before it is given up.";

@@ -53,7 +53,7 @@ impl Transaction<'_> {
             progress.set(Param::ANALYZE_SAMPLE_BLKS_SCANNED, at + 1);
             if at.is_multiple_of(together) {
                 let next = blocks[at..].iter().take(together).copied();
-                table.heap.fetch_ahead(next, redoubt_buffer::Access::Once)?;
+                table.heap.read_ahead(next, redoubt_buffer::Access::Once);
             }
             self.facts.backend.check_for_interrupts()?;
             let mut scan =

@@ -118,7 +118,7 @@ impl ChangeReader {
             // Neighbours in the ring are mostly neighbours in the relation, and pieces are followed backwards too.
             let first = place.block - place.block % AHEAD_BLOCKS;
             let blocks = first..first.saturating_add(AHEAD_BLOCKS).min(self.relation.nblocks());
-            space.fetch_ahead(&self.relation, blocks, Access::Once)?;
+            space.read_ahead(&self.relation, blocks, Access::Once);
         }
         let pin = space.pin_for(&self.relation, place.block, Access::Once)?;
         let page = pin.read();

@@ -115,7 +115,7 @@ impl Ring {
         };
         let next = if reuses { links(&pin.read())?.1 } else { oldest };
         // Commits would wait for that read.
-        space.fetch_meanwhile(&self.relation, [next].into_iter().filter(|_| reuses), Access::Normal)?;
+        space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), Access::Normal);
         let mut mtr = space.pool().begin_mtr(3, 192)?;
         link(&mut mtr, &self.head, block);
         link(&mut mtr, &self.tail, block);

@@ -45,7 +45,7 @@ impl TxnManager {
         let history = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
         // A crash may have left summaries of pages that are not cut yet.
         let blocks = next_block(space, &history)?..end;
-        space.fetch_ahead(&status.relation, blocks.clone(), Access::Once)?;
+        space.read_ahead(&status.relation, blocks.clone(), Access::Once);
         for block in blocks {
             let pin = space.pin_for(&status.relation, block, Access::Once)?;
             let summary = bits_of(&pin.read(), block).map(Summary::of);

@@ -56,7 +56,7 @@ impl Source for Segments {
         let address = |node: u16| Address { pg: PgId::new(0), segment: SegmentId::new(node.into()) };
         let nodes = 0..self.refusals.lock().len() as u16;
         let targets = nodes.map(|node| (address(node), NodeId::new(node), epochs)).collect();
-        Ok(Question { targets, pg_tail: Lsn::ZERO })
+        Ok(Question { targets, equals: 1, pg_tail: Lsn::ZERO })
     }
 }
 

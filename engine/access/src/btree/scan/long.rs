@@ -31,7 +31,7 @@ impl KeyRange {
 
     /// Where scans end: never behind the last key.
     #[inline]
-    pub(super) fn end(&self) -> &[u8] {
+    pub(crate) fn end(&self) -> &[u8] {
         self.high.as_deref().unwrap_or(AUXILIARY)
     }
 }

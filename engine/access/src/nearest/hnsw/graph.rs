@@ -1,6 +1,7 @@
 //! Searching a graph and choosing links, the same for one that is stored and one that is being built in memory.
 
 use crate::nearest::Distance;
+use redoubt_buffer::ColdReads;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::VectorClass;
 use redoubt_functions::interrupts;
@@ -8,6 +9,9 @@ use rustc_hash::{FxBuildHasher, FxHashSet};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::Deref;
+
+/// A search over cold pages fetches the links of so many candidates before their turn.
+const LINKS_AHEAD: usize = 7;
 
 pub(super) type Candidate = (Distance, u64);
 
@@ -28,6 +32,10 @@ pub(super) trait Graph {
     /// Whether searches pass through the node without returning it.
     fn is_doomed(&self, _node: u64) -> bool {
         false
+    }
+
+    /// The vectors of some nodes are about to be read, and soon the links of some others.
+    fn read_ahead(&self, _vectors: impl Iterator<Item = u64>, _links: impl Iterator<Item = u64>, _level: u8) {
     }
 
     fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
@@ -59,11 +67,22 @@ pub(super) trait Graph {
         seen.extend(starts.iter().map(|start| start.1));
         let mut open: BinaryHeap<_> = starts.iter().copied().map(Reverse).collect();
         let mut best = BinaryHeap::from(starts);
+        let mut cold_reads = ColdReads::now();
         while let Some(Reverse(next)) =
             open.pop().filter(|next| best.len() < width || Some(&next.0) <= best.peek())
         {
             interrupts::check()?;
-            for &node in self.links(next.1, level)?.iter().filter(|node| seen.insert(**node)) {
+            let links = self.links(next.1, level)?;
+            if std::mem::replace(&mut cold_reads, ColdReads::now()).have_grown() {
+                // The first of a heap are among its best.
+                let likely_next = open.iter().take(LINKS_AHEAD).map(|candidate| candidate.0.1);
+                self.read_ahead(
+                    links.iter().copied().filter(|node| !seen.contains(node)),
+                    likely_next,
+                    level,
+                );
+            }
+            for &node in links.iter().filter(|node| seen.insert(**node)) {
                 let Some(candidate) = self.candidate(node, query)? else { continue };
                 if best.len() < width || Some(&candidate) < best.peek() {
                     open.push(Reverse(candidate));

@@ -14,8 +14,8 @@ use crate::node::PlanState;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
-use redoubt_access::{Tid, TupleRef, form_tuple};
-use redoubt_buffer::RelNode;
+use redoubt_access::{Lookups, Tid, TupleRef, form_tuple};
+use redoubt_buffer::{ReadAhead, RelNode};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::facts::{TriggerEvent, TriggerTiming};
@@ -155,6 +155,7 @@ struct Batch {
     /// Per row and index; nothing where a partial index leaves the row out.
     keys: Vec<Option<Key>>,
     tids: Vec<Tid>,
+    ahead: ReadAhead,
 }
 
 /// An index's key of a row: where it and what is stored along are, and whether one of its columns is NULL.
@@ -230,6 +231,23 @@ impl Batch {
         Ok(count)
     }
 
+    /// Starts to fetch the leaves that some rows' entries go to.
+    #[cold]
+    fn read_ahead(&mut self, target: &Target, rows: Range<usize>) {
+        let (mut lookups, mut added) = (Lookups::default(), 0);
+        while added < rows.len() && !lookups.is_full() {
+            let keys = &self.keys[(rows.start + added) * target.indexes.len()..];
+            for (index, made) in
+                target.indexes.iter().zip(keys).filter_map(|(index, key)| Some((index, key.as_ref()?)))
+            {
+                super::lookups::add_for_key(index, &self.key_bytes[made.key.clone()], None, &mut lookups);
+            }
+            added += 1;
+        }
+        self.ahead.end_window_after(added);
+        lookups.start();
+    }
+
     /// Puts the rows into heap and indexes.
     fn flush<'a>(
         &mut self,
@@ -246,6 +264,9 @@ impl Batch {
         // Per index: the first row that has no entry yet.
         let mut next = vec![0; node.indexes.len()];
         for row in 0..self.rows {
+            if let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool()) {
+                self.read_ahead(target, row..self.rows.min(row + window));
+            }
             for (at, index) in node.indexes.iter().enumerate() {
                 let made = &self.keys[row * node.indexes.len() + at];
                 let Some(Key { key, payload, has_null }) = made else { continue };

@@ -78,7 +78,7 @@ pub(super) fn place_row<'a>(
 }
 
 /// The partition of the new row, through all levels.
-fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
+pub(super) fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
     loop {
         x.run(&router.program)?;
         let mut key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();

@@ -67,7 +67,7 @@ impl ModifyTableState {
     }
 }
 
-fn table_of_row(x: &Exec<'_>, tree: &TargetTree) -> PgResult<usize> {
+pub(super) fn table_of_row(x: &Exec<'_>, tree: &TargetTree) -> PgResult<usize> {
     let Datum::Oid(relid) = x.get(tree.tableoid) else {
         return Err(PgError::internal("a row to be changed has no tableoid"));
     };

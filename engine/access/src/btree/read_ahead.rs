@@ -1,0 +1,118 @@
+//! Reading ahead in B-trees. What is found here only chooses pages to fetch, so a tree that changes meanwhile does no harm.
+
+use std::sync::Arc;
+
+use redoubt_buffer::{Access, BlockNo, PageId, ReadAhead};
+
+use crate::btree::node::{FIRST, Node};
+use crate::btree::{BTree, KeyRange};
+use crate::heap::{Direction, Heap};
+
+/// Searches that will be made soon. They descend together, in one round trip for each level and one for the rows.
+#[derive(Default)]
+pub struct Lookups(Vec<Lookup>);
+
+struct Lookup {
+    tree: Arc<BTree>,
+    range: KeyRange,
+    direction: Direction,
+    /// The table whose rows will be read.
+    heap: Option<Arc<Heap>>,
+    /// How far it has come.
+    block: BlockNo,
+    level: u16,
+}
+
+impl Lookups {
+    /// A scan will begin at one end of `range`, and read the rows in `heap`.
+    pub fn add_scan(
+        &mut self,
+        tree: &Arc<BTree>,
+        range: KeyRange,
+        direction: Direction,
+        heap: Option<&Arc<Heap>>,
+    ) {
+        let (block, level) = tree.cached_root();
+        if !range.is_empty() && !self.is_full() {
+            self.0.push(Lookup { tree: tree.clone(), range, direction, heap: heap.cloned(), block, level });
+        }
+    }
+
+    /// The leaf where a key's entries end will be needed, and their rows in `heap`.
+    pub fn add_key(&mut self, tree: &Arc<BTree>, key: &[u8], heap: Option<&Arc<Heap>>) {
+        self.add_scan(tree, KeyRange::prefix(key), Direction::Backward, heap);
+    }
+
+    /// Whether there are as many as the pool should be asked for at once. Further ones are dropped.
+    pub fn is_full(&self) -> bool {
+        self.0.first().is_some_and(|first| self.0.len() >= 4 * ReadAhead::max_window(first.tree.pool()))
+    }
+
+    /// Waits for the pages that lead to others, and starts to fetch the last ones. No latch may be held.
+    pub fn start(self) {
+        let mut lookups = self.0;
+        let Some(pool) = lookups.first().map(|first| first.tree.pool().clone()) else { return };
+        let max_rows = (4 * ReadAhead::max_window(&pool) / lookups.len()).clamp(1, MAX_ROWS);
+        let mut pages = Vec::new();
+        while !lookups.is_empty() || !pages.is_empty() {
+            pages.extend(lookups.iter().filter_map(Lookup::page));
+            pool.start_fetch(&std::mem::take(&mut pages), Access::Normal);
+            lookups.retain_mut(|lookup| lookup.descend(max_rows, &mut pages).is_some());
+        }
+    }
+}
+
+/// Of one search. A scan that goes further reads ahead by itself.
+const MAX_ROWS: usize = 8;
+
+impl Lookup {
+    fn page(&self) -> Option<PageId> {
+        self.tree.space.pages_of(&self.tree.main, [self.block]).next()
+    }
+
+    /// Goes down a level. At a leaf it ends, and adds the pages of its first rows.
+    fn descend(&mut self, max_rows: usize, pages: &mut Vec<PageId>) -> Option<()> {
+        let pin = self.tree.pool().peek(self.page().filter(|_| self.level > 0 || self.heap.is_some())?)?;
+        let page = pin.read();
+        let node = living(&page, self.level)?;
+        let (start, end) = (self.range.start(), self.range.end());
+        if self.level > 0 {
+            let is_forward = self.direction == Direction::Forward;
+            self.block =
+                node.child(if is_forward { node.child_slot(start) } else { node.child_slot_before(end) });
+            self.level -= 1;
+            return Some(());
+        }
+        let slots = node.seek(start)..node.lower_bound(end);
+        let blocks_of = |slot| node.leaf_item(slot).tids().map(|tid| tid.block);
+        let blocks: Vec<BlockNo> = match self.direction {
+            Direction::Forward => slots.flat_map(blocks_of).take(max_rows).collect(),
+            Direction::Backward => slots.rev().flat_map(blocks_of).take(max_rows).collect(),
+        };
+        drop(page);
+        pages.extend(self.heap.as_ref()?.pages_of(blocks));
+        None
+    }
+}
+
+fn living(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
+    Node::new(page)
+        .ok()
+        .filter(|node| node.level() == level && !node.is_deleted() && !node.is_free() && node.len() > 0)
+}
+
+impl BTree {
+    /// The leaves that a scan of `range` comes to from the one with `key` on, as far as one parent names them.
+    pub(super) fn leaves_from(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
+        let Ok(parent) = self.find(key, 1) else { return Vec::new() };
+        let page = parent.pin.read();
+        let Some(node) = living(&page, 1) else { return Vec::new() };
+        let (at, child) = (node.child_slot(key), |slot| node.child(slot));
+        match direction {
+            Direction::Forward => (at..=node.child_slot_before(range.end())).map(child).collect(),
+            Direction::Backward => {
+                (node.child_slot(range.start()).max(FIRST)..=at).rev().map(child).collect()
+            }
+        }
+    }
+}

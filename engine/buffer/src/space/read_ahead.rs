@@ -1,0 +1,80 @@
+//! Reading ahead in relations. These are hints: they skip blocks that do not exist, and leave errors to whoever pins.
+
+use redoubt_error::PgResult;
+use redoubt_page::PageId;
+
+use super::{BlockNo, Fork, RelKey, RelNode, Relation, Space};
+use crate::{Access, PinnedPage, ReadAhead};
+
+impl Space {
+    /// Starts to fetch blocks that will be wanted soon. No latch may be held.
+    pub fn read_ahead(&self, relation: &Relation, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
+        self.pool.start_fetch(&Vec::from_iter(self.pages_of(relation, blocks)), access);
+    }
+
+    /// Whether a block is neither cached nor on its way. Never blocks.
+    pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
+        relation.known_page_of(block).is_none_or(|id| !self.pool.is_loading(id) && !self.pool.is_local(id))
+    }
+
+    /// The pages of those blocks that exist, as far as the extent map can be read.
+    pub fn pages_of(
+        &self,
+        relation: &Relation,
+        blocks: impl IntoIterator<Item = BlockNo>,
+    ) -> impl Iterator<Item = PageId> {
+        let existing = relation.first_block()..relation.nblocks();
+        blocks
+            .into_iter()
+            .filter(move |block| existing.contains(block))
+            .map_while(|block| self.page_of(relation, block).ok())
+    }
+
+    /// Pins a block. If it has to come from storage, so does a window of those that follow.
+    ///
+    /// # Errors
+    /// What the volume says of that one block.
+    #[inline]
+    pub fn pin_and_read_ahead(
+        &self,
+        relation: &Relation,
+        block: BlockNo,
+        ahead: &mut ReadAhead,
+        following: impl Iterator<Item = BlockNo>,
+    ) -> PgResult<PinnedPage> {
+        let id = self.page_of(relation, block)?;
+        if let Ok(pin) = relation.reads.pinning(|| self.pool.pin_cached(id, Access::Normal).ok_or(())) {
+            return Ok(pin);
+        }
+        if self.must_fetch(relation, block)
+            && let window @ 1.. = ahead.grow(&self.pool)
+        {
+            let blocks = following.take(window).chain([block]);
+            self.pool.fetch_ahead(&Vec::from_iter(self.pages_of(relation, blocks)), Access::Normal);
+        }
+        self.pin(relation, block)
+    }
+
+    /// Opens those of some tables and indexes that are not open in one round trip, and starts to fetch so many first blocks of
+    /// each, as far as a sixteenth of the pool goes.
+    pub fn open_ahead(&self, nodes: impl IntoIterator<Item = RelNode>, first_blocks: BlockNo) {
+        let max_pages = self.pool.capacity_pages() / 16;
+        let keys = nodes
+            .into_iter()
+            .flat_map(|node| [Fork::Main, Fork::Visibility].map(|fork| RelKey { node, fork }));
+        let root = |key| {
+            self.directory.read().find(key).filter(|entry| entry.relation.is_none()).map(|entry| entry.root)
+        };
+        let (keys, roots): (Vec<_>, Vec<_>) =
+            keys.filter_map(|key| Some((key, root(key)?))).take(max_pages).unzip();
+        self.pool.fetch_ahead(&roots, Access::Normal);
+        let mut pages = Vec::new();
+        for relation in keys.into_iter().map_while(|key| self.relation(key).ok()).flatten() {
+            pages.extend(
+                self.pages_of(&relation, 0..first_blocks.min(relation.nblocks()))
+                    .take(max_pages - pages.len()),
+            );
+        }
+        self.pool.start_fetch(&pages, Access::Normal);
+    }
+}

@@ -1,0 +1,125 @@
+//! An input whose rows each lead to searches in indexes. While those meet cold pages, it computes rows before their turn
+//! and has the pages of all their searches fetched together. The README says why nobody can tell.
+
+mod rules;
+mod scans;
+
+pub(crate) use rules::{has_no_subquery, is_order_free};
+pub(crate) use scans::add_first_scans;
+
+use crate::exec::Exec;
+use crate::node::PlanState;
+use crate::spill::row_bytes;
+use redoubt_access::Lookups;
+use redoubt_buffer::{ColdReads, ReadAhead};
+use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_functions::Datum;
+use redoubt_plan::{NodeId, SlotSet};
+use std::collections::VecDeque;
+
+/// Adds the searches that a node will make for the row in the slots.
+type AddLookups = fn(&mut Exec<'_>, NodeId, &mut Lookups) -> PgResult<()>;
+
+pub(crate) struct LookAhead {
+    input: PlanState,
+    consumer: NodeId,
+    add_lookups: AddLookups,
+    /// When the last row was handed over.
+    handed_over: Option<ColdReads>,
+    /// Made when the consumer first meets a cold page.
+    early: Option<Box<EarlyRows>>,
+}
+
+#[derive(Default)]
+struct EarlyRows {
+    window: ReadAhead,
+    is_allowed: Option<bool>,
+    /// The input's live slots. The last row leaves them as the input expects to find them.
+    rows: VecDeque<Vec<Datum>>,
+    /// How the input has ended behind these rows.
+    end: Option<PgResult<()>>,
+}
+
+impl LookAhead {
+    pub(crate) fn new(input: PlanState, consumer: NodeId, add_lookups: AddLookups) -> Self {
+        LookAhead { input, consumer, add_lookups, handed_over: None, early: None }
+    }
+
+    /// As [`PlanState::next`].
+    #[inline]
+    pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let was_cold =
+            self.handed_over.is_some_and(ColdReads::have_grown) || x.plan.settings.always_looks_ahead;
+        let found =
+            if was_cold || self.early.is_some() { self.next_early(x, was_cold) } else { self.input.next(x) };
+        self.handed_over = Some(ColdReads::now());
+        found
+    }
+
+    /// As [`PlanState::rescan`].
+    pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        self.handed_over = None;
+        if self.early.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
+            self.input = PlanState::new(x.plan, self.input.id());
+        }
+        self.input.rescan(x, changed)
+    }
+
+    #[inline(never)]
+    fn next_early(&mut self, x: &mut Exec<'_>, was_cold: bool) -> PgResult<bool> {
+        let mut early = self.early.take().unwrap_or_default();
+        if was_cold && early.rows.is_empty() && early.end.is_none() {
+            self.fill(x, &mut early)?;
+        }
+        let early = self.early.insert(early);
+        if let Some(row) = early.rows.pop_front() {
+            x.write_live(self.input.id(), row);
+            return Ok(true);
+        }
+        early.end.take().map_or_else(|| self.input.next(x), |end| end.map(|()| false))
+    }
+
+    fn fill(&mut self, x: &mut Exec<'_>, early: &mut EarlyRows) -> PgResult<()> {
+        let window = early.window.grow(x.ctx.storage.engine.pool());
+        if window > 0 && early.is_allowed.is_none() {
+            early.is_allowed = Some(rules::may_run_early(x, self.consumer)?);
+        }
+        if early.is_allowed != Some(true) {
+            return Ok(());
+        }
+        let (mut lookups, mut bytes) = (Lookups::default(), 0);
+        while early.rows.len() < window && bytes < x.ctx.storage.work.sort_bytes && !lookups.is_full() {
+            match unless_urgent(self.input.next(x))? {
+                Ok(true) => {}
+                end => {
+                    early.end = Some(end.map(drop));
+                    break;
+                }
+            }
+            let live = x.plan.nodes[self.input.id().index()].live.iter();
+            let row: Vec<Datum> = live.map(|slot| x.get(*slot).clone()).collect();
+            bytes += row_bytes(&row);
+            early.rows.push_back(row);
+            hint((self.add_lookups)(x, self.consumer, &mut lookups))?;
+        }
+        lookups.start();
+        Ok(())
+    }
+}
+
+/// Work that only chooses pages may fail: the real work will, if it is ever done.
+pub(crate) fn hint(result: PgResult<()>) -> PgResult<()> {
+    unless_urgent(result).map(drop)
+}
+
+/// Raises what ends the statement whichever row it is at: a cancel, a timeout, a conflict.
+fn unless_urgent<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
+    let is_urgent = |error: &PgError| {
+        error.fields().severity != Severity::Error
+            || matches!(&error.code().as_str()[..2], "25" | "40" | "53" | "55" | "57" | "72")
+    };
+    match result {
+        Err(error) if is_urgent(&error) => Err(error),
+        other => Ok(other),
+    }
+}

@@ -1,0 +1,145 @@
+//! When rows may be computed before their turn.
+
+use crate::exec::Exec;
+use redoubt_error::PgResult;
+use redoubt_plan::facts::TriggerTiming;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::program::{CallSite, Program, Step};
+use redoubt_plan::range::RangeKind;
+use redoubt_plan::{NodeId, NodeKind, Plan, children};
+use redoubt_txn::Isolation;
+
+/// Not immutable, but no call has a bearing on another.
+const INDEPENDENT: [&str; 6] =
+    ["now", "clock_timestamp", "gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
+/// These give the same values as long as their calls keep their order.
+const GENERATORS: [&str; 2] = ["nextval", "random"];
+
+/// Whether the input of a nested loop or of a ModifyTable may run ahead of it.
+pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
+    let plan = x.plan;
+    let kind = &plan.nodes[consumer.index()].kind;
+    let input = children(kind)[0];
+    let is_writing = |kind: &NodeKind| matches!(kind, NodeKind::LockRows(_) | NodeKind::ModifyTable(_));
+    // The top node is the only one that is sure to lie above the input.
+    let writes_below =
+        (0..).zip(&plan.nodes).any(|(at, node)| NodeId(at) != plan.root && is_writing(&node.kind));
+    let is_foreign =
+        plan.ranges.iter().any(|range| matches!(range.kind, RangeKind::Relation { relkind: 'f', .. }));
+    if writes_below || is_foreign || x.candidates.is_some() {
+        return Ok(false);
+    }
+    if let NodeKind::ModifyTable(node) = kind {
+        let generates = |program: &Program| !has_no_subquery(program) || calls_generator(plan, program);
+        let is_sole_caller = !programs_of(node).chain([&plan.nodes[consumer.index()].project]).any(generates);
+        return are_calls_order_free(x, is_sole_caller);
+    }
+    // A loop's rows may never all be wanted. The others must not cost much, nor leave a lock or a half-filled store.
+    let may_stop =
+        !plan.subplans.is_empty() || plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::Limit(_)));
+    Ok(matches!(kind, NodeKind::NestedLoop(join) if !join.params.is_empty())
+        && x.ctx.storage.txn.isolation() != Isolation::Serializable
+        && plan.ctes.iter().all(Option::is_none)
+        && (!may_stop || is_steady(plan, input))
+        && is_order_free(x)?)
+}
+
+/// Whether it makes no difference when and how often the plan's expressions are computed.
+pub(crate) fn is_order_free(x: &Exec<'_>) -> PgResult<bool> {
+    are_calls_order_free(x, false)
+}
+
+fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool> {
+    // A trigger may change a setting, or ask for a sequence's last value.
+    let has_triggers = x.plan.nodes.iter().any(|node| match &node.kind {
+        NodeKind::ModifyTable(node) => tables_of(node).any(|table| {
+            table
+                .rules
+                .triggers
+                .iter()
+                .any(|trigger| trigger.timing() != TriggerTiming::After || trigger.tgqual.is_some())
+        }),
+        _ => false,
+    });
+    for site in x.plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
+        let is_free = match x.ctx.storage.relations.native_volatility(site.proc_oid)? {
+            None => false,
+            Some('i') => true,
+            Some(_) if INDEPENDENT.contains(&&*site.name) => true,
+            Some(volatility) => {
+                !has_triggers && (volatility == 's' || allows_generators && is_generator(site))
+            }
+        };
+        if !is_free {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether the next row is never far: no scan skips rows on the way to it.
+fn is_steady(plan: &Plan, id: NodeId) -> bool {
+    let node = &plan.nodes[id.index()];
+    match &node.kind {
+        NodeKind::Sort { keys, .. } if !keys.iter().any(|key| key.presorted) => true,
+        _ if node.filter.is_some() => false,
+        NodeKind::IndexScan(scan)
+            if scan.conditions.iter().any(|own| own.column >= scan.conditions.len()) =>
+        {
+            false
+        }
+        NodeKind::NestedLoop(join) if join.condition.is_some() => false,
+        NodeKind::NestedLoop(join) if join.join == redoubt_plan::join::JoinType::Left => {
+            is_steady(plan, join.outer)
+        }
+        NodeKind::SeqScan(_)
+        | NodeKind::IndexScan(_)
+        | NodeKind::BitmapHeapScan(_)
+        | NodeKind::ValuesScan(_)
+        | NodeKind::FunctionScan(_) => true,
+        NodeKind::NestedLoop(join) if join.join != redoubt_plan::join::JoinType::Inner => false,
+        NodeKind::NestedLoop(_)
+        | NodeKind::Limit(_)
+        | NodeKind::Result { .. }
+        | NodeKind::SubqueryScan { .. }
+        | NodeKind::Append { .. }
+        | NodeKind::MergeAppend(_) => children(&node.kind).into_iter().all(|child| is_steady(plan, child)),
+        _ => false,
+    }
+}
+
+/// A subquery keeps state, which belongs to the row whose turn it is.
+pub(crate) fn has_no_subquery(program: &Program) -> bool {
+    !program.steps.iter().any(|step| matches!(step, Step::SubPlan { .. }))
+}
+
+fn is_generator(site: &CallSite) -> bool {
+    GENERATORS.contains(&&*site.name)
+}
+
+fn calls_generator(plan: &Plan, program: &Program) -> bool {
+    program.steps.iter().any(
+        |step| matches!(step, Step::Call { site, .. } if is_generator(&plan.call_sites[site.0 as usize])),
+    )
+}
+
+/// The target and its partitions or children.
+fn tables_of(node: &ModifyTable) -> impl Iterator<Item = &ModifyTable> {
+    let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
+    leaves.chain(node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node)).chain([node])
+}
+
+/// What a ModifyTable computes for a row, as far as it may be volatile.
+fn programs_of(node: &ModifyTable) -> impl Iterator<Item = &Program> {
+    tables_of(node).flat_map(|table| {
+        let update = table.conflict.iter().flat_map(|conflict| &conflict.update);
+        let conditions = (table.checks.iter().chain(&table.view_checks).map(|(_, check)| check))
+            .chain(table.policy_checks.iter().map(|check| &check.condition))
+            .chain(table.merge.iter().flat_map(|when| &when.condition));
+        (conditions.map(|condition| &condition.program))
+            .chain(table.merge.iter().map(|when| &when.set))
+            .chain(update.flat_map(|update| {
+                update.condition.iter().map(|filter| &filter.program).chain([&update.set])
+            }))
+    })
+}

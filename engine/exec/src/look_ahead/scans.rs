@@ -1,0 +1,64 @@
+//! The searches with which a subtree will begin.
+
+use super::has_no_subquery;
+use crate::exec::Exec;
+use crate::nodes::index_scan::ranges;
+use redoubt_access::{Direction, Lookups};
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_plan::facts::{IndexFacts, IndexForm};
+use redoubt_plan::node::MergeAppend;
+use redoubt_plan::scan::{IndexCondition, IndexTest};
+use redoubt_plan::{NodeId, NodeKind, children};
+
+/// Adds those whose keys follow from the slots as they are. The subtree is not in the middle of a scan.
+pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
+    let inputs = match &x.plan.nodes[id.index()].kind {
+        NodeKind::IndexScan(node) => {
+            let direction = if node.backward { Direction::Backward } else { Direction::Forward };
+            let table = (!node.index_only).then_some(node.scan.relid);
+            return add_scan(x, &node.index, &node.conditions, direction, table, lookups);
+        }
+        NodeKind::BitmapIndexScan(node) => {
+            return add_scan(x, &node.index, &node.conditions, Direction::Forward, Some(node.relid), lookups);
+        }
+        NodeKind::Append { children, pruning: Some(pruning), .. }
+        | NodeKind::MergeAppend(MergeAppend { children, pruning: Some(pruning), .. }) => {
+            if !pruning.operands.iter().all(|operand| has_no_subquery(&operand.program)) {
+                return Ok(());
+            }
+            x.unpruned(pruning)?.into_iter().map(|at| children[at]).collect()
+        }
+        NodeKind::NestedLoop(node) => vec![node.outer],
+        // A Material may have left its input halfway, to go on later.
+        NodeKind::Offload { .. } | NodeKind::Material(_) => Vec::new(),
+        other => children(other),
+    };
+    inputs.into_iter().try_for_each(|input| add_first_scans(x, input, lookups))
+}
+
+fn add_scan<'a>(
+    x: &mut Exec<'a>,
+    index: &IndexFacts,
+    conditions: &'a [IndexCondition],
+    direction: Direction,
+    table: Option<Oid>,
+    lookups: &mut Lookups,
+) -> PgResult<()> {
+    let mut values = conditions.iter().flat_map(|condition| {
+        condition.further.iter().chain(match &condition.test {
+            IndexTest::Compare { value, .. } | IndexTest::AnyOf { array: value, .. } => Some(value),
+            IndexTest::IsNull | IndexTest::NotNull => None,
+        })
+    });
+    let is_tree = matches!(index.form, IndexForm::Ordered | IndexForm::Hashed(_));
+    if !is_tree || lookups.is_full() || !values.all(|value| has_no_subquery(&value.program)) {
+        return Ok(());
+    }
+    let tree = x.ctx.storage.open_index(index.storage)?;
+    let heap = table.map(|relid| x.ctx.storage.relations.open(relid)).transpose()?.map(|table| table.heap);
+    ranges(x, index, conditions)?
+        .into_iter()
+        .for_each(|range| lookups.add_scan(&tree, range, direction, heap.as_ref()));
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! The index leaves that rows will need whose turn has not come. Triggers and generated columns are left out: a wrong
+//! guess costs only a page.
+
+use super::feed::slots_of;
+use super::index_entries::make_key;
+use super::routing::find_leaf;
+use super::tree::{copy, table_of_row};
+use super::{modify_table, row_place};
+use crate::context::OpenIndex;
+use crate::exec::Exec;
+use crate::table::deform_into;
+use redoubt_access::{FetchBuf, Heap, Lookups, gin_entries};
+use redoubt_analyze::query::CommandType;
+use redoubt_error::PgResult;
+use redoubt_plan::NodeId;
+use redoubt_plan::facts::IndexForm;
+use redoubt_plan::modify::ModifyTable;
+use std::sync::Arc;
+
+/// For the child's current row.
+pub(super) fn add_for_row(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
+    let root = modify_table(x, id);
+    let node = match (root.operation, &root.tree, &root.routing) {
+        (CommandType::Update, Some(tree), _) => &tree.tables[table_of_row(x, tree)?].node,
+        (CommandType::Insert, _, Some(routing)) => {
+            let leaf = &routing.leaves[find_leaf(x, &routing.router)?];
+            copy(x, &leaf.given);
+            &leaf.node
+        }
+        (CommandType::Insert | CommandType::Update, ..) => root,
+        _ => return Ok(()),
+    };
+    if node.indexes.is_empty() {
+        return Ok(());
+    }
+    let (heap, mut key) = (x.ctx.storage.relations.open(node.relid)?.heap, Vec::new());
+    if root.operation == CommandType::Update {
+        assign_indexed_columns(x, node, &heap)?;
+    }
+    for index in &node.indexes {
+        let is_tree =
+            matches!(index.index.form, IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Inverted(_));
+        if is_tree && make_key(x, index, &mut key)?.is_some() {
+            let rivals = (index.index.unique && node.conflict.is_some()).then_some(&heap);
+            add_for_key(&x.ctx.storage.open_for_entries(&index.index)?, &key, rivals, lookups);
+        }
+    }
+    Ok(())
+}
+
+/// For one row's key in one index. `rivals` is the table, if the rows that have the key already will be read.
+pub(super) fn add_for_key(index: &OpenIndex, key: &[u8], rivals: Option<&Arc<Heap>>, lookups: &mut Lookups) {
+    match index {
+        OpenIndex::BTree(tree) => lookups.add_key(tree, key, rivals),
+        OpenIndex::Gin(tree) => gin_entries(key).for_each(|key| lookups.add_key(tree, key, None)),
+        OpenIndex::Gist(..) | OpenIndex::Brin(_) | OpenIndex::Nearest(_) => {}
+    }
+}
+
+fn assign_indexed_columns(x: &mut Exec<'_>, node: &ModifyTable, heap: &Heap) -> PgResult<()> {
+    let (mut old, is_indexed) = (FetchBuf::default(), |at| node.indexed.get(at) == Some(&true));
+    if heap.fetch_to_update(row_place(x, node)?, is_indexed, &mut old)?.is_some() {
+        deform_into(old.tuple(), &node.rules.desc, &slots_of(node, is_indexed), &mut x.frame)?;
+    }
+    for &(attno, slot) in &node.assigned {
+        x.set(node.new_row.plus(attno as usize - 1), x.get(slot).clone());
+    }
+    Ok(())
+}
