@@ -6,7 +6,7 @@ def check(got, expected) = got == expected || raise("#{got.inspect} is not #{exp
 
 class CreateLibrary < ActiveRecord::Migration[6.1]
   def change
-    create_table(:authors) { |t| t.string :name, index: { unique: true } }
+    create_table(:authors) { |t| t.text :name, index: { unique: true } }
     create_table :books, id: :uuid do |t|
       t.references :author, foreign_key: true
       t.text :tags, array: true, default: []
@@ -18,6 +18,11 @@ end
 
 class Author < ActiveRecord::Base
   has_many :books, dependent: :destroy
+end
+
+class Signup < ActiveRecord::Base
+  self.table_name = "authors"
+  validates :name, uniqueness: { case_sensitive: false }
 end
 
 class Book < ActiveRecord::Base
@@ -33,6 +38,7 @@ ann.with_lock { check Author.create_or_find_by!(name: "Ann"), ann }
 Author.upsert_all([{ name: "Ann" }, { name: "Bo" }], unique_by: :name)
 check Author.left_joins(:books).group(:name).count("books.id"), { "Ann" => 2, "Bo" => 0 }
 check Book.eager_load(:author).find_by("data @> ?", { n: 1 }.to_json).tags, ["a"]
+check %w[ANN Cy].map { |name| Signup.new(name: name).valid? }, [false, true]
 
 # Fixtures are loaded so.
 db.disable_referential_integrity { Book.create!(author_id: 99) && Author.create!(id: 99) }
