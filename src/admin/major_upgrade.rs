@@ -99,7 +99,7 @@ fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     attempt(to, &catalog_copy::prepared_transactions(&engine), || {
         // What a start would do first. Snapshots see a commit once it is durable.
         let instance = Instance::offline(&engine);
-        for step in [Instance::sweep_temporary, Instance::bind_definitions] {
+        for step in [Instance::sweep_temporary, Instance::migrate] {
             step(&instance)?;
             volume.wait_durable_blocking(engine.txns().last_commit())?;
         }

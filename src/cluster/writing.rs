@@ -43,7 +43,7 @@ impl Writing {
         }
         // Snapshots see a commit once it is durable, and each step must see the one before.
         volume.wait_durable_blocking(engine.txns().last_commit())?;
-        bind_definitions(instance)?;
+        migrate(instance)?;
         volume.wait_durable_blocking(engine.txns().last_commit())?;
         instance.start_autovacuum().map_err(Error::Threads)?;
         instance.start_subscriptions().map_err(Error::Threads)?;
@@ -77,10 +77,10 @@ impl Writing {
 }
 
 /// Migrates definitions on a stack like a session's, which held them when they were made.
-fn bind_definitions(instance: &Arc<Instance>) -> Result<()> {
+fn migrate(instance: &Arc<Instance>) -> Result<()> {
     let (instance, thread) =
         (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));
-    let bound = thread.spawn(move || instance.bind_definitions()).map_err(Error::Threads)?.join();
+    let bound = thread.spawn(move || instance.migrate()).map_err(Error::Threads)?.join();
     bound
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         .context("the catalogs could not be migrated")

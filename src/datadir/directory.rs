@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 
 /// The format this binary writes. Since 3 a node may have several shards, and nodes may share page stores.
 /// Since 4 the catalogs store definitions as trees.
-pub const FORMAT_VERSION: u32 = 4;
+pub const FORMAT_VERSION: u32 = 5;
 /// The oldest format it reads.
 const OLDEST_VERSION: u32 = 2;
 pub(crate) const VERSION_FILE: &str = "REDOUBT_VERSION";
@@ -193,7 +193,7 @@ pub fn move_up(folder: &Path, dir: &Path) -> io::Result<()> {
 }
 
 /// Marks a cluster of an older format as one of this, before anything is written that an older server would overlook.
-/// The files of formats 2 and 3 are valid in format 4 as they are.
+/// The files of older formats are valid in this one as they are.
 pub fn upgrade(dir: &Path) -> Result<()> {
     let Some(mode) = Mode::of(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);

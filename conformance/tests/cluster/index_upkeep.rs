@@ -114,6 +114,21 @@ fn workers_and_clients_do_not_take_each_others_connections() {
 }
 
 #[test]
+fn automatic_work_is_logged_for_the_tables_that_ask() {
+    let (server, mut client) = start(&["-cautovacuum_naptime=1", "-cautovacuum_max_workers=1"]);
+    client.run(
+        "CREATE TABLE quiet AS SELECT generate_series(1, 1500);
+         CREATE TABLE loud WITH (log_autovacuum_min_duration = 0) AS TABLE quiet",
+    );
+    let is_logged = |table: &str| {
+        redoubt_conformance::Server::log(&server.dir)
+            .contains(&format!("automatic vacuum of table \"postgres.public.{table}\""))
+    };
+    wait("it is logged", || is_logged("loud"));
+    assert!(!is_logged("quiet"));
+}
+
+#[test]
 fn sizes_follow_deduplicate_items_and_builds_beyond_memory_are_whole() {
     let (_server, client) =
         start(&["-cautovacuum=off", "-cmaintenance_work_mem=1MB", "-cenable_seqscan=off"]);

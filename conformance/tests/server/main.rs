@@ -26,4 +26,5 @@ mod starting;
 mod survival;
 mod upgrade;
 mod upgrade_copies;
+mod upgrade_keys;
 mod wire;

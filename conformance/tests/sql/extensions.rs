@@ -157,7 +157,7 @@ fn what_is_not_built_says_so() {
     server.psql("DROP EXTENSION citext");
     for (statement, named) in [
         ("CREATE EXTENSION postgis", "postgis"),
-        ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
+        ("CREATE EXTENSION citext VERSION '1.0'", "1.0"),
         ("SELECT digest('a', 'sha3-256')", "sha3-256"),
     ] {
         let output = server.psql_command().args(["-v", "VERBOSITY=verbose", "-c", statement]).output();

@@ -9,7 +9,7 @@ mod concurrent_drops;
 mod concurrent_merge;
 mod databases;
 mod differential;
-mod dump_18;
+mod dumps;
 mod executors;
 mod extension_indexes;
 mod extensions;

@@ -132,6 +132,7 @@ impl Analyzer<'_> {
             self.check_recursive_types(cte, &expected, &columns)?;
         }
         let mut analyzed = Cte {
+            has_column_list: !cte.columns.is_empty(),
             name: cte.name.name.clone(),
             query: Box::new(query),
             recursive: is_recursive,

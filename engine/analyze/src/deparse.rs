@@ -102,6 +102,8 @@ struct Printer<'a> {
     out: String,
     /// Current indentation, in columns.
     indent: i32,
+    /// No line is broken, as in a body that is one RETURN.
+    is_one_line: bool,
     /// Names that can be referred to, innermost query last.
     scopes: Vec<Scope>,
     /// Columns are printed with their relation's name.
@@ -120,6 +122,7 @@ impl<'a> Printer<'a> {
             context,
             out: String::new(),
             indent: 0,
+            is_one_line: false,
             scopes: Vec::new(),
             prefix: false,
             in_group_by: false,
@@ -148,6 +151,9 @@ impl<'a> Printer<'a> {
     /// Starts a line with a keyword: `before` and `after` change the indentation, `extra` is for
     /// this line alone.
     fn keyword(&mut self, word: &str, before: i32, after: i32, extra: i32) {
+        if self.is_one_line {
+            return self.text(word);
+        }
         self.indent += before;
         self.out.truncate(self.out.trim_end_matches(' ').len());
         self.out.push('\n');
@@ -161,6 +167,21 @@ impl<'a> Printer<'a> {
         self.out.extend(std::iter::repeat_n(' ', usize::try_from(columns).unwrap_or(0)));
         self.out.push_str(word);
         self.indent = (self.indent + after).max(0);
+    }
+
+    /// Separates two words where otherwise a new line does.
+    fn blank_in_line(&mut self) {
+        if self.is_one_line {
+            self.text(" ");
+        }
+    }
+
+    /// Indents a statement's first word.
+    fn begin_statement(&mut self) {
+        self.indent += INDENT;
+        if !self.is_one_line {
+            self.text(" ");
+        }
     }
 
     /// Prints aside: what `print` would have added.

@@ -8,6 +8,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 
+/// Of a row in IS DISTINCT FROM.
+const MAX_NESTED_FIELDS: usize = 64;
+
 impl Analyzer<'_> {
     pub(crate) fn row(&mut self, fields: &[ast::Expr]) -> PgResult<Expr> {
         const MAX_FIELDS: usize = 1664;
@@ -182,13 +185,18 @@ impl Analyzer<'_> {
         let (left, right) = (self.row_fields(left)?, self.row_fields(right)?);
         let mut tests = Vec::with_capacity(left.len());
         for ((l, lp), (r, rp)) in left.into_iter().zip(right) {
-            tests.push(self.distinct_of(l, r, negated, position, (lp, rp))?);
+            tests.push(self.distinct_of(l, r, false, position, (lp, rp))?);
         }
-        Ok(match (tests.len(), negated) {
-            (0, _) => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
-            (1, _) => tests.pop().expect("there is one"),
-            (_, false) => Expr::Or(tests),
-            (_, true) => Expr::And(tests),
+        // Pairs, as definitions show them. A wide row's further fields stay side by side, to keep the tree shallow.
+        let further = tests.split_off(tests.len().min(MAX_NESTED_FIELDS));
+        let mut any = tests.into_iter().reduce(|before, test| Expr::Or(vec![before, test]));
+        if let Some(Expr::Or(arms)) = &mut any {
+            arms.extend(further);
+        }
+        Ok(match any {
+            None => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
+            Some(any) if negated => Expr::Not(Box::new(any)),
+            Some(any) => any,
         })
     }
 

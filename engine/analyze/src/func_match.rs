@@ -18,6 +18,10 @@ pub(crate) fn arrange(
     let defaults = proc.pronargdefaults as usize;
     if names.iter().any(Option::is_some) {
         let order = match_named(proc, count, names)?;
+        // The array of a variadic parameter has to be the last argument, with the key word.
+        if proc.provariadic != 0 && !(variadic && order.last() == Some(&Some(count - 1))) {
+            return None;
+        }
         // Declared types in the order of the actual arguments.
         let mut args = vec![0; count];
         for (parameter, source) in order.iter().enumerate() {
@@ -57,7 +61,7 @@ pub(crate) fn arrange(
 /// default (`MatchNamedCall`).
 fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Option<Vec<Option<usize>>> {
     let parameters = proc.pronargs as usize;
-    if count > parameters || proc.provariadic != 0 {
+    if count > parameters {
         return None;
     }
     let declared = proc.proargnames.as_ref()?;
@@ -90,7 +94,7 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
 /// How a call is printed. Defaults are written out, and so a call that needs some goes by position.
 pub(crate) fn form_of(call: &redoubt_sql::tree::FuncCall, found: &Match) -> CallForm {
     match &found.order {
-        Some(order) if !call.variadic => {
+        Some(order) => {
             let mut places: Vec<usize> = (0..order.len()).filter(|place| order[*place].is_some()).collect();
             places.sort_by_key(|place| order[*place]);
             let names = call.args.iter().map(|arg| arg.name.as_ref().map(|name| name.name.clone()));

@@ -79,7 +79,8 @@ impl Params {
 
     /// A reference to `$number`; its type so far.
     pub(crate) fn refer(&mut self, number: usize, position: usize) -> PgResult<Oid> {
-        const MAX_PARAMS: usize = 65_535;
+        /// EXECUTE can pass more than the protocol's 65,535. A number takes memory for all those below it.
+        const MAX_PARAMS: usize = 1 << 20;
         let missing = number == 0
             || number > MAX_PARAMS
             || (!self.variable && self.types.get(number - 1).is_none_or(|oid| *oid == 0));

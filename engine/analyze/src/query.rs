@@ -438,6 +438,8 @@ pub struct Cte {
     pub columns: Vec<ColumnType>,
     /// With SEARCH or CYCLE, which `query` carries out: how it was written.
     pub written: Option<Box<WrittenCte>>,
+    /// Names of columns were written after its own.
+    pub has_column_list: bool,
 }
 
 /// A tree of UNION, INTERSECT and EXCEPT.

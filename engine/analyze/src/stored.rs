@@ -4,6 +4,7 @@
 //! defaults) is looked up when the tree is read. See docs/decisions/0010-definitions-are-stored-as-trees.md.
 
 mod codec;
+mod envelope;
 mod nodes;
 mod range_table;
 mod refresh;
@@ -20,6 +21,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 pub(crate) use codec::{Kind, write};
+pub use envelope::in_envelope;
 
 /// An expression in its stored form. [`redoubt_sql::parse_expression`] and the analyzer read it.
 ///
@@ -35,6 +37,14 @@ pub fn store_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<s
 /// A constant cannot be stored.
 pub fn store_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
     write(Kind::Query, query, catalog)
+}
+
+/// The same for a view's query, with the origins of its columns.
+///
+/// # Errors
+/// A constant cannot be stored.
+pub fn store_view(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    Ok(in_envelope(&store_query(query, catalog)?, &query.target_list))
 }
 
 /// The relations, types and functions that a stored text names, found without the catalogs. An alias may pass for one.

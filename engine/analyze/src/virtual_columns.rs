@@ -34,6 +34,11 @@ impl VirtualColumns {
         Ok(VirtualColumns { desc: table.desc.clone(), exprs })
     }
 
+    /// Each with its column's number.
+    pub fn expressions(&self) -> impl Iterator<Item = &(i16, Expr)> {
+        self.exprs.iter()
+    }
+
     /// What to read for a column, or with `attno` 0 for the whole row, if not what is stored. `stored` reads any other column.
     pub fn value(
         &self,

@@ -6,8 +6,7 @@ use crate::index_oids as index;
 use crate::rows::PgConstraint;
 use crate::view::CatalogView;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, types as t};
-use std::fmt::Write;
+use redoubt_functions::{Datum, Oid, has_standard_name, modifier_text, type_name, types as t};
 
 /// The identifier as SQL needs it written: quoted unless it is plain lower case and no key word.
 pub fn quote_identifier(name: &str) -> String {
@@ -50,86 +49,6 @@ fn clip(name: &str, mut len: usize) -> &str {
     &name[..len]
 }
 
-/// Types whose SQL names are not their `typname`s, with their names.
-fn sql_name(oid: Oid) -> Option<&'static str> {
-    Some(match oid {
-        t::BOOL => "boolean",
-        t::CHAR => "\"char\"",
-        t::FLOAT4 => "real",
-        t::FLOAT8 => "double precision",
-        t::INT2 => "smallint",
-        t::INT4 => "integer",
-        t::INT8 => "bigint",
-        t::NUMERIC => "numeric",
-        t::INTERVAL => "interval",
-        t::TIME => "time without time zone",
-        t::TIMETZ => "time with time zone",
-        t::TIMESTAMP => "timestamp without time zone",
-        t::TIMESTAMPTZ => "timestamp with time zone",
-        t::VARBIT => "bit varying",
-        t::VARCHAR => "character varying",
-        t::BPCHAR => "character",
-        t::BIT => "bit",
-        t::JSON if redoubt_version::Behavior::SqlJson.is_on() => "json",
-        _ => return None,
-    })
-}
-
-/// The length or precision that a modifier stands for, as it is written after the type's name.
-fn typmod_suffix(oid: Oid, typmod: i32) -> Option<String> {
-    if typmod < 0 {
-        return None;
-    }
-    Some(match oid {
-        t::VARCHAR | t::BPCHAR if typmod > 4 => format!("({})", typmod - 4),
-        t::NUMERIC if typmod > 4 => {
-            let packed = typmod - 4;
-            // The scale has eleven bits and a sign.
-            let scale = (packed & 0x7ff ^ 1024) - 1024;
-            format!("({},{scale})", packed >> 16 & 0xffff)
-        }
-        t::BIT | t::VARBIT => format!("({typmod})"),
-        t::TIME | t::TIMETZ | t::TIMESTAMP | t::TIMESTAMPTZ => format!("({typmod})"),
-        t::INTERVAL => return interval_suffix(typmod),
-        t::VARCHAR | t::BPCHAR | t::NUMERIC => return None,
-        t::BOOL | t::INT2 | t::INT4 | t::INT8 | t::FLOAT4 | t::FLOAT8 => return None,
-        _ => format!("({typmod})"),
-    })
-}
-
-/// An interval's modifier has its fields in the upper half, its precision in the lower.
-fn interval_suffix(typmod: i32) -> Option<String> {
-    const FULL_PRECISION: i32 = 0xffff;
-    const MONTH: i32 = 1 << 1;
-    const YEAR: i32 = 1 << 2;
-    const DAY: i32 = 1 << 3;
-    const HOUR: i32 = 1 << 10;
-    const MINUTE: i32 = 1 << 11;
-    const SECOND: i32 = 1 << 12;
-    let precision = typmod & 0xffff;
-    let fields = match typmod >> 16 & 0x7fff {
-        YEAR => " year",
-        MONTH => " month",
-        DAY => " day",
-        HOUR => " hour",
-        MINUTE => " minute",
-        SECOND => " second",
-        f if f == YEAR | MONTH => " year to month",
-        f if f == DAY | HOUR => " day to hour",
-        f if f == DAY | HOUR | MINUTE => " day to minute",
-        f if f == DAY | HOUR | MINUTE | SECOND => " day to second",
-        f if f == HOUR | MINUTE => " hour to minute",
-        f if f == HOUR | MINUTE | SECOND => " hour to second",
-        f if f == MINUTE | SECOND => " minute to second",
-        _ => "",
-    };
-    let mut suffix = fields.to_string();
-    if precision != FULL_PRECISION {
-        write!(suffix, "({precision})").expect("a String takes all writes");
-    }
-    Some(suffix)
-}
-
 impl CatalogView<'_> {
     /// The SQL name of a type, qualified if it is not found along `path`. With a modifier it is the type of
     /// a column (-1: without a limit), without one the type as such. `???` when there is no such type.
@@ -144,8 +63,8 @@ impl CatalogView<'_> {
         if info.is_array() && info.elem != 0 && !matches!(oid, t::OIDVECTOR | t::INT2VECTOR) {
             return Ok(format!("{}[]", self.format_type(info.elem, typmod, path)?));
         }
-        if let Some(name) = sql_name(oid) {
-            return Ok(with_typmod(oid, name, typmod));
+        if has_standard_name(oid, typmod) {
+            return type_name(oid, &info.name, typmod);
         }
         let found = self.type_must(oid)?;
         let mut name = self.qualified_type_name(found.typnamespace, &found.typname, oid, path)?;
@@ -153,7 +72,9 @@ impl CatalogView<'_> {
         let like = [t::NUMERIC, t::VARCHAR, t::BPCHAR, t::INTERVAL].into_iter().find(|like| {
             redoubt_functions::builtin_type(*like).is_some_and(|info| info.modout == found.typmodout)
         });
-        name.push_str(&typmod_suffix(like.unwrap_or(oid), typmod.unwrap_or(-1)).unwrap_or_default());
+        if let Some(typmod @ 0..) = typmod {
+            name.push_str(&modifier_text(like.unwrap_or(oid), typmod)?);
+        }
         Ok(name)
     }
 
@@ -284,23 +205,6 @@ pub(crate) fn with_system(path: &[Oid]) -> Vec<Oid> {
     }
     schemas.extend_from_slice(path);
     schemas
-}
-
-/// A type's SQL name with its modifier, which for times comes before the words about the zone.
-fn with_typmod(oid: Oid, name: &str, typmod: Option<i32>) -> String {
-    match (oid, typmod) {
-        // These have no length limit, where the bare SQL name would mean one.
-        (t::BPCHAR, Some(..0)) => return "bpchar".to_string(),
-        (t::BIT, Some(..0)) => return "\"bit\"".to_string(),
-        _ => {}
-    }
-    let suffix = typmod_suffix(oid, typmod.unwrap_or(-1)).unwrap_or_default();
-    match name.split_once(' ') {
-        Some((first, rest)) if matches!(oid, t::TIME | t::TIMETZ | t::TIMESTAMP | t::TIMESTAMPTZ) => {
-            format!("{first}{suffix} {rest}")
-        }
-        _ => format!("{name}{suffix}"),
-    }
 }
 
 #[cfg(test)]

@@ -365,6 +365,10 @@ impl Field for Acl {
     }
 
     fn to_datum(&self, type_oid: Oid) -> Datum {
-        array_datum(type_oid, self.0.iter().map(|item| Datum::text(item.to_string())).collect())
+        let items = self.0.iter().map(|item| Datum::text(item.to_string())).collect();
+        // An empty list keeps its dimension: psql tells "(none)" by a length of 0.
+        let mut array = ArrayValue::vector(element_type(type_oid), items);
+        array.dims[0].lower = 1;
+        Datum::Array(Arc::new(array))
     }
 }

@@ -186,6 +186,9 @@ pub trait Relations {
     /// `redoubt.storage_pushdown`.
     fn pushdown_mode(&self) -> crate::PushdownMode;
 
+    /// Whether `session_replication_role` is `replica`.
+    fn is_replica(&self) -> bool;
+
     /// Whether a trigger fires under the session's `session_replication_role`.
     fn is_enabled(&self, trigger: &PgTrigger) -> bool;
 

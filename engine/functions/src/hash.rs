@@ -3,6 +3,7 @@
 
 use crate::args::{arg, builtins};
 use crate::catalog_types::acl_sum;
+use crate::jsonb::Jsonb;
 use crate::numeric::Numeric;
 use crate::range::io::{flag, flags};
 use crate::range::{Bound, Span};
@@ -15,6 +16,23 @@ use redoubt_error::{PgError, PgResult, code};
 pub(crate) enum Width {
     Short,
     Long(u64),
+}
+
+impl Width {
+    /// Also what values without a hash of their own hash to.
+    pub(crate) fn seed(self) -> u64 {
+        match self {
+            Width::Short => 0,
+            Width::Long(seed) => seed,
+        }
+    }
+}
+
+/// What it takes to hash the parts of a value.
+#[derive(Clone, Copy)]
+struct Parts<'a> {
+    env: &'a dyn Env,
+    jsonb: fn(&Jsonb, Width) -> u64,
 }
 
 /// `lookup3`'s three words.
@@ -118,23 +136,15 @@ pub fn hash_float(value: f64) -> u32 {
 
 fn hash_f64(value: f64, width: Width) -> u64 {
     if value == 0.0 {
-        return zero(width);
+        return width.seed();
     }
     let value = if value.is_nan() { f64::from_bits(0x7FF8_0000_0000_0000) } else { value };
     hash_bytes(&value.to_le_bytes(), width)
 }
 
-/// What values without a hash of their own hash to.
-fn zero(width: Width) -> u64 {
-    match width {
-        Width::Short => 0,
-        Width::Long(seed) => seed,
-    }
-}
-
 pub(crate) fn hash_numeric(value: &Numeric, width: Width) -> u64 {
     if !value.is_finite() {
-        return zero(width);
+        return width.seed();
     }
     if value.is_zero() {
         return match width {
@@ -150,30 +160,30 @@ pub(crate) fn hash_numeric(value: &Numeric, width: Width) -> u64 {
     }
 }
 
-fn hash_array(array: &ArrayValue, env: &dyn Env, width: Width) -> PgResult<u64> {
-    check_hashable(array.elem_type, env, width)?;
+fn hash_array(array: &ArrayValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
+    check_hashable(array.elem_type, parts, width)?;
     let mut result = 1_u64;
     for elem in &array.elems {
-        let hash = if elem.is_null() { 0 } else { hash_value(array.elem_type, elem, env, width)? };
+        let hash = if elem.is_null() { 0 } else { hash_value(array.elem_type, elem, parts, width)? };
         result = combine(result, hash, width);
     }
     Ok(result)
 }
 
-fn hash_record(record: &RecordValue, env: &dyn Env, width: Width) -> PgResult<u64> {
+fn hash_record(record: &RecordValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
     let mut result = 0_u64;
     for (attr, field) in record.desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped) {
-        check_hashable(attr.type_oid, env, width)?;
-        let hash = if field.is_null() { 0 } else { hash_value(attr.type_oid, field, env, width)? };
+        check_hashable(attr.type_oid, parts, width)?;
+        let hash = if field.is_null() { 0 } else { hash_value(attr.type_oid, field, parts, width)? };
         result = combine(result, hash, width);
     }
     Ok(result)
 }
 
 /// The flags, the lower bound and the upper bound, turned by a bit between the two.
-fn hash_span(span: Option<&Span>, subtype: Oid, env: &dyn Env, width: Width) -> PgResult<u64> {
+fn hash_span(span: Option<&Span>, subtype: Oid, parts: Parts<'_>, width: Width) -> PgResult<u64> {
     let Some(span) = span else { return Ok(turned(hash_u32(u32::from(flag::EMPTY), width), width)) };
-    let bound = |bound: &Bound| bound.value().map_or(Ok(0), |value| hash_value(subtype, value, env, width));
+    let bound = |bound: &Bound| bound.value().map_or(Ok(0), |value| hash_value(subtype, value, parts, width));
     let result = hash_u32(u32::from(flags(span)), width) ^ bound(&span.lower)?;
     Ok(turned(result, width) ^ bound(&span.upper)?)
 }
@@ -187,10 +197,10 @@ fn turned(hash: u64, width: Width) -> u64 {
     }
 }
 
-fn hash_multirange(value: &RangeValue, env: &dyn Env, width: Width) -> PgResult<u64> {
-    check_hashable(value.subtype, env, width)?;
+fn hash_multirange(value: &RangeValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
+    check_hashable(value.subtype, parts, width)?;
     value.spans.iter().try_fold(1, |result, span| {
-        Ok(combine(result, hash_span(Some(span), value.subtype, env, width)?, width))
+        Ok(combine(result, hash_span(Some(span), value.subtype, parts, width)?, width))
     })
 }
 
@@ -201,7 +211,7 @@ fn combine(result: u64, hash: u64, width: Width) -> u64 {
 }
 
 /// Fails for types without a default hash operator class.
-fn check_hashable(type_oid: Oid, env: &dyn Env, width: Width) -> PgResult<()> {
+fn check_hashable(type_oid: Oid, parts: Parts<'_>, width: Width) -> PgResult<()> {
     let unhashable = matches!(
         type_oid,
         types::BIT
@@ -226,7 +236,7 @@ fn check_hashable(type_oid: Oid, env: &dyn Env, width: Width) -> PgResult<()> {
     let kind = if matches!(width, Width::Short) { "a hash function" } else { "an extended hash function" };
     Err(PgError::new(
         code::UNDEFINED_FUNCTION,
-        format!("could not identify {kind} for type {}", env.type_name(type_oid, -1)?),
+        format!("could not identify {kind} for type {}", parts.env.type_name(type_oid, -1)?),
     ))
 }
 
@@ -234,7 +244,7 @@ fn check_hashable(type_oid: Oid, env: &dyn Env, width: Width) -> PgResult<()> {
 ///
 /// # Errors
 /// `42883` when the type, or that of a part of it, has none.
-pub(crate) fn hash_value(type_oid: Oid, datum: &Datum, env: &dyn Env, width: Width) -> PgResult<u64> {
+fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> PgResult<u64> {
     Ok(match datum {
         Datum::Bool(value) => hash_u32(u32::from(*value), width),
         Datum::Char(value) => hash_u32(i32::from(*value as i8) as u32, width),
@@ -268,7 +278,7 @@ pub(crate) fn hash_value(type_oid: Oid, datum: &Datum, env: &dyn Env, width: Wid
         Datum::Text(value) => hash_bytes(value.as_bytes(), width),
         Datum::Bytea(value) => hash_bytes(value, width),
         Datum::Extension { key_bytes, bytes } => hash_bytes(&bytes[..*key_bytes as usize], width),
-        Datum::Jsonb(value) => value.hash(width),
+        Datum::Jsonb(value) => (parts.jsonb)(value, width),
         Datum::Array(value) if type_oid == types::OIDVECTOR => {
             let mut bytes = Vec::with_capacity(value.elems.len() * 4);
             for elem in &value.elems {
@@ -276,13 +286,13 @@ pub(crate) fn hash_value(type_oid: Oid, datum: &Datum, env: &dyn Env, width: Wid
             }
             hash_bytes(&bytes, width)
         }
-        Datum::Array(value) => hash_array(value, env, width)?,
-        Datum::Record(value) => hash_record(value, env, width)?,
+        Datum::Array(value) => hash_array(value, parts, width)?,
+        Datum::Record(value) => hash_record(value, parts, width)?,
         Datum::Range(value) => {
-            check_hashable(value.subtype, env, width)?;
-            hash_span(value.spans.first(), value.subtype, env, width)?
+            check_hashable(value.subtype, parts, width)?;
+            hash_span(value.spans.first(), value.subtype, parts, width)?
         }
-        Datum::Multirange(value) => hash_multirange(value, env, width)?,
+        Datum::Multirange(value) => hash_multirange(value, parts, width)?,
         Datum::JsonPath(_)
         | Datum::Geometry(_)
         | Datum::TsVector(_)
@@ -297,13 +307,22 @@ pub(crate) fn hash_value(type_oid: Oid, datum: &Datum, env: &dyn Env, width: Wid
 
 fn short(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let value = ctx.equality(type_oid)?.hashed_in(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, ctx.env, Width::Short).map(|hash| Datum::Int4(hash as i32))
+    hash_value(type_oid, &value, Parts { env: ctx.env, jsonb: Jsonb::hash }, Width::Short)
+        .map(|hash| Datum::Int4(hash as i32))
 }
 
 fn long(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    seeded(type_oid, Parts { env: ctx.env, jsonb: Jsonb::hash }, ctx, args)
+}
+
+fn hash_extended_format_4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    seeded(0, Parts { env: ctx.env, jsonb: Jsonb::hash_of_format_4 }, ctx, args)
+}
+
+fn seeded(type_oid: Oid, parts: Parts<'_>, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let seed: i64 = arg(args, 1)?;
     let value = ctx.equality(type_oid)?.hashed_in(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, ctx.env, Width::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
+    hash_value(type_oid, &value, parts, Width::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
 }
 
 // The kind of a value tells how to hash it, except where types share a representation.
@@ -344,6 +363,7 @@ builtins! {
     "hash_aclitem_extended" = hash_aclitem_extended;
     "hash_array" = hash;
     "hash_array_extended" = hash_extended;
+    "hash_extended_format_4" = hash_extended_format_4;
     "hash_numeric" = hash;
     "hash_numeric_extended" = hash_extended;
     "hash_multirange" = hash;

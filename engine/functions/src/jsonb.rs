@@ -282,10 +282,19 @@ impl Jsonb {
 
     /// PostgreSQL's hash, `jsonb_hash` and `jsonb_hash_extended`.
     pub(crate) fn hash(&self, width: Width) -> u64 {
-        let mut state = match width {
-            Width::Short => 0,
-            Width::Long(seed) => seed,
-        };
+        match self {
+            Jsonb::Array(items) if items.is_empty() => width.seed(),
+            Jsonb::Object(members) if members.is_empty() => width.seed(),
+            _ => self.hash_from(0, width),
+        }
+    }
+
+    /// The hash that placed rows in partitions up to format 4.
+    pub(crate) fn hash_of_format_4(&self, width: Width) -> u64 {
+        self.hash_from(width.seed(), width)
+    }
+
+    fn hash_from(&self, mut state: u64, width: Width) -> u64 {
         if self.is_scalar() {
             mark(&mut state, ARRAY_FLAG, width);
         }
@@ -294,10 +303,7 @@ impl Jsonb {
     }
 
     fn hash_into(&self, state: &mut u64, width: Width) {
-        let seed = match width {
-            Width::Short => 0,
-            Width::Long(seed) => seed,
-        };
+        let seed = width.seed();
         let scalar = match self {
             Jsonb::Array(items) => {
                 mark(state, ARRAY_FLAG, width);

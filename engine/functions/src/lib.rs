@@ -97,7 +97,8 @@ pub use types::info::{
     TypeInfo, TypeRef, builtin_array_of, builtin_type, builtin_type_by_name, builtin_types, is_string_type,
 };
 
-pub use types::name::{builtin_type_name, type_name};
+pub use types::modifiers::modifier_text;
+pub use types::name::{builtin_type_name, has_standard_name, type_name};
 
 /// An object identifier, as in PostgreSQL's catalogs.
 pub type Oid = u32;

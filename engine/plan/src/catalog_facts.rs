@@ -35,6 +35,9 @@ pub trait FactsHost {
     /// Those of reading pages.
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool>;
 
+    /// Whether all tables are still partitioned by the hash of format 4.
+    fn partitions_as_format_4(&self) -> bool;
+
     /// The session's cache.
     fn cache(&self) -> std::cell::Ref<'_, FactsCache>;
 
@@ -305,7 +308,10 @@ impl<'a> CatalogFacts<'a> {
             exclusion: self.exclusion_operators(relation, index)?,
             primary: index.row.indisprimary,
             immediate: index.row.indimmediate,
-            valid: index.row.indisvalid && is_current && self.host.index_serves_snapshot(index)?,
+            valid: index.row.indisvalid
+                && index.row.indisready
+                && is_current
+                && self.host.index_serves_snapshot(index)?,
             ready: index.row.indisready,
             live: index.row.indislive,
             predicate,
@@ -395,7 +401,11 @@ impl PlanCatalog for CatalogFacts<'_> {
         let rows = self.view.procs_of_family(family)?;
         let row = rows.iter().find(|row| row.amprocnum == EXTENDED_HASH && row.amproclefttype == type_oid);
         let Some(row) = row else { return Ok(None) };
-        Ok(self.host.function(&self.symbol(row.amproc)?.0).map(|function| (function, row.amproc)))
+        let symbol = self.symbol(row.amproc)?.0;
+        let is_old =
+            crate::partition::HASHES_OF_JSONB.contains(&&*symbol) && self.host.partitions_as_format_4();
+        let function = self.host.function(if is_old { crate::partition::FORMAT_4_HASH } else { &symbol });
+        Ok(function.map(|function| (function, row.amproc)))
     }
 
     fn table_constraints(&self, relid: Oid) -> PgResult<Vec<TableConstraint>> {

@@ -349,6 +349,18 @@ pub const SATISFIES_HASH: Oid = 5028;
 /// The seed of the hash codes that rows are placed by (`HASH_PARTITION_SEED`).
 pub const HASH_SEED: i64 = 0x7A5B_2236_7996_DCFD;
 
+/// The seeded hash functions that may come upon a `jsonb` value, which format 4 hashed otherwise than PostgreSQL.
+pub const HASHES_OF_JSONB: [&str; 5] = [
+    "jsonb_hash_extended",
+    "hash_array_extended",
+    "hash_record_extended",
+    "hash_range_extended",
+    "hash_multirange_extended",
+];
+
+/// What stands for any of those in a table that was partitioned up to format 4.
+pub const FORMAT_4_HASH: &str = "hash_extended_format_4";
+
 /// Adds a column's hash code to that of the columns before it (`hash_combine64`).
 pub fn combine_hashes(all: u64, next: u64) -> u64 {
     all ^ next.wrapping_add(0x49a0_f4dd_15e5_a8e3).wrapping_add(all << 54).wrapping_add(all >> 7)

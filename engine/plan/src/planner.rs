@@ -200,6 +200,15 @@ impl<'a> Builder<'a> {
 
     fn finish(mut self, command: CommandType, top: TopPlan) -> PgResult<Plan> {
         self.fill_scans();
+        if self.subplans.iter().any(|subplan| subplan.is_repeatable) {
+            // A volatile call between two runs may change a setting that the subquery reads.
+            for site in &self.call_sites {
+                if self.ctx.catalog.proc(site.proc_oid)?.is_some_and(|proc| proc.volatility == 'v') {
+                    self.subplans.iter_mut().for_each(|subplan| subplan.is_repeatable = false);
+                    break;
+                }
+            }
+        }
         let ctes = std::mem::take(&mut self.ctes).into_iter().map(|state| state.plan).collect::<Vec<_>>();
         let fixed = self.fixed;
         let mut plan = Plan {

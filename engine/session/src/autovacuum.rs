@@ -6,7 +6,7 @@ use crate::session::{Session, SessionStart};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::SavedCounters;
 use redoubt_catalog::Relation;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_statement::facts::Shared;
 use redoubt_statement::scope::StatementScope;
@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The user that automatic work is done as.
 pub(crate) const USER: &str = "postgres";
@@ -199,12 +199,30 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
         if vacuum { "VACUUM" } else { "ANALYZE" },
         relation.name
     ));
+    let began = Instant::now();
     let done = session.lifeline().attend(|| {
         redoubt_commands::vacuum::look_after_table(&mut session.steps(), &relation, vacuum, analyze)
     });
     if let Err(error) = done {
         session.abort();
         tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
+        return Ok(());
+    }
+    let parameter = Parameter::LogAutovacuumMinDuration;
+    let own = relation.option(parameter.definition().name).and_then(|text| text.parse::<f64>().ok());
+    let least_ms = own.filter(|ms| *ms >= 0.0).unwrap_or_else(|| instance.settings().int(parameter) as f64);
+    let elapsed = began.elapsed();
+    if least_ms >= 0.0 && elapsed.as_millis() as f64 >= least_ms {
+        session.tx().ensure_transaction()?;
+        let name = StatementScope::current(session.tx())?
+            .catalog()
+            .quote_in_schema(Some(relation.namespace), &relation.name)?;
+        for work in [vacuum.then_some("vacuum"), analyze.then_some("analyze")].into_iter().flatten() {
+            let (database, seconds) = (&session.facts.database_name, elapsed.as_secs_f64());
+            let message = format!("automatic {work} of table \"{database}.{name}\": elapsed: {seconds:.2} s");
+            session.tx().notice(PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message));
+        }
+        session.commit()?;
     }
     Ok(())
 }

@@ -371,6 +371,10 @@ impl Session {
     pub fn describe_statement(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let described = self.find_prepared(name).and_then(|prepared| {
             let columns = self.columns_of(&prepared)?;
+            if u16::try_from(prepared.param_types.len()).is_err() {
+                let message = "a statement with more than 65535 parameters cannot be described";
+                return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+            }
             client.parameter_description(&prepared.param_types);
             describe_columns(columns.as_deref(), client);
             Ok(())

@@ -57,7 +57,7 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
 
 /// Whether a definition in the catalogs is an analyzed tree. Built-in ones, and those of older formats, are SQL.
 pub fn is_stored_tree(text: &str) -> bool {
-    text.starts_with('{')
+    text.starts_with('{') || text.starts_with("({")
 }
 
 /// A view's query from the catalogs, for the analyzer. Not for a client's text: a stored tree is trusted.

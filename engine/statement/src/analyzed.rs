@@ -14,6 +14,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::DmlStatement;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The last analysis of one statement.
 #[derive(Default)]
@@ -24,6 +25,10 @@ struct Analyzed {
     path: Vec<Oid>,
     /// It decides which rules apply.
     is_replica: bool,
+    /// Who had USAGE on the schemas that it names.
+    role: Oid,
+    /// Under row security it serves no other role. Planning finds that out.
+    is_for_one_role: AtomicBool,
     query: Query,
     param_types: Vec<Oid>,
 }
@@ -46,7 +51,12 @@ impl KeptAnalysis {
         if values.is_empty() {
             scope.facts().shared.measures.planning();
         }
-        scope.tx.plan_query(scope, query(), &Params::fixed(analyzed.param_types.clone()), 0.0, || Ok(query()))
+        let planned =
+            scope.tx.plan_query(scope, query(), &Params::fixed(analyzed.param_types.clone()), 0.0, || {
+                Ok(query())
+            })?;
+        analyzed.is_for_one_role.store(planned.only_for.is_some(), Ordering::Relaxed);
+        Ok(planned)
     }
 
     fn analyze(
@@ -58,6 +68,7 @@ impl KeptAnalysis {
         let is_replica = &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica";
         if let Some(kept) = &*self.0.lock()
             && (&kept.path, kept.is_replica) == (&scope.path, is_replica)
+            && (kept.role == scope.facts().user_oid() || !kept.is_for_one_role.load(Ordering::Relaxed))
             && kept.catalogs.as_ref().is_some_and(|catalogs| scope.catalog().reuses(catalogs))
         {
             return Ok(kept.clone());
@@ -69,6 +80,8 @@ impl KeptAnalysis {
             catalogs: recording.finish(),
             path: scope.path.clone(),
             is_replica,
+            role: scope.facts().user_oid(),
+            is_for_one_role: AtomicBool::new(true),
             query,
             param_types: params.types().to_vec(),
         };

@@ -4,6 +4,7 @@
 use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgEnum, PgIndex, PgTrigger};
 use redoubt_catalog::{Relation, SystemCatalog, WriteStore};
 use redoubt_error::{PgError, PgResult, code};
@@ -17,7 +18,7 @@ const UPDATABLE: &[(&str, &[&str])] = &[
     ("pg_database", &["datistemplate", "datallowconn", "datconnlimit"]),
     ("pg_enum", &["enumlabel", "enumsortorder"]),
     ("pg_extension", &["extrelocatable"]),
-    ("pg_index", &["indisvalid"]),
+    ("pg_index", &["indisvalid", "indisready"]),
     ("pg_trigger", &["tgenabled"]),
 ];
 
@@ -58,7 +59,15 @@ impl StatementScope<'_> {
             "pg_trigger" => "ODRA".contains(PgTrigger::from_datums(new)?.tgenabled),
             "pg_class" => PgClass::from_datums(new)
                 .map(|row| row.reltuples.is_finite() && row.relpages >= -1 && row.relallvisible >= 0)?,
-            "pg_index" => PgIndex::from_datums(new).map(|row| row.indisready || !row.indisvalid)?,
+            "pg_index" => {
+                // A migration may pause an index and then REINDEX it. The engine needs those of the catalogs.
+                let (old, new) = (PgIndex::from_datums(old)?, PgIndex::from_datums(new)?);
+                if old.indisready != new.indisready {
+                    self.tx.lock_relation(self, new.indrelid, redoubt_txn::LockMode::ShareRowExclusive)?;
+                }
+                (old.indisready == new.indisready || old.indislive && new.indrelid >= FIRST_NORMAL_OID)
+                    && (new.indisready || old.indisvalid || !new.indisvalid)
+            }
             "pg_enum" => {
                 let (old, new) = (PgEnum::from_datums(old)?, PgEnum::from_datums(new)?);
                 if old.enumsortorder.to_bits() != new.enumsortorder.to_bits() {

@@ -50,6 +50,16 @@ impl StatementEnv<'_> {
         Ok(security)
     }
 
+    /// Runs with the search path of this moment: `set_config` earlier in the same statement counts already.
+    fn with_current_path<T>(&self, run: impl FnOnce(&StatementEnv<'_>) -> PgResult<T>) -> PgResult<T> {
+        if std::ptr::eq(self.path, &*self.scope.path)
+            && let Some(path) = self.scope.changed_path()?
+        {
+            return run(&StatementEnv { path: &path, formats: self.formats.clone(), ..*self });
+        }
+        run(self)
+    }
+
     /// Looks up what a value names. The value may be newer than the statement's catalogs: it can come from a row that was
     /// waited for, or from a volatile function.
     pub fn find<T>(&self, look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>) -> PgResult<Option<T>> {
@@ -135,7 +145,7 @@ impl Env for StatementEnv<'_> {
         {
             self.scope.check_schema_usage(schema)?;
         }
-        self.find(|catalog| catalog.reg_lookup(kind, text, self.path))
+        self.with_current_path(|env| env.find(|catalog| catalog.reg_lookup(kind, text, env.path)))
     }
 
     fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
@@ -143,15 +153,20 @@ impl Env for StatementEnv<'_> {
     }
 
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.find(|catalog| catalog.reg_name(kind, oid, self.path))
+        self.with_current_path(|env| env.find(|catalog| catalog.reg_name(kind, oid, env.path)))
     }
 
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
-        self.catalog.format_type(oid, (typmod >= 0).then_some(typmod), self.path)
+        self.format_type(oid, (typmod >= 0).then_some(typmod))
+    }
+
+    fn format_type(&self, oid: Oid, typmod: Option<i32>) -> PgResult<String> {
+        self.with_current_path(|env| env.catalog.format_type(oid, typmod, env.path))
     }
 
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
-        if std::ptr::eq(path, self.path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
+        let is_sessions = std::ptr::eq(path, self.path) || std::ptr::eq(path, &*self.scope.path);
+        if is_sessions { self.scope.check_schema_usage(schema) } else { Ok(()) }
     }
 
     fn real_parameter(&self, name: &str) -> PgResult<f64> {
@@ -198,7 +213,7 @@ impl Env for StatementEnv<'_> {
 
     fn call_upper(&self, function: &dyn Any, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         match function.downcast_ref::<SessionFn>() {
-            Some(function) => function(self, context, args),
+            Some(function) => self.with_current_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),
         }
     }
@@ -210,7 +225,7 @@ impl Env for StatementEnv<'_> {
         args: &[Datum],
     ) -> PgResult<Rows> {
         match function.downcast_ref::<SessionSetFn>() {
-            Some(function) => function(self, context, args),
+            Some(function) => self.with_current_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),
         }
     }

@@ -1,5 +1,6 @@
 //! What the planner asks beyond the catalogs: sizes and implementations.
 
+use crate::older_formats::{Migration, may_have_old_keys};
 use crate::scope::StatementScope;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
@@ -45,7 +46,11 @@ impl FactsHost for StatementScope<'_> {
     }
 
     fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool> {
-        self.store().index_serves(index, &self.snapshot)
+        Ok(self.store().index_serves(index, &self.snapshot)? && !may_have_old_keys(self, index)?)
+    }
+
+    fn partitions_as_format_4(&self) -> bool {
+        Migration::JsonbPartitions.is_pending(self.engine())
     }
 
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool> {

@@ -354,6 +354,10 @@ pub fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<V
         called.extend(functions_of(node));
         true
     });
+    guarded_among(catalog, called)
+}
+
+pub(crate) fn guarded_among(catalog: &CatalogView<'_>, mut called: Vec<Oid>) -> PgResult<Vec<Oid>> {
     called.sort_unstable();
     called.dedup();
     let mut guarded = Vec::new();

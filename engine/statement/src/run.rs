@@ -2,8 +2,8 @@
 
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
+use crate::guarded_calls::guarded_calls;
 use crate::inline::inline_calls;
-use crate::privileges::guarded_functions;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -173,7 +173,7 @@ impl<'s> Transaction<'s> {
         let tables = inline_calls(&scope.env(), &mut query)?;
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
         let only_for = depends_on_user.then(|| self.facts.user_oid());
-        let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
+        let guarded_functions = guarded_calls(scope, &mut query)?.into();
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
                 let plan =
@@ -186,6 +186,7 @@ impl<'s> Transaction<'s> {
             let mut query = again()?;
             inline_calls(&scope.env(), &mut query)?;
             scope.env().apply_policies(&mut query)?;
+            guarded_calls(scope, &mut query)?;
             plan(query, settings)
         })?;
         Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions, began)? })
@@ -207,11 +208,11 @@ impl<'s> Transaction<'s> {
     fn plan_as_it_is(
         self,
         scope: &StatementScope<'_>,
-        query: Query,
+        mut query: Query,
         params: &Params,
         tables_of_functions: Vec<Oid>,
     ) -> PgResult<Planned> {
-        let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
+        let guarded_functions = guarded_calls(scope, &mut query)?.into();
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         if scope.validates {
             settings.constraint_exclusion = redoubt_plan::facts::ConstraintExclusion::Off;

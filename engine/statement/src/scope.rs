@@ -39,6 +39,8 @@ pub struct StatementScope<'a> {
     pub snapshot: Snapshot,
     /// The schemas that unqualified names are looked up in, in order.
     pub path: Vec<Oid>,
+    /// The `search_path` and the role that the path was worked out for.
+    path_for: (Arc<[String]>, Oid),
     /// Where unqualified new objects go.
     creation: Creation,
     /// The session's temporary schema, if it has one.
@@ -102,6 +104,7 @@ impl<'a> StatementScope<'a> {
             first_store: store,
             snapshot,
             path: Vec::new(),
+            path_for: (tx.settings.search_path(), tx.facts.user_oid()),
             creation: Creation::Nowhere,
             temporary_schema: None,
             for_constraint: false,
@@ -207,6 +210,15 @@ impl<'a> StatementScope<'a> {
             .view_of(&store, self.snapshot.lsn())
             .probe(redoubt_catalog::index_oids::INHERITS_RELID, &key)?;
         Ok(rows.iter().any(|row| !row.inhdetachpending))
+    }
+
+    /// The search path of this moment, if a function has set `search_path` or the role since the scope was made.
+    pub(crate) fn changed_path(&self) -> PgResult<Option<Vec<Oid>>> {
+        let (setting, role) = &self.path_for;
+        if setting == self.tx.settings.borrow().search_path() && *role == self.tx.facts.user_oid() {
+            return Ok(None);
+        }
+        Ok(Some(StatementScope::latest(self.tx)?.path))
     }
 
     /// Takes over the session's last search path, or works out a new one.
@@ -489,9 +501,12 @@ impl Relations for StatementScope<'_> {
         redoubt_exec::PushdownMode::named(self.tx.settings.borrow().text(Parameter::StoragePushdown))
     }
 
+    fn is_replica(&self) -> bool {
+        self.tx.settings.borrow().text(Parameter::SessionReplicationRole) == "replica"
+    }
+
     fn is_enabled(&self, trigger: &PgTrigger) -> bool {
-        let is_replica = self.tx.settings.borrow().text(Parameter::SessionReplicationRole) == "replica";
-        trigger.tgenabled == 'A' || trigger.tgenabled == if is_replica { 'R' } else { 'O' }
+        trigger.tgenabled == 'A' || trigger.tgenabled == if self.is_replica() { 'R' } else { 'O' }
     }
 
     fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool> {

@@ -86,7 +86,7 @@ pub fn store_view(scope: &StatementScope<'_>, query: &Query, columns: &[Arc<str>
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     // What cannot be printed could not be dumped.
     deparse_query(query, Some(columns), context)?;
-    stored::store_query(query, scope.catalog())
+    stored::store_view(query, scope.catalog())
 }
 
 /// Calls `analyze` with what a statement's expressions are analyzed against.

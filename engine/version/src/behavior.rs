@@ -279,6 +279,8 @@ behaviors! {
         EstonianStemmer,
         /// The error about a returned column's type names the column.
         ReturnMismatchNamesColumn,
+        /// `pgoutput` passes over a publication that does not exist, with a warning.
+        MissingPublicationsSkipped,
         /// `has_table_privilege` does not know RULE.
         NoRulePrivilege,
         /// `pg_sequence_last_value` gives NULL for a sequence that the role cannot read.

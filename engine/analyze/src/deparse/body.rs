@@ -10,7 +10,8 @@ impl DeparseContext<'_> {
     /// # Errors
     /// Those of reading the catalogs.
     pub fn routine_body(&self, body: &RoutineBody, parameters: Option<&VariableNames>) -> PgResult<String> {
-        let mut printer = Printer { parameters, prefix: true, ..Printer::new(self.again()) };
+        let mut printer =
+            Printer { parameters, prefix: true, is_one_line: !body.is_atomic, ..Printer::new(self.again()) };
         let [begin, before_return, after_each, end] =
             if body.is_atomic { ["BEGIN ATOMIC\n", " ", ";\n", "END"] } else { [""; 4] };
         printer.text(begin);

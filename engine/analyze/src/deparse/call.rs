@@ -50,6 +50,9 @@ impl Printer<'_> {
         match &call.form {
             CallForm::Named(written) => self.list(&written[..], |p, (place, name)| {
                 if let Some(name) = name {
+                    if call.variadic && place + 1 == call.args.len() {
+                        p.text("VARIADIC ");
+                    }
                     p.ident(name);
                     p.text(" => ");
                 }

@@ -10,7 +10,7 @@ use crate::query::{CallForm, Expr, Query};
 use crate::statement::{AnalyzeContext, analyze_for_names};
 use crate::stored::StoredBound;
 use crate::view::PG_CATALOG;
-use redoubt_catalog::names::{quote_identifier, quote_qualified};
+use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Index, IndexColumn, Relation};
 use redoubt_error::{PgError, PgResult};
@@ -131,7 +131,7 @@ impl<'a> DeparseContext<'a> {
     }
 
     fn domain_condition(&self, text: &str, domain: Oid) -> PgResult<String> {
-        let shape = domain_shape(&self.catalog.type_must(domain)?.row, &self.catalog)?;
+        let shape = domain_shape(&self.catalog.type_must(domain)?.row);
         let raw = redoubt_sql::parse_expression(text)?;
         let expr = analyze_expression(&raw, Place::Other, Some(&shape), self.reading(&[PG_CATALOG]))?;
         Ok(with_capitals(&deparse_expr(&expr, Some(&shape), self.again())?))
@@ -309,22 +309,12 @@ impl<'a> DeparseContext<'a> {
             }
         };
         if column.collation != 0 && column.collation != own_collation {
-            let collation = self.catalog.collation_by_oid(column.collation)?;
-            let name =
-                collation.map_or_else(|| "???".into(), |collation| quote_identifier(&collation.collname));
-            write!(out, " COLLATE {name}").expect("a String takes all writes");
+            out += &format!(" COLLATE {}", self.collation_name(column.collation)?);
         }
         if let Some(class) = self.catalog.opclass_by_oid(column.opclass)? {
             let default = self.catalog.default_opclass(class.opcmethod, own_type)?;
             if default.is_none_or(|default| default.oid != class.oid) || !column.options.is_empty() {
-                let visible = class.opcnamespace == PG_CATALOG || self.path.contains(&class.opcnamespace);
-                let schema = match visible {
-                    true => None,
-                    false => self.catalog.namespace_by_oid(class.opcnamespace)?,
-                };
-                let schema = schema.as_ref().map(|schema| &*schema.nspname);
-                write!(out, " {}", quote_qualified(schema, &class.opcname))
-                    .expect("a String takes all writes");
+                out += &format!(" {}", self.opclass_name(&class)?);
             }
         }
         if !column.options.is_empty() {

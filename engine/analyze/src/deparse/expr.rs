@@ -259,6 +259,7 @@ impl Printer<'_> {
             self.expr(arg, true)?;
         }
         for (condition, result) in whens {
+            self.blank_in_line();
             self.keyword("WHEN ", 0, 0, 0);
             match (arg, condition) {
                 // The comparison with the CASE's argument was made by the analyzer.
@@ -268,8 +269,10 @@ impl Printer<'_> {
             self.text(" THEN ");
             self.expr(result, true)?;
         }
+        self.blank_in_line();
         self.keyword("ELSE ", 0, 0, 0);
         self.expr(otherwise, true)?;
+        self.blank_in_line();
         self.keyword("END", -INDENT_CASE, 0, 0);
         Ok(())
     }

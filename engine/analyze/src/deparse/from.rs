@@ -263,6 +263,12 @@ impl Printer<'_> {
         let single = functions.len() == 1 && !(defined[0] && with_ordinality);
         if single {
             self.function_in_from(&functions[0].call)?;
+        } else if !defined.contains(&true)
+            && let Some(arrays) = functions.iter().map(unnested).collect::<Option<Vec<_>>>()
+        {
+            self.text("UNNEST(");
+            self.list(&arrays, |p, array| p.expr(array, true))?;
+            self.text(")");
         } else {
             self.text("ROWS FROM(");
             let mut first = 0;
@@ -331,6 +337,9 @@ impl Printer<'_> {
             self.ident(name);
             self.text(" ");
             self.type_name(ty.type_oid, ty.typmod)?;
+            if ![0, self.context.catalog.type_must(ty.type_oid)?.row.typcollation].contains(&ty.collation) {
+                self.text(&format!(" COLLATE {}", self.collation_name(ty.collation)?));
+            }
         }
         self.text(")");
         Ok(())
@@ -344,5 +353,14 @@ fn remove_marks(query: &mut Query, outer: RowMark) {
         if let RteKind::Subquery(inner) = &mut entry.kind {
             remove_marks(inner, outer);
         }
+    }
+}
+
+/// The argument of a call of `unnest(anyarray)`.
+fn unnested(function: &RangeFunction) -> Option<&Expr> {
+    const ARRAY_UNNEST: redoubt_functions::Oid = 2331;
+    match &function.call {
+        Expr::Call(call) if call.proc_oid == ARRAY_UNNEST => call.args.first(),
+        _ => None,
     }
 }

@@ -178,6 +178,7 @@ impl Printer<'_> {
             self.text(" AS ");
             self.ident(word(clause.name));
             if depth == 0 && !args.passing.is_empty() {
+                self.blank_in_line();
                 self.keyword("PASSING ", 0, INDENT_LIST, 0);
                 self.list(&args.passing, |p, variable| {
                     p.keyword("", 0, 0, 0);
@@ -185,6 +186,7 @@ impl Printer<'_> {
                 })?;
                 self.indent -= INDENT_LIST;
             }
+            self.blank_in_line();
             self.keyword("COLUMNS (", 0, INDENT_LIST, 0);
             (open, separator) = (depth + 1, "");
         }

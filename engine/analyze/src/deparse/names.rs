@@ -199,14 +199,7 @@ impl Printer<'_> {
     }
 
     pub(super) fn collation_name(&self, oid: Oid) -> PgResult<String> {
-        let Some(collation) = self.context.catalog.collation_by_oid(oid)? else { return Ok("???".into()) };
-        let same_name = self.context.catalog.collations_by_name(&collation.collname)?;
-        let first =
-            self.context.path.iter().find_map(|schema| same_name.iter().find(|c| c.collnamespace == *schema));
-        let visible = first.is_some_and(|found| found.oid == oid);
-        self.context
-            .catalog
-            .quote_in_schema((!visible).then_some(collation.collnamespace), &collation.collname)
+        self.context.collation_name(oid)
     }
 }
 
@@ -258,6 +251,27 @@ fn unique_name(name: &str, taken: &[String]) -> String {
 }
 
 impl DeparseContext<'_> {
+    pub(super) fn collation_name(&self, oid: Oid) -> PgResult<String> {
+        let Some(own) = self.catalog.collation_by_oid(oid)? else { return Ok("???".into()) };
+        let namesakes = self.catalog.collations_by_name(&own.collname)?;
+        self.name_in_path(own.collnamespace, &own.collname, |schema| {
+            namesakes.iter().any(|other| other.collnamespace == schema)
+        })
+    }
+
+    pub(super) fn opclass_name(&self, own: &redoubt_catalog::rows::PgOpclass) -> PgResult<String> {
+        let classes = self.catalog.opclasses_of(own.opcmethod)?;
+        self.name_in_path(own.opcnamespace, &own.opcname, |schema| {
+            classes.iter().any(|other| other.opcnamespace == schema && other.opcname == own.opcname)
+        })
+    }
+
+    /// A name with its schema, unless that is the first of the path to have the name.
+    fn name_in_path(&self, schema: Oid, name: &str, has_name: impl Fn(Oid) -> bool) -> PgResult<String> {
+        let first = self.path.iter().copied().find(|schema| has_name(*schema));
+        self.catalog.quote_in_schema((first != Some(schema)).then_some(schema), name)
+    }
+
     /// An operator's symbol, as `OPERATOR(schema.op)` unless the path finds this one first.
     pub(super) fn operator_name(&self, oid: Oid) -> PgResult<String> {
         let operator = self.catalog.operator_by_oid(oid)?;

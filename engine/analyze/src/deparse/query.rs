@@ -113,8 +113,7 @@ impl Printer<'_> {
         columns: Option<&[Arc<str>]>,
         names_matter: bool,
     ) -> PgResult<()> {
-        self.indent += INDENT;
-        self.text(" ");
+        self.begin_statement();
         if let Some(rows) = values_alone(query, columns) {
             return self.values(rows);
         }
@@ -288,6 +287,7 @@ impl Printer<'_> {
         if left_parens {
             self.keyword(") ", -inner_indent, 0, 0);
         } else {
+            self.blank_in_line();
             self.keyword("", -inner_indent, 0, 0);
         }
         self.text(match op {
@@ -344,8 +344,7 @@ impl Printer<'_> {
         if query.ctes.is_empty() {
             return Ok(());
         }
-        self.indent += INDENT;
-        self.text(" ");
+        self.begin_statement();
         let recursive = query.ctes.iter().any(|cte| cte.recursive);
         let mut separator = if recursive { "WITH RECURSIVE " } else { "WITH " };
         for cte in &query.ctes {
@@ -354,7 +353,7 @@ impl Printer<'_> {
             self.text(separator);
             separator = ", ";
             self.ident(&cte.name);
-            if own_names(&cte.query) != cte.column_names {
+            if cte.has_column_list || own_names(&cte.query) != cte.column_names {
                 self.text("(");
                 self.list(&cte.column_names, |p, name| {
                     p.ident(name);
@@ -385,6 +384,7 @@ impl Printer<'_> {
             }
         }
         self.indent -= INDENT;
+        self.blank_in_line();
         self.keyword("", 0, 0, 0);
         Ok(())
     }

@@ -52,7 +52,8 @@ impl DeparseContext<'_> {
         self.rule_parts(rule, relation)?;
         let condition =
             rule.condition.as_ref().map(|expr| stored::store_expression(expr, self.catalog)).transpose()?;
-        let actions = stored::write(Kind::RuleActions, &rule.actions, self.catalog)?;
+        let actions =
+            stored::in_envelope(&stored::write(Kind::RuleActions, &rule.actions, self.catalog)?, &[]);
         Ok((condition.unwrap_or_else(|| NO_CONDITION.into()), actions))
     }
 
@@ -234,8 +235,7 @@ impl Printer<'_> {
                 p.text(&format!(" COLLATE {}", p.collation_name(collation)?));
             }
             if let Some(class) = p.context.catalog.opclass_by_oid(element.opclass.unwrap_or(0))? {
-                let schema = Some(class.opcnamespace).filter(|schema| !p.context.path.contains(schema));
-                p.text(&format!(" {}", p.context.catalog.quote_in_schema(schema, &class.opcname)?));
+                p.text(&format!(" {}", p.context.opclass_name(&class)?));
             }
             Ok(())
         })?;

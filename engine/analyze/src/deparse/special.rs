@@ -3,7 +3,8 @@
 use super::Printer;
 use crate::query::{Call, Expr};
 use redoubt_error::PgResult;
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, types};
+use redoubt_version::Behavior;
 
 impl Printer<'_> {
     fn at_time_zone(&mut self, time: &Expr, zone: Option<&Expr>, whole: &Expr) -> PgResult<()> {
@@ -33,7 +34,14 @@ impl Printer<'_> {
                 self.text("))");
             }
             ("extract", [Expr::Const { value: Datum::Text(field), .. }, source]) => {
-                self.text(&format!("EXTRACT({field} FROM "));
+                self.text("EXTRACT(");
+                match Behavior::RevisedDeparsing.is_on()
+                    || !field.chars().all(|letter| letter.is_ascii_alphabetic())
+                {
+                    true => self.ident(field),
+                    false => self.text(field),
+                }
+                self.text(" FROM ");
                 self.expr(source, false)?;
                 self.text(")");
             }
@@ -70,11 +78,11 @@ impl Printer<'_> {
                 self.text("))");
             }
             ("substring", [text, pattern, escape])
-                if call.args[1..].iter().all(|arg| arg.ty().type_oid == redoubt_functions::types::TEXT) =>
+                if call.args[1..].iter().all(|arg| arg.ty().type_oid == types::TEXT) =>
             {
                 self.phrase("SUBSTRING(", &[(text, " SIMILAR "), (pattern, " ESCAPE "), (escape, "")], &[])?;
             }
-            ("substring", [text, from, length @ ..]) => {
+            ("substring", [text, from, length @ ..]) if from.ty().type_oid != types::TEXT => {
                 self.phrase("SUBSTRING(", &[(text, " FROM "), (from, "")], length)?;
             }
             ("btrim" | "ltrim" | "rtrim", [text, chars @ ..]) => {

@@ -16,7 +16,7 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 /// What every tree of this version starts with.
-const START: &str = "{1 ";
+const START: &str = "1 ";
 
 /// What a stored text holds.
 #[derive(Clone, Copy)]
@@ -40,12 +40,12 @@ impl Kind {
     }
 
     pub(crate) fn content(self, text: &str) -> Option<&str> {
-        text.strip_prefix(START)?.strip_prefix(self.word())?.strip_prefix(' ')?.strip_suffix('}')
+        super::envelope::tree_in(text)?.strip_prefix(START)?.strip_prefix(self.word())?.strip_prefix(' ')
     }
 }
 
 pub(crate) fn write(kind: Kind, node: &impl Node, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    let mut writer = Writer { catalog, out: format!("{START}{} ", kind.word()) };
+    let mut writer = Writer { catalog, out: format!("{{{START}{} ", kind.word()) };
     node.write(&mut writer)?;
     Ok((writer.out + "}").into())
 }

@@ -72,7 +72,7 @@ structs! { Fields for
         set_operation, constraint_deps, overriding_system;
         ctes, rtable, view_checks, policy_checks, rewritten
     }
-    Cte { name, query, recursive, materialized, references, column_names, columns, written }
+    Cte { name, query, recursive, materialized, references, column_names, columns, written, has_column_list }
     Call {
         proc_oid, name, strict, volatility, returns_set, variadic, args, arg_types, ty, input_collation, form;
         function, position

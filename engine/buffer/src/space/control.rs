@@ -55,8 +55,8 @@ pub enum Register {
     Session = 2,
     /// A checksum of the facts that the catalogs were last compared with; 0 if they never were.
     CatalogFacts = 3,
-    /// 1 once no database has definitions that are stored as SQL, as they were up to format 3.
-    DefinitionsBound = 4,
+    /// A bit for each migration from older formats that is complete in all databases.
+    Migrations = 4,
     /// The major version of PostgreSQL that the catalogs are of, and an upgrade that is under way.
     PostgresVersion = 5,
 }

@@ -110,6 +110,10 @@ impl Ddl<'_> {
 
     fn record_constraint_dependencies(&self, new: &NewConstraint, address: ObjectAddress) -> PgResult<()> {
         let mut referenced = new.referenced.clone();
+        if new.kind == 'c' {
+            let read = new.columns.iter().filter(|attnum| **attnum != 0);
+            referenced.extend(read.map(|attnum| ObjectAddress::column(new.relation, *attnum)));
+        }
         if let Some(operators) = &new.exclusion_operators {
             referenced.extend(operators.iter().map(|oid| ObjectAddress::new(class::OPERATOR, *oid)));
         }

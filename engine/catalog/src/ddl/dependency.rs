@@ -88,6 +88,15 @@ impl Ddl<'_> {
         let mut unique = referenced.to_vec();
         unique.sort_unstable();
         unique.dedup();
+        // A column stands for its relation too.
+        unique.dedup_by(|column, whole| {
+            let is_covered =
+                column.class == class::RELATION && *whole == ObjectAddress::relation(column.object);
+            if is_covered {
+                *whole = *column;
+            }
+            is_covered
+        });
         unique.iter().try_for_each(|object| self.record_dependency(dependent, *object, kind))
     }
 

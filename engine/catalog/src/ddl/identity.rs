@@ -50,6 +50,7 @@ impl Identity {
             class::PUBLICATION_REL => "publication relation",
             class::PUBLICATION_NAMESPACE => "publication namespace",
             class::TRANSFORM => "transform",
+            class::PARAMETER_ACL => "parameter ACL",
             _ => named_class(catalog).ok_or_else(unknown)?.word,
         })
     }

@@ -196,8 +196,8 @@ impl Ddl<'_> {
             .chain(new.expression_columns.iter().copied())
             .map(|attnum| ObjectAddress::column(new.table, attnum))
             .collect();
-        if columns.is_empty() {
-            return self.record_dependency(address, ObjectAddress::relation(new.table), DependencyKind::Auto);
+        if new.columns.iter().all(|column| column.attnum == 0) {
+            self.record_dependency(address, ObjectAddress::relation(new.table), DependencyKind::Auto)?;
         }
         self.record_dependencies(address, &columns, DependencyKind::Auto)
     }

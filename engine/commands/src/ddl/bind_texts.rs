@@ -193,7 +193,7 @@ impl Binder<'_> {
         for row in catalog.scan::<PgConstraint>()? {
             self.each((class::CONSTRAINT, row.oid), row.conrelid, row.conbin.as_deref(), |text| {
                 let stored = match row.conrelid {
-                    0 => text.over(Some(&domain_shape(&catalog.type_must(row.contypid)?.row, &catalog)?))?,
+                    0 => text.over(Some(&domain_shape(&catalog.type_must(row.contypid)?.row)))?,
                     table => text.over_table(table)?,
                 };
                 text.set("conbin", stored)
@@ -277,7 +277,7 @@ impl Binder<'_> {
                     let query =
                         text.analyzed(|context| analyze_for_names(&parse_stored_query(text.sql)?, context))?;
                     text.needs(references_of_query(&query))?;
-                    return text.set("ev_action", stored::store_query(&query, self.scope.catalog())?);
+                    return text.set("ev_action", stored::store_view(&query, self.scope.catalog())?);
                 }
                 let table = self.scope.relation(row.ev_class)?;
                 let rule = text.analyzed(|context| Rule::read(&row, &table, context))?;

@@ -92,6 +92,8 @@ pub fn reindex_concurrently(
 ) -> PgResult<()> {
     let name = &super::reindex::or_database(steps.tx(), name);
     let options = &super::ReindexOptions::read(options)?;
+    // A failure after the build would leave an index behind.
+    options.tablespace.iter().try_for_each(|name| super::tablespace::check_may_place(steps.tx(), name))?;
     steps.tx().check_outside("REINDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
     if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {

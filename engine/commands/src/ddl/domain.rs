@@ -159,7 +159,7 @@ fn add_domain_check(
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     let row = catalog.type_must(domain)?;
-    let shape = domain_shape(&row.row, &catalog)?;
+    let shape = domain_shape(&row.row);
     let expr =
         with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)?;
     scope.check_expression_types(check.expr, &expr)?;

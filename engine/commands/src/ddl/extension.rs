@@ -3,6 +3,7 @@
 mod control;
 mod install;
 mod package;
+mod pinned;
 mod script;
 mod versions;
 

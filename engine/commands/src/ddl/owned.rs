@@ -2,7 +2,7 @@
 //! (PostgreSQL's `shdepReassignOwned` and `shdepDropOwned`).
 
 use super::drop::drop_and_report;
-use super::move_object::give_relation;
+use super::move_object::{check_may_become, give_relation};
 use super::role::role_oid;
 use super::schema::check_may_create_in_database;
 use redoubt_catalog::acl::{Acl, AclItem};
@@ -35,7 +35,7 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
     if !scope.catalog().has_privileges_of(tx.facts.user_oid(), new_owner)? {
         return Err(denied("reassign", &tx.role_name(&scope, new_owner)?, "to"));
     }
-    for role in roles {
+    for role in roles.into_iter().filter(|role| *role != new_owner) {
         let owned = shared_dependents(&scope, role, OWNER)?;
         // Default privileges stay with the role that makes objects; DROP OWNED is what takes them away.
         for row in owned.iter().filter(|row| object_of(row).class != class::DEFAULT_ACL) {
@@ -106,6 +106,7 @@ fn shared_dependents(scope: &StatementScope<'_>, role: Oid, kind: char) -> PgRes
     Ok(rows)
 }
 
+/// As in PostgreSQL, relations and types change hands without the checks of their OWNER TO.
 fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     match object.class {
@@ -119,6 +120,7 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
             if relation.owner == owner { Ok(()) } else { give_relation(scope, &relation, owner) }
         }
         class::NAMESPACE => {
+            check_may_become(scope, owner)?;
             check_may_create_in_database(scope)?;
             ddl.change_schema_owner(object.object, owner)
         }
@@ -135,7 +137,13 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
         }
         // A mapping is about its role, not the role's property.
         class::USER_MAPPING => Ok(()),
-        _ => super::named_object::give(scope, object, owner),
+        _ => {
+            check_may_become(scope, owner)?;
+            if let Some((_, schema, _)) = super::owner::owner_of(scope, object)? {
+                super::type_definition::check_owner_may_create(scope, owner, schema)?;
+            }
+            super::named_object::give(scope, object, owner)
+        }
     }
 }
 

@@ -189,7 +189,7 @@ pub struct ReindexOptions {
     /// CONCURRENTLY
     pub concurrently: bool,
     verbose: bool,
-    tablespace: Option<redoubt_sql::tree::Ident>,
+    pub(super) tablespace: Option<redoubt_sql::tree::Ident>,
 }
 
 impl ReindexOptions {
@@ -250,38 +250,4 @@ impl ReindexOptions {
         }
         Ok(())
     }
-}
-
-/// Up to format 3, keys kept the trailing blanks of `bpchar` domains inside arrays and rows. Gives such indexes, each
-/// after its table.
-///
-/// # Errors
-/// Those of reading pages.
-pub fn indexes_with_padded_keys(tx: Transaction<'_>) -> PgResult<Vec<(Oid, Oid)>> {
-    let mut found = Vec::new();
-    let classes = StatementScope::current(tx)?.catalog().scan::<PgClass>()?;
-    for class in classes
-        .iter()
-        .filter(|class| class.oid >= FIRST_NORMAL_OID && class.relkind == 'i' && class.relpersistence != 't')
-    {
-        let scope = StatementScope::current(tx)?;
-        let Some(index) = scope.catalog().index_by_oid(class.oid)? else { continue };
-        let mut is_padded = false;
-        for column in &index.columns[..index.key_columns] {
-            is_padded |= redoubt_functions::collation::nests_bpchar_domain(&scope.env(), column.type_oid)?;
-        }
-        if is_padded && index.row.indisready {
-            found.push((index.table, index.oid));
-        }
-    }
-    Ok(found)
-}
-
-/// Builds one of [`indexes_with_padded_keys`] again.
-///
-/// # Errors
-/// `23505` if its old keys have let duplicates in.
-pub fn rebuild_padded_keys(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-    tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
-    rebuild_index(tx, table, index)
 }

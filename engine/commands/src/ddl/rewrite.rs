@@ -181,7 +181,11 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     }
     for index in &relation.indexes {
         let scope = StatementScope::current(tx)?;
-        if scope.catalog().index_by_oid(*index)?.is_some_and(|index| index.row.indisready) {
+        if scope
+            .catalog()
+            .index_by_oid(*index)?
+            .is_some_and(|index| index.row.indisready || index.row.indisvalid)
+        {
             drop(scope);
             rebuild_index(tx, table, *index)?;
         } else {

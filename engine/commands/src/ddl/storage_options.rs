@@ -2,8 +2,7 @@
 //! (PostgreSQL's reloptions.c).
 //!
 //! A parameter is taken only if it is obeyed, or if nothing there is could go against it: rows are never frozen (their
-//! transaction numbers have 64 bits), no statement runs in parallel workers. Values that would ask for more are refused
-//! with 0A000.
+//! transaction numbers have 64 bits), no statement runs in parallel workers, no output plugin reads a user's table.
 
 use redoubt_catalog::{BLOOM, BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
@@ -19,20 +18,15 @@ enum Kind {
     Int(i64, i64),
     Real(f64, f64),
     OneOf(&'static [&'static str]),
-    /// As the kind says, but only these values are what happens.
-    Only(&'static Kind, &'static [&'static str]),
 }
 
-/// Lowest value of `autovacuum_vacuum_insert_threshold` and `log_autovacuum_min_duration`: never.
-const NEVER: &[&str] = &["-1"];
-const OFF: &[&str] = &["off", "false", "no", "0"];
 const CLEANUP: Kind = Kind::OneOf(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"]);
 
 const TABLE: &[(&str, Kind)] = &[
     ("fillfactor", Kind::Int(10, 100)),
     ("toast_tuple_target", Kind::Int(128, 8160)),
     ("parallel_workers", Kind::Int(0, 1024)),
-    ("user_catalog_table", Kind::Only(&Kind::Bool, OFF)),
+    ("user_catalog_table", Kind::Bool),
     ("vacuum_index_cleanup", CLEANUP),
     ("vacuum_truncate", Kind::Bool),
     ("autovacuum_enabled", Kind::Bool),
@@ -50,7 +44,7 @@ const TABLE: &[(&str, Kind)] = &[
     ("autovacuum_multixact_freeze_min_age", Kind::Int(0, 1_000_000_000)),
     ("autovacuum_multixact_freeze_max_age", Kind::Int(10_000, 2_000_000_000)),
     ("autovacuum_multixact_freeze_table_age", Kind::Int(0, 2_000_000_000)),
-    ("log_autovacuum_min_duration", Kind::Only(&Kind::Int(-1, i32::MAX as i64), NEVER)),
+    ("log_autovacuum_min_duration", Kind::Int(-1, i32::MAX as i64)),
 ];
 
 const ADDED_TABLE: &[(&str, Kind)] = &[
@@ -58,8 +52,12 @@ const ADDED_TABLE: &[(&str, Kind)] = &[
     ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
 ];
 
-const BTREE_OPTIONS: &[(&str, Kind)] =
-    &[("fillfactor", Kind::Int(10, 100)), ("deduplicate_items", Kind::Bool)];
+/// The last is there for old dumps, and has no effect in PostgreSQL either.
+const BTREE_OPTIONS: &[(&str, Kind)] = &[
+    ("fillfactor", Kind::Int(10, 100)),
+    ("deduplicate_items", Kind::Bool),
+    ("vacuum_cleanup_index_scale_factor", Kind::Real(0.0, 1e10)),
+];
 /// An index is built by insertions; to buffer them or not leaves no trace.
 const GIST_OPTIONS: &[(&str, Kind)] =
     &[("fillfactor", Kind::Int(10, 100)), ("buffering", Kind::OneOf(&["on", "off", "auto"]))];
@@ -231,13 +229,6 @@ fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
         Kind::OneOf(values) if values.contains(&value.to_lowercase().as_str()) => Ok(()),
         // PostgreSQL names only the canonical ones of its enumerations.
         Kind::OneOf(_) => Err(invalid("enum").detail("Valid values are \"on\", \"off\", and \"auto\".")),
-        Kind::Only(kind, obeyed) => {
-            check_value(name, value, *kind)?;
-            if obeyed.contains(&value.to_lowercase().as_str()) {
-                return Ok(());
-            }
-            Err(PgError::unsupported(format!("storage parameter {name} with the value {value}")))
-        }
     }
 }
 

@@ -174,6 +174,16 @@ pub(super) fn move_all(
     Ok(())
 }
 
+/// Whether the current role may move relations into a tablespace.
+pub(super) fn check_may_place(tx: Transaction<'_>, name: &Ident) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    match stored(row_named::<PgTablespace>(&scope, name)?.oid)? {
+        0 => Ok(()),
+        other => check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, other),
+    }
+}
+
 /// `pg_class.reltablespace`.
 fn stored(tablespace: Oid) -> PgResult<Oid> {
     match tablespace {

@@ -199,7 +199,10 @@ fn interval_out(typmod: i32) -> PgResult<String> {
 ///
 /// # Errors
 /// `XX000` for an interval modifier that cannot be.
-pub(crate) fn modifier_text(type_oid: crate::Oid, typmod: i32) -> PgResult<String> {
+///
+/// # Errors
+/// `XX000` for a modifier that cannot be.
+pub fn modifier_text(type_oid: crate::Oid, typmod: i32) -> PgResult<String> {
     use crate::types;
     Ok(match type_oid {
         types::VARCHAR | types::BPCHAR => char_out(typmod),

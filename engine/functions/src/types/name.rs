@@ -24,8 +24,15 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
         types::TIMESTAMPTZ => ("timestamp", " with time zone"),
         types::VARBIT => ("bit varying", ""),
         types::VARCHAR => ("character varying", ""),
+        types::JSON if redoubt_version::Behavior::SqlJson.is_on() => ("json", ""),
         _ => return None,
     })
+}
+
+/// Whether the grammar has a name for the type, which no schema's type can hide.
+pub fn has_standard_name(type_oid: Oid, typmod: Option<i32>) -> bool {
+    standard_name(type_oid).is_some()
+        && !(matches!(type_oid, types::BIT | types::BPCHAR) && typmod == Some(-1))
 }
 
 /// Names a type out of its parts: `name` is the quoted (and, where needed, qualified) name of a
@@ -38,11 +45,10 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
 pub fn type_name(type_oid: Oid, name: &str, typmod: Option<i32>) -> PgResult<String> {
     let has_none = matches!(
         type_oid,
-        types::BOOL | types::INT2 | types::INT4 | types::INT8 | types::FLOAT4 | types::FLOAT8
+        types::BOOL | types::JSON | types::INT2 | types::INT4 | types::INT8 | types::FLOAT4 | types::FLOAT8
     );
     let modifier = typmod.filter(|typmod| *typmod >= 0 && !has_none);
-    let bare_is_special = matches!(type_oid, types::BIT | types::BPCHAR) && typmod == Some(-1);
-    match standard_name(type_oid).filter(|_| !bare_is_special) {
+    match standard_name(type_oid).filter(|_| has_standard_name(type_oid, typmod)) {
         Some((standard, _)) if modifier.is_some() => {
             Ok(format!("{standard}{}", modifier_text(type_oid, modifier.unwrap_or(-1))?))
         }

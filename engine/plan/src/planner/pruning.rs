@@ -217,7 +217,14 @@ impl<'f, 'c> Finder<'f, 'c> {
                 && ctx.catalog.strategy(oid, column.family)?.is_some();
             let own_type = if arg_types[0] == arg_types[1] { column.type_oid } else { arg_types[1 - side] };
             match ctx.catalog.extended_hash(column.family, arg_types[1 - side])? {
-                Some((function, proc_oid)) if is_member && proc_oid < FIRST_UNPINNED_OID => {
+                Some((function, proc_oid))
+                    if is_member
+                        && (proc_oid < FIRST_UNPINNED_OID
+                            || ctx
+                                .catalog
+                                .proc(proc_oid)?
+                                .is_some_and(|proc| &*proc.source == crate::partition::FORMAT_4_HASH)) =>
+                {
                     (EQUAL, function, [own_type, INT8])
                 }
                 _ => return Ok(None),

@@ -461,10 +461,10 @@ impl Machine<'_> {
             VariableType::Value(ty) => self.row_under_domain(ty.type_oid)?,
             VariableType::Record | VariableType::Tested => None,
         };
-        // One column of a composite type is the row, unless the first field is a row too.
+        // Where PostgreSQL fails because the first field cannot take a row, one column of a composite type is the whole.
         if let (Some([record @ Datum::Record(_)]), [(_, ty)], Some((type_oid, desc))) =
             (row, &columns[..], &wanted)
-            && (ty.type_oid == *type_oid || !self.begins_with_row(desc)?)
+            && !self.first_field_takes_row(desc, ty.type_oid == *type_oid)?
         {
             return self.set(slot, Value { datum: record.clone(), ty: *ty });
         }
@@ -496,10 +496,11 @@ impl Machine<'_> {
         self.set(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN } })
     }
 
-    fn begins_with_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
+    fn first_field_takes_row(&mut self, desc: &TupleDesc, is_own_type: bool) -> PgResult<bool> {
         let Some(first) = desc.attrs.iter().find(|attribute| !attribute.dropped) else { return Ok(false) };
         let base = self.null_type(column_type(first))?.type_oid;
-        Ok(self.kept_access()?.catalog().type_info_must(base)?.typtype == 'c')
+        let info = self.kept_access()?.catalog().type_info_must(base)?;
+        Ok(info.category == 'S' || info.typtype == 'c' && !is_own_type)
     }
 
     /// The columns of a composite type, which this call or another session may have altered since it was compiled.

@@ -276,7 +276,8 @@ impl SqlFunction {
                 let shape = self.shape.current(&scope.catalog())?;
                 output = (self.convert_result(&mut query, &shape, context(self.params.clone()))?, shape);
             }
-            tx.plan_by_rows(scope, query, &params)
+            // Another role may lack USAGE on the schemas that the body names.
+            Ok(Planned { only_for: Some(tx.facts.user_oid()), ..tx.plan_by_rows(scope, query, &params)? })
         };
         let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
         *statement.ready.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));

@@ -54,7 +54,7 @@ fn with_parser(
     let exists = match &args[0] {
         Datum::Oid(oid) => parsers.any(|row| row.oid == *oid),
         name => match &split_name(name.as_str()?)?[..] {
-            [name] => parsers.any(|row| *row.prsname == **name && env.scope.path.contains(&row.prsnamespace)),
+            [name] => parsers.any(|row| *row.prsname == **name && env.path.contains(&row.prsnamespace)),
             [schema, name] => {
                 let schema = env.scope.schema_named(schema)?;
                 parsers.any(|row| *row.prsname == **name && row.prsnamespace == schema)

@@ -1,12 +1,12 @@
-//! The migration from formats 2 and 3, which store definitions as SQL.
+//! Bringing the databases of older formats up to date.
 
 use super::Instance;
 use crate::login;
 use crate::session::{Session, SessionStart};
-use redoubt_buffer::Register;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgDatabase;
+use redoubt_commands::ddl::older_formats::{migrate_catalogs, outdated_indexes, rebuild_outdated};
 use redoubt_error::PgResult;
+use redoubt_statement::older_formats::Migration;
 use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
@@ -24,31 +24,37 @@ const SETTINGS: [(&str, &str); 8] = [
 ];
 
 impl Instance {
-    /// Binds the definitions of all databases. To be called before sessions write. What fails is logged, and is tried
+    /// Makes the migrations that are pending. To be called before sessions write. What fails is logged, and is tried
     /// again at the next start.
     ///
     /// # Errors
     /// Those of reading and writing pages.
-    pub fn bind_definitions(self: &Arc<Self>) -> PgResult<()> {
+    pub fn migrate(self: &Arc<Self>) -> PgResult<()> {
+        let mut pending =
+            Migration::ALL.into_iter().filter(|migration| migration.is_pending(&self.shared.engine));
+        pending.try_for_each(|migration| self.migrate_databases(migration))
+    }
+
+    fn migrate_databases(self: &Arc<Self>, migration: Migration) -> PgResult<()> {
         let engine = &self.shared.engine;
-        if engine.space().register(Register::DefinitionsBound) != 0 {
-            return Ok(());
-        }
         let (user, _) = login::databases(self, SCHEMA_OWNER)?;
         let databases = login::read_shared(self, |catalog| catalog.scan::<PgDatabase>())?;
         // A prepared transaction may have made definitions that cannot be seen yet.
         let mut is_complete = engine.txns().prepared_transactions().is_empty();
         for database in databases.iter().map(|row| &*row.datname) {
-            is_complete &= self.bind_database(&user, database).unwrap_or_else(|error| {
+            is_complete &= self.migrate_database(&user, database, migration).unwrap_or_else(|error| {
                 tracing::warn!(
                     database,
                     error = error.message(),
-                    "definitions stay SQL until the next start"
+                    ?migration,
+                    "a migration is left for the next start"
                 );
                 false
             });
         }
-        if is_complete { engine.space().set_register(Register::DefinitionsBound, 1) } else { Ok(()) }
+        // Whoever finds it complete must see its work, and so must the next one.
+        engine.pool().wait_durable(engine.txns().last_commit())?;
+        if is_complete { migration.complete(engine) } else { Ok(()) }
     }
 
     pub(super) fn migration_session(self: &Arc<Self>, user: &str, database: &str) -> PgResult<Session> {
@@ -60,18 +66,23 @@ impl Instance {
         Ok(session)
     }
 
-    fn bind_database(self: &Arc<Self>, user: &str, database: &str) -> PgResult<bool> {
+    fn migrate_database(
+        self: &Arc<Self>,
+        user: &str,
+        database: &str,
+        migration: Migration,
+    ) -> PgResult<bool> {
         let mut session = self.migration_session(user, database)?;
         session.tx().ensure_transaction()?;
-        let mut is_complete = redoubt_commands::ddl::bind_texts(session.tx(), FIRST_NORMAL_OID)?;
+        let mut is_complete = migrate_catalogs(session.tx(), migration)?;
         session.commit()?;
         session.tx().ensure_transaction()?;
-        let indexes = redoubt_commands::ddl::indexes_with_padded_keys(session.tx())?;
+        let indexes = outdated_indexes(session.tx(), migration)?;
         session.commit()?;
         // A transaction for each: duplicates in one must not leave the others with keys that no search finds.
         for (table, index) in indexes {
             session.tx().ensure_transaction()?;
-            if let Err(error) = redoubt_commands::ddl::rebuild_padded_keys(session.tx(), table, index) {
+            if let Err(error) = rebuild_outdated(session.tx(), table, index) {
                 let detail = error.fields().detail.as_deref();
                 tracing::warn!(
                     database,

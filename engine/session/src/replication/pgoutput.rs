@@ -128,7 +128,7 @@ impl Plugin for PgOutput {
         scope: &StatementScope<'_>,
     ) -> PgResult<()> {
         publications.retain(|member| self.publications.iter().any(|name| **name == *member.publication));
-        // Changes must not be passed over because a name is mistyped.
+        // Changes must not be passed over in silence because a name is mistyped.
         let existing = scope.catalog().publications()?;
         let known = || {
             existing
@@ -136,11 +136,17 @@ impl Plugin for PgOutput {
                 .map(|row| &row.pubname)
                 .chain(publications.iter().map(|member| &member.publication))
         };
-        if let Some(name) = self.publications.iter().find(|name| known().all(|known| **known != ***name)) {
-            return Err(PgError::new(
-                code::UNDEFINED_OBJECT,
-                format!("publication \"{name}\" does not exist"),
-            ));
+        for name in self.publications.iter().filter(|name| known().all(|known| **known != ***name)) {
+            if !redoubt_version::Behavior::MissingPublicationsSkipped.is_on() {
+                return Err(PgError::new(
+                    code::UNDEFINED_OBJECT,
+                    format!("publication \"{name}\" does not exist"),
+                ));
+            }
+            scope.tx.warn(
+                code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("skipped loading publication \"{name}\""),
+            );
         }
         let own = &tables[0];
         self.tables.remove(&own.oid);

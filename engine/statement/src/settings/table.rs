@@ -222,7 +222,7 @@ parameters! {
     LoCompatPrivileges "lo_compat_privileges" Kind::Bool, "off", Superuser, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Lets everybody read, write and unlink any large object.";
     LocalPreloadLibraries "local_preload_libraries" Kind::Only(&Kind::Text, &[""]), "", User, [], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; none can be.";
     LockTimeout "lock_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest wait for a lock; 0 is no limit.";
-    LogAutovacuumMinDuration "log_autovacuum_min_duration" Kind::Int(-1, MAX_INT, Unit::Ms), "600000", Sighup, [Inert], "Reporting and Logging / What to Log", NO_LOG;
+    LogAutovacuumMinDuration "log_autovacuum_min_duration" Kind::Int(-1, MAX_INT, Unit::Ms), "600000", Sighup, [], "Reporting and Logging / What to Log", "Automatic vacuums and analyses that take this long are logged; -1 for none.";
     LogCheckpoints "log_checkpoints" Kind::Bool, "on", Sighup, [Inert], "Reporting and Logging / What to Log", NO_WAL;
     LogConnections "log_connections" Kind::Bool, "off", SuperuserBackend, [], "Reporting and Logging / What to Log", "Logs each session's beginning.";
     LogDestination "log_destination" Kind::Only(&Kind::Text, &["stderr"]), "stderr", Sighup, [List], "Reporting and Logging / Where to Log", "Where the log goes.";
@@ -331,7 +331,7 @@ parameters! {
     ArchiveDrillInterval "redoubt.archive_drill_interval" Kind::Int(0, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How often the archive is compared with the volume; 0 is never.";
     ArchiveHeadLag "redoubt.archive_head_lag" Kind::Int(0, MAX_INT, Unit::KB), "32768", Sighup, [], "Write-Ahead Log / Archiving", "Log after which the archive sorts it for clones; 0 is never.";
     ArchiveInterval "redoubt.archive_interval_ms" Kind::Int(10, MAX_INT, Unit::Ms), "1000", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived, unless archive_timeout is set.";
-    ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
+    ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [SuperuserOnly], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
     ArchiveScrubRate "redoubt.archive_scrub_rate" Kind::Int(0, MAX_INT, Unit::KB), "1024", Sighup, [], "Write-Ahead Log / Archiving", "How much of the archive is read back per second to find damage; 0 is off.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
@@ -376,7 +376,7 @@ parameters! {
     StatementMemory "redoubt.statement_memory" Kind::Int(1024, MAX_INT, Unit::KB), "1048576", Superuser, [], "Resource Usage / Memory", "Memory of a session's statements for what cannot be written to temporary files.";
     SwitchoverWait "redoubt.switchover_wait_ms" Kind::Int(0, 600_000, Unit::Ms), "250", Sighup, [], "Redoubt", "How long a writer that steps down waits for running transactions.";
     ExtensionPath "redoubt.extension_path" Kind::Text, "/usr/share/postgresql/15/extension", Superuser, [SuperuserOnly], "Redoubt", "Directories of extensions' control files, with colons between them.";
-    TsearchData "redoubt.tsearch_data" Kind::Text, "/usr/share/postgresql/15/tsearch_data", Postmaster, [], "Redoubt", "Directory of the files of text search dictionaries.";
+    TsearchData "redoubt.tsearch_data" Kind::Text, "/usr/share/postgresql/15/tsearch_data", Postmaster, [SuperuserOnly], "Redoubt", "Directory of the files of text search dictionaries.";
     VerifyPlans "redoubt.verify_plans" Kind::Bool, "off", Superuser, [NotInSample], "Developer Options", "Whether each plan is checked for the columns, row marks and orders that its nodes need.";
     WriterLease "redoubt.writer_lease_ms" Kind::Int(200, 600_000, Unit::Ms), "1500", Postmaster, [], "Redoubt", "How long a silent writer stays the writer.";
     RemoveTempFilesAfterCrash "remove_temp_files_after_crash" Kind::Bool, "on", Sighup, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
@@ -530,7 +530,7 @@ parameters! {
     SendAbortForCrash "send_abort_for_crash" Kind::Bool, "off", Sighup, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
     SendAbortForKill "send_abort_for_kill" Kind::Bool, "off", Sighup, [NotInSample Inert AddedIn18], "Developer Options", NO_DEBUGGING;
     SerializableBuffers "serializable_buffers" Kind::Int(16, 131_072, Unit::Pages), "32", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
-    SslTls13Ciphers "ssl_tls13_ciphers" Kind::Only(&Kind::Text, &[""]), "", Sighup, [AddedIn18], "Connections and Authentication / SSL", "Cipher suites of TLS 1.3; those of rustls are used.";
+    SslTls13Ciphers "ssl_tls13_ciphers" Kind::Only(&Kind::Text, &[""]), "", Sighup, [AddedIn18 SuperuserOnly], "Connections and Authentication / SSL", "Cipher suites of TLS 1.3; those of rustls are used.";
     SubtransactionBuffers "subtransaction_buffers" Kind::Int(0, 131_072, Unit::Pages), "0", Postmaster, [Inert AddedIn18], "Resource Usage / Memory", NO_SHARED_MEMORY;
     SummarizeWal "summarize_wal" Kind::Only(&Kind::Bool, &["off"]), "off", Sighup, [AddedIn18], "Write-Ahead Log / Summarization", "Summaries of the log for incremental base backups.";
     SyncReplicationSlots "sync_replication_slots" Kind::Bool, "off", Sighup, [Inert AddedIn18], "Replication / Standby Servers", NO_REPLICATION;

@@ -43,8 +43,15 @@ impl Installation<'_> {
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         if let Source::Declared(extension) = package.source {
-            install_declared(&scope, extension, version, Placement { schema, owner, objects_owner })?;
-            return record_required(ddl, &owned(&scope, &package.name)?, &required);
+            install_declared(
+                &scope,
+                extension,
+                package.built_version(version),
+                Placement { schema, owner, objects_owner },
+            )?;
+            let installed = owned(&scope, &package.name)?;
+            set_version(ddl, &installed, version)?;
+            return record_required(ddl, &installed, &required);
         }
         let row = PgExtension {
             oid: ddl.allocate_oid()?,
@@ -66,10 +73,11 @@ impl Installation<'_> {
     pub(super) fn update(self, extension: &PgExtension, version: Option<&str>) -> PgResult<()> {
         let (package, from) = (&Package::find(self.tx, &extension.extname)?, &*extension.extversion);
         let to = wanted_version(package, version)?;
+        let before = PgExtension { extversion: package.built_version(from).into(), ..extension.clone() };
         if to == from {
             let scope = StatementScope::current(self.tx)?;
             if let Source::Declared(built) = package.source
-                && built.add_missing_members(Ddl::new(scope.store(), &scope.path), extension)?
+                && built.add_missing_members(Ddl::new(scope.store(), &scope.path), &before)?
             {
                 return Ok(());
             }
@@ -82,7 +90,10 @@ impl Installation<'_> {
         if let Source::Declared(built) = package.source {
             let owner = self.script_user(package, &package.control, "update")?;
             return with_bound_texts(&StatementScope::current(self.tx)?, |ddl| {
-                built.update_to(ddl, extension, to, owner)
+                if *before.extversion != *package.built_version(to) {
+                    built.update_to(ddl, &before, package.built_version(to), owner)?;
+                }
+                set_version(ddl, extension, to)
             });
         }
         path.windows(2).try_for_each(|step| self.step(package, extension.oid, Some(step[0]), step[1]))
@@ -100,6 +111,9 @@ impl Installation<'_> {
         })?;
         let extension = ddl.view().row_by_oid::<PgExtension>(oid)?;
         record_required(ddl, &extension, &required)?;
+        if from.is_some_and(|from| package.built_version(from) == package.built_version(to)) {
+            return Ok(());
+        }
         let file = package.script_name(from, to);
         let text = package.script(&file, &control)?;
         let script = Script::new(&scope, (file, text), &extension, &required)?;
@@ -176,6 +190,10 @@ fn wanted_version<'a>(package: &'a Package, asked: Option<&'a str>) -> PgResult<
     let unknown = || PgError::new(code::INVALID_PARAMETER_VALUE, "version to install must be specified");
     let version = asked.or(package.control.default_version.as_deref()).ok_or_else(unknown)?;
     check_version(version).map(|()| version)
+}
+
+fn set_version(ddl: Ddl<'_>, extension: &PgExtension, version: &str) -> PgResult<()> {
+    ddl.change::<PgExtension>(EXTENSION_OID, extension.oid, |row| row.extversion = version.into())
 }
 
 fn record_required(ddl: Ddl<'_>, extension: &PgExtension, required: &[PgExtension]) -> PgResult<()> {

@@ -20,6 +20,8 @@ pub struct Package {
     /// Its versions.
     pub versions: Versions,
     pub(super) source: Source,
+    /// See [`Package::built_version`].
+    stands_for: Vec<(String, String)>,
 }
 
 pub(super) enum Source {
@@ -40,12 +42,13 @@ impl Package {
         check_name(name)?;
         if let Some((mut control, source)) = built_in(name)? {
             let mut versions = Versions::default();
-            control.default_version.iter().for_each(|version| versions.add(version));
-            for later in later_versions(name) {
-                let before = control.default_version.replace(later.into()).unwrap_or_default();
-                versions.add(&format!("{before}--{later}"));
-            }
-            return Ok(Package { name: name.into(), control, versions, source });
+            let mut built = Vec::from_iter(control.default_version.as_deref());
+            built.append(&mut later_versions(name).collect::<Vec<&'static str>>());
+            let stands_for = super::pinned::all_versions(name, &built);
+            stands_for.iter().take(1).for_each(|(first, _)| versions.add(first));
+            stands_for.windows(2).for_each(|step| versions.add(&format!("{}--{}", step[0].0, step[1].0)));
+            control.default_version = stands_for.last().map(|(last, _)| last.clone());
+            return Ok(Package { name: name.into(), control, versions, source, stands_for });
         }
         for home in directories(tx) {
             let file = home.join(format!("{name}.control"));
@@ -64,6 +67,7 @@ impl Package {
                 control,
                 versions,
                 source: Source::Directory(directory),
+                stands_for: Vec::new(),
             });
         }
         Err(not_available(name).detail(format!(
@@ -107,7 +111,13 @@ impl Package {
             .unwrap_or_else(|| self.control.clone()))
     }
 
+    /// The version whose objects this one has: itself, but for older ones of a built-in extension.
+    pub(super) fn built_version<'a>(&'a self, version: &'a str) -> &'a str {
+        self.stands_for.iter().find(|(named, _)| named == version).map_or(version, |(_, built)| built)
+    }
+
     pub(super) fn script_name(&self, from: Option<&str>, to: &str) -> String {
+        let (from, to) = (from.map(|from| self.built_version(from)), self.built_version(to));
         format!("{}--{}{to}.sql", self.name, from.map_or(String::new(), |from| format!("{from}--")))
     }
 

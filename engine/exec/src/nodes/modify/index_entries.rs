@@ -114,6 +114,10 @@ pub(super) fn check_later(
     index: &IndexMaintenance,
     tid: Tid,
 ) -> PgResult<()> {
+    // Replicated changes come row by row, and the origin has checked their outcome.
+    if x.ctx.storage.relations.is_replica() {
+        return Ok(());
+    }
     let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
     let places = crate::RowPlaces { old: Tid::INVALID, new: tid };
     let user = x.ctx.storage.relations.user();

@@ -1,4 +1,4 @@
-//! The programs of PostgreSQL 18 against a cluster of that version.
+//! Dumps between PostgreSQL and a cluster of its version, by PostgreSQL's programs.
 
 use redoubt_conformance::{
     Suite, Target, project_path, readable_copy, redoubt_binary, scratch_dir, shown, unused_port,
@@ -12,33 +12,46 @@ fn run(suite: &Suite, server: &Target, program: &str, arguments: &[&str]) -> Str
     String::from_utf8_lossy(&output.stdout).into()
 }
 
-#[test]
-fn a_dump_comes_back_unchanged() {
-    let Some(suite) = Suite::or_skip(18, "a dump and its way back") else { return };
-    let home = scratch_dir("dump-18");
-    let copy = readable_copy(&suite, &home).expect("a copy of the suite");
+/// Makes a schema on both servers, and moves PostgreSQL's here and back. All four dumps are the same. Gives PostgreSQL, then Redoubt.
+fn round_trip(suite: &Suite, name: &str) -> [Target; 2] {
+    let home = scratch_dir(name);
+    let copy = readable_copy(suite, &home).expect("a copy of the suite");
     let mut theirs = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
-    let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+    let mut ours = Target::redoubt(suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.start_fresh().expect("PostgreSQL starts");
     ours.start_fresh().expect("Redoubt starts");
     let restore_and_dump = |server: &Target, database: &str, script: &str| {
         let file = home.join(database);
         std::fs::write(&file, script).expect("the scratch directory is writable");
-        run(&suite, server, "createdb", &[database]);
-        run(&suite, server, "psql", &["-Xq1", "-vON_ERROR_STOP=1", "-f", &shown(&file), database]);
-        let dump = run(&suite, server, "pg_dump", &["--restrict-key=same", database]);
+        run(suite, server, "createdb", &[database]);
+        run(suite, server, "psql", &["-Xq1", "-vON_ERROR_STOP=1", "-f", &shown(&file), database]);
+        let dump = run(suite, server, "pg_dump", &["--restrict-key=same", database]);
         dump.split_inclusive('\n').filter(|line| !line.starts_with("-- Dumped from")).collect::<String>()
     };
-    let schema =
-        std::fs::read_to_string(project_path("conformance/tests/sql/dump_18.sql")).expect("the schema");
+    let schema = std::fs::read_to_string(project_path(&format!("conformance/tests/sql/{name}.sql")))
+        .expect("the schema");
     let original = restore_and_dump(&theirs, "original", &schema);
     let moved = restore_and_dump(&ours, "moved", &original);
     let returned = restore_and_dump(&theirs, "returned", &moved);
-    for dump in [moved, returned] {
+    for dump in [restore_and_dump(&ours, "made", &schema), moved, returned] {
         assert_eq!(dump.lines().zip(original.lines()).find(|(got, expected)| got != expected), None);
         assert_eq!(dump.len(), original.len());
     }
 
+    [theirs, ours]
+}
+
+#[test]
+fn objects_off_the_search_path_are_named_with_their_schemas() {
+    for suite in [15, 18].into_iter().filter_map(|version| Suite::or_skip(version, "names in a dump")) {
+        round_trip(&suite, "dump_names");
+    }
+}
+
+#[test]
+fn a_dump_comes_back_unchanged() {
+    let Some(suite) = Suite::or_skip(18, "a dump and its way back") else { return };
+    let [theirs, ours] = round_trip(&suite, "dump_18");
     let describe = ["-X", "-c\\d+ item", "-c\\d+ stay", "-c\\d+ event_rest", "-c\\dD", "-c\\dp", "-c\\dRp+"];
     let described = |server, database| run(&suite, server, "psql", &[&describe[..], &[database]].concat());
     assert_eq!(described(&ours, "moved"), described(&theirs, "returned"));

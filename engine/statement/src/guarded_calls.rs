@@ -1,0 +1,141 @@
+//! Which functions a statement needs EXECUTE on: those of what it computes, which is not quite what it says.
+//!
+//! A subquery's column that nobody reads is taken out of the query itself, so no plan can call what was not checked.
+
+use crate::privileges::{functions_in, guarded_among, guarded_functions};
+use crate::scope::StatementScope;
+use crate::stored_text::virtual_columns;
+use redoubt_analyze::query::{CommandType, Distinct, Expr, Query, RteKind, SetOp, SetOperation, SubLinkKind};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::{Attribute, Datum, Oid};
+use redoubt_version::Behavior;
+use std::collections::BTreeSet;
+
+/// Attribute numbers; 0 is the whole row.
+type Columns = BTreeSet<i16>;
+
+/// The functions that a query calls and not everybody may. If it names any, it loses its unread columns first.
+pub(crate) fn guarded_calls(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
+    if named_or_virtual(scope, query)?.is_empty() {
+        return Ok(Vec::new());
+    }
+    visit::rewrite_query(query, 0, &mut |node, _| {
+        if let Expr::SubLink(link) = node
+            && link.kind == SubLinkKind::Exists
+        {
+            clear_outputs(&mut link.query, &Columns::new());
+        }
+        true
+    });
+    visit::each_query(query, 0, &mut |level, _| clear_unread_inputs(level));
+    named_or_virtual(scope, query)
+}
+
+fn named_or_virtual(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
+    let (mut guarded, mut tables) = (guarded_functions(&scope.catalog(), query)?, Vec::new());
+    if Behavior::VirtualColumns.is_on() {
+        visit::each_query(query, 0, &mut |level, _| note_virtual_tables(level, &mut tables));
+    }
+    for (table, read) in tables {
+        let columns = virtual_columns(scope, &*scope.relation(table)?)?;
+        let computed = columns.expressions().filter(|(attno, _)| read.contains(attno) || read.contains(&0));
+        guarded.extend(guarded_among(&scope.catalog(), functions_in(computed.map(|(_, expr)| expr)))?);
+    }
+    Ok(guarded)
+}
+
+/// Notes a level's tables that have virtual columns, with the columns that are read.
+fn note_virtual_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>) {
+    let mut read = None;
+    for (rt, entry) in level.rtable.iter().enumerate() {
+        let is_of_target = entry.is_old_or_new() || matches!(entry.kind, RteKind::Excluded);
+        let table = level.result_relation.filter(|_| is_of_target).unwrap_or(rt);
+        if let RteKind::Relation { relid, desc, .. } = &level.rtable[table].kind
+            && desc.attrs.iter().any(Attribute::is_virtual)
+        {
+            tables.push((*relid, read.get_or_insert_with(|| columns_read(level))[rt].clone()));
+        }
+    }
+}
+
+/// For each entry of the range table.
+fn columns_read(level: &Query) -> Vec<Columns> {
+    let mut read = vec![Columns::new(); level.rtable.len()];
+    visit::visit_query(level, 0, &mut |node, depth| {
+        if let Expr::Var(var) = node
+            && var.levels_up == depth
+            && let Some(columns) = read.get_mut(var.rt)
+        {
+            columns.insert(var.attno);
+        }
+        true
+    });
+    read
+}
+
+fn clear_unread_inputs(level: &mut Query) {
+    // The branches of a set operation and a view that is changed are read without being named.
+    if level.set_operation.is_some() {
+        return;
+    }
+    for (rt, read) in columns_read(level).iter().enumerate() {
+        match &mut level.rtable[rt].kind {
+            RteKind::Subquery(inner) if level.result_relation != Some(rt) => clear_outputs(inner, read),
+            RteKind::Cte { levels_up: 0, index, .. } => {
+                let cte = &mut level.ctes[*index];
+                if cte.references == 1 && !cte.recursive && cte.materialized != Some(true) {
+                    clear_outputs(&mut cte.query, read);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Puts NULL in the place of each column that is not read and has no effect on the rows or on anything else.
+fn clear_outputs(query: &mut Query, read: &Columns) {
+    if read.contains(&0) || query.command != CommandType::Select {
+        return;
+    }
+    if let Some(operation) = &query.set_operation {
+        if query.sort.is_empty() && only_appends(operation) {
+            for entry in &mut query.rtable {
+                if let RteKind::Subquery(branch) = &mut entry.kind {
+                    clear_outputs(branch, read);
+                }
+            }
+        }
+        return;
+    }
+    let distinct = query.distinct.iter().flat_map(|(Distinct::All(keys) | Distinct::On(keys))| keys);
+    let windows = query.windows.iter().flat_map(|window| window.partition_by.iter().chain(&window.order_by));
+    let keys = BTreeSet::from_iter(
+        query.sort.iter().chain(&query.group_by).chain(distinct).chain(windows).map(|key| key.target),
+    );
+    let shown = query.target_list.iter_mut().enumerate().filter(|(_, entry)| !entry.junk);
+    for ((at, entry), attno) in shown.zip(1..) {
+        let has_effects =
+            |node: &Expr| visit::own_calls(node).any(|call| call.volatility == 'v' || call.returns_set);
+        if !read.contains(&attno)
+            && !keys.contains(&at)
+            && !visit::any(&entry.expr, &mut |node, _| has_effects(node))
+        {
+            entry.expr = Expr::Const { value: Datum::Null, ty: entry.expr.ty() };
+        }
+    }
+}
+
+fn only_appends(operation: &SetOperation) -> bool {
+    let mut open = vec![operation];
+    while let Some(next) = open.pop() {
+        match next {
+            SetOperation::Leaf(_) => {}
+            SetOperation::Node { op: SetOp::Union, all: true, left, right, .. } => {
+                open.extend([&**left, &**right])
+            }
+            SetOperation::Node { .. } => return false,
+        }
+    }
+    true
+}

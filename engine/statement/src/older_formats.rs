@@ -1,0 +1,124 @@
+//! What earlier releases stored otherwise, and how far a volume has been brought up to date. A standby reads its
+//! primary's volume as it is, so statements must be right before a migration too.
+
+use crate::scope::StatementScope;
+use crate::stored_text::read_expression;
+use redoubt_access::Engine;
+use redoubt_buffer::Register;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::{HASH, Index};
+use redoubt_error::PgResult;
+use redoubt_functions::{Oid, collation, types};
+
+/// One change of what is stored. Its number is its bit in [`Register::Migrations`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Migration {
+    /// Up to format 3, definitions were SQL, and keys kept the trailing blanks of `bpchar` domains in arrays and rows.
+    BoundDefinitions = 0,
+    /// Up to format 4, hash partitions of `jsonb` went by a hash that is not PostgreSQL's.
+    JsonbPartitions = 1,
+    /// So did hash indexes, for an empty array or object.
+    JsonbHashes = 2,
+    /// Up to format 4, the key of an `oidvector` had its lower bound.
+    OidvectorKeys = 3,
+    /// Up to format 4, `pg_rewrite` did not show the origins of views' columns.
+    ViewOrigins = 4,
+}
+
+impl Migration {
+    /// In the order in which they are made.
+    pub const ALL: [Migration; 5] = [
+        Self::BoundDefinitions,
+        Self::JsonbPartitions,
+        Self::JsonbHashes,
+        Self::OidvectorKeys,
+        Self::ViewOrigins,
+    ];
+
+    /// Whether some database may still need it.
+    pub fn is_pending(self, engine: &Engine) -> bool {
+        engine.space().register(Register::Migrations) & self.bit() == 0
+    }
+
+    /// Notes that none does.
+    ///
+    /// # Errors
+    /// Those of writing the control page.
+    pub fn complete(self, engine: &Engine) -> PgResult<()> {
+        let space = engine.space();
+        space.set_register(Register::Migrations, space.register(Register::Migrations) | self.bit())
+    }
+
+    /// Whether it changes the keys of an index.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn changes_keys(self, scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+        if index.oid < FIRST_NORMAL_OID {
+            return Ok(false);
+        }
+        let table = scope.relation(index.table)?;
+        for column in &index.columns[..index.key_columns] {
+            let holds = |part| match &column.expression {
+                Some(text) => type_holds(scope, read_expression(scope, text, &table)?.ty().type_oid, part),
+                None => type_holds(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
+            };
+            let is_changed = match self {
+                Self::BoundDefinitions => collation::nests_bpchar_domain(&scope.env(), column.type_oid)?,
+                Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
+                Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
+                Self::JsonbPartitions | Self::ViewOrigins => false,
+            };
+            if is_changed {
+                return Ok(true);
+            }
+        }
+        Ok(self == Self::JsonbHashes && calls_jsonb_hash(scope, index)?)
+    }
+
+    fn bit(self) -> u64 {
+        1 << self as u8
+    }
+}
+
+/// Whether a type is `part`, or has it as its base type, element, field or bound at any depth.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn type_holds(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgResult<bool> {
+    let (catalog, mut open, mut seen) = (scope.catalog(), vec![whole], std::collections::BTreeSet::from([0]));
+    while let Some(oid) = open.pop() {
+        if seen.insert(oid)
+            && let Some(info) = catalog.type_info(oid)?
+        {
+            open.extend([info.basetype, info.elem]);
+            open.extend(catalog.range_type(oid)?.map(|range| range.subtype));
+            if info.typtype == 'c' {
+                open.extend(catalog.composite_desc(oid)?.attrs.iter().map(|field| field.type_oid));
+            }
+        }
+    }
+    Ok(seen.contains(&part))
+}
+
+/// Whether a search might miss entries that an earlier release made.
+pub(crate) fn may_have_old_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+    [Migration::JsonbHashes, Migration::OidvectorKeys].into_iter().try_fold(false, |found, migration| {
+        Ok(found || migration.is_pending(scope.engine()) && migration.changes_keys(scope, index)?)
+    })
+}
+
+/// Whether an expression or the predicate calls a function that is such a hash, or names one in its source.
+fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+    let table = scope.relation(index.table)?;
+    let names = redoubt_plan::partition::HASHES_OF_JSONB.map(|name| name.trim_end_matches("_extended"));
+    for text in index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate) {
+        for function in crate::privileges::functions_in([&read_expression(scope, text, &table)?]) {
+            let source = scope.catalog().proc_by_oid(function)?.map(|row| row.prosrc.to_lowercase());
+            if source.is_some_and(|source| names.iter().any(|name| source.contains(name))) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
