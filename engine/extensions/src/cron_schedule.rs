@@ -38,9 +38,13 @@ struct Fields {
     is_either_day: bool,
     /// It runs in both of the hours that have one name when clocks go back.
     is_any_hour: bool,
+    is_any_minute: bool,
 }
 
 impl CronSchedule {
+    /// A larger jump of the clock is a correction: schedules go on from the new time.
+    pub const CLOCK_CORRECTION_US: i64 = 180 * MINUTE_US;
+
     /// Reads one.
     ///
     /// # Errors
@@ -67,6 +71,15 @@ impl CronSchedule {
                 "Give the five fields of a crontab, such as '30 3 * * 6', or '1 second' to '59 seconds'.",
             )
         })
+    }
+
+    /// When the clock is set back by up to so much, the job waits for the time of its last run instead of being repeated.
+    pub fn clock_tolerance_us(&self) -> i64 {
+        match &self.0 {
+            Form::Seconds(_) => 0,
+            Form::Fields(fields) if fields.is_any_hour || fields.is_any_minute => MINUTE_US,
+            Form::Fields(_) => Self::CLOCK_CORRECTION_US,
+        }
     }
 
     /// The first time after `after_us`, if there is one.
@@ -99,7 +112,8 @@ impl CronSchedule {
 
 impl Fields {
     fn parse(words: &[&str]) -> Option<Fields> {
-        let [minutes, hours, days, months, weekdays] = *words else { return None };
+        // pg_cron ignores what follows, where a crontab has the command.
+        let [minutes, hours, days, months, weekdays, ..] = *words else { return None };
         let sunday_twice = field(weekdays, 0..=7, WEEKDAYS)?;
         Some(Fields {
             minutes: field(minutes, 0..=59, &[])?,
@@ -109,6 +123,7 @@ impl Fields {
             weekdays: sunday_twice | sunday_twice >> 7,
             is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
             is_any_hour: hours.starts_with('*'),
+            is_any_minute: minutes.starts_with('*'),
         })
     }
 
@@ -149,7 +164,7 @@ fn has(bits: u64, number: i64) -> bool {
     bits >> number & 1 == 1
 }
 
-/// A list of numbers, names and ranges with steps.
+/// A list of numbers, names and ranges with steps. A range such as `22-2` goes round.
 fn field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> {
     let number = |word: &str| {
         let named = names.iter().position(|name| *name == word).map(|at| at + all.start());
@@ -162,8 +177,13 @@ fn field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> 
             None if range == "*" => all.clone(),
             None => number(item)?..=number(item)?,
         };
-        let step = step.parse().ok().filter(|step| *step > 0 && !range.is_empty())?;
-        Some(range.step_by(step).fold(bits, |bits, number| bits | 1 << number))
+        let step = step.parse().ok().filter(|step| *step > 0)?;
+        // Sunday has two numbers, and is one step.
+        let period = if names.is_empty() { all.clone().count() } else { names.len() };
+        let last = range.end() + if range.is_empty() { period } else { 0 };
+        let numbers =
+            (*range.start()..=last).step_by(step).map(|at| if at > *all.end() { at - period } else { at });
+        Some(numbers.fold(bits, |bits, number| bits | 1 << number))
     })
 }
 
@@ -188,6 +208,8 @@ mod tests {
             ("0 12 $ * *", "2024-02-01 00:00-05", "2024-02-29 12:00-05"),
             ("0 0 29 feb *", "2024-03-01 00:00-05", "2028-02-29 00:00-05"),
             ("0 0 30 2 *", "2024-01-01 00:00-05", "never"),
+            ("0 22-2 * * fri-sun", "2024-01-07 01:00-05", "2024-01-07 02:00-05"),
+            ("0 22-2 * * fri-sun *", "2024-01-07 23:00-05", "2024-01-12 00:00-05"),
             ("@monthly", "2024-03-01 00:00-05", "2024-04-01 00:00-04"),
             ("30 2 * * *", "2024-03-10 00:00-05", "2024-03-10 03:30-04"),
             ("30 1 * * *", "2024-11-03 00:00-04", "2024-11-03 01:30-05"),
@@ -202,16 +224,7 @@ mod tests {
 
     #[test]
     fn faulty_schedules() {
-        for text in [
-            "",
-            "* * * *",
-            "60 * * * *",
-            "*/0 * * * *",
-            "5-1 * * * *",
-            "* * 0 * *",
-            "0 seconds",
-            "60 seconds",
-        ] {
+        for text in ["", "* * * *", "60 * * * *", "*/0 * * * *", "* * 0 * *", "0 seconds", "60 seconds"] {
             assert!(CronSchedule::parse(text).is_err(), "{text}");
         }
     }

@@ -38,8 +38,10 @@ struct State {
     /// When to read the tables next.
     next_us: Option<i64>,
     not_before_us: i64,
+    /// The clock at the last tick.
+    clock_us: i64,
     is_reading: bool,
-    /// Whether this writer has read the tables before.
+    /// Whether this writer has read the tables since its start, and since the clock last leapt ahead.
     has_read: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
     changers: BTreeSet<Xid>,
@@ -51,6 +53,14 @@ struct State {
 impl State {
     fn read_at(&mut self, at_us: Option<i64>) {
         self.next_us = self.next_us.into_iter().chain(at_us).min();
+    }
+
+    /// What was worked out before a jump of the clock does not hold after it.
+    fn watch_clock(&mut self, now_us: i64) {
+        let passed_us = now_us - std::mem::replace(&mut self.clock_us, now_us);
+        if !(0..CronSchedule::CLOCK_CORRECTION_US).contains(&passed_us) {
+            (self.next_us, self.not_before_us, self.has_read) = (Some(0), 0, self.has_read && passed_us < 0);
+        }
     }
 
     fn retry(&mut self, error: &PgError) {
@@ -90,6 +100,7 @@ impl Instance {
     fn tick(self: &Arc<Self>) {
         let (txns, is_promoted) = (self.shared.engine.txns(), !self.settings().bool(Parameter::InHotStandby));
         let mut state = self.cron.state.lock();
+        state.watch_clock(now_us());
         let before = (state.changers.len(), state.seen_reloads);
         state.changers.retain(|xid| matches!(txns.state(*xid), Ok(XidState::Running(_))));
         state.seen_reloads = self.reloads();
@@ -97,7 +108,7 @@ impl Instance {
             state.read_at(Some(0));
         }
         let next_us = state.next_us.filter(|_| is_promoted);
-        let wait_us = next_us.map_or(TICK_US, |at_us| at_us.max(state.not_before_us) - now_us());
+        let wait_us = next_us.map_or(TICK_US, |at_us| at_us.max(state.not_before_us) - state.clock_us);
         if wait_us > 0 {
             self.cron
                 .changed
@@ -126,6 +137,7 @@ impl Instance {
             if !has_read {
                 tables::skip_old_times(tx)?;
             }
+            tables::forget_future_times(tx)?;
             tables::jobs(tx, launches)
         })?;
         self.cron.state.lock().has_read = true;

@@ -5,6 +5,8 @@ use crate::session::{Session, SessionStart};
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgResult, code};
 use redoubt_exec::Execution;
+use redoubt_extensions::CronSchedule;
+use redoubt_functions::timestamp::now_us;
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
@@ -118,6 +120,24 @@ pub(super) fn skip_old_times(tx: Transaction<'_>) -> PgResult<()> {
     const SKIP: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
         WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
     query(tx, SKIP, &[]).map(drop)
+}
+
+/// Pulls back what was noted while the clock was ahead. A run that lies only a little ahead is not repeated.
+pub(super) fn forget_future_times(tx: Transaction<'_>) -> PgResult<()> {
+    const AHEAD: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
+    const PULL_BACK: &str = "UPDATE cron.job_progress
+        SET done_until = least(done_until, CASE WHEN started BETWEEN $2 AND $3 THEN started ELSE $2 END) WHERE jobid = $1";
+    for row in query(tx, AHEAD, &[])? {
+        let tolerance_us =
+            CronSchedule::parse(row[1].as_str()?).map_or(0, |schedule| schedule.clock_tolerance_us());
+        let now_us = now_us();
+        query(
+            tx,
+            PULL_BACK,
+            &[row[0].clone(), Datum::TimestampTz(now_us), Datum::TimestampTz(now_us + tolerance_us)],
+        )?;
+    }
+    Ok(())
 }
 
 /// Claims the time at which a job is due, unless that is done or the job is gone. Returns the run's number.
