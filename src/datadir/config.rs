@@ -3,8 +3,8 @@
 
 use crate::datadir::directory::write_durably;
 use redoubt_session::SystemChange;
-use redoubt_session::settings::file::parse_line;
-pub use redoubt_session::settings::file::{Assignment, lines};
+pub use redoubt_session::settings::file::Assignment;
+use redoubt_session::settings::file::{self, parse_line};
 use std::fs;
 use std::path::Path;
 
@@ -12,6 +12,15 @@ use std::path::Path;
 pub const AUTO_FILE: &str = "postgresql.auto.conf";
 /// What one instance has otherwise than its cluster. It is read last, and is neither shared nor archived.
 pub const LOCAL_FILE: &str = "postgresql.local.conf";
+
+/// What each line says, with its number. An included file would be neither shared nor archived.
+pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
+    let refuse_include = |line: Assignment| match &*line.name.to_ascii_lowercase() {
+        "include" | "include_dir" => Err(format!("{} is not supported yet", line.name)),
+        _ => Ok(line),
+    };
+    file::lines(text).map(move |(number, line)| (number, line.and_then(refuse_include)))
+}
 
 /// Reads the whole file. An error names the line.
 pub fn parse(text: &str) -> Result<Vec<Assignment>, String> {

@@ -29,9 +29,6 @@ pub fn parse_line(line: &str) -> Result<Option<Assignment>, String> {
     if name.is_empty() {
         return Err("syntax error".into());
     }
-    if name.eq_ignore_ascii_case("include") || name.eq_ignore_ascii_case("include_dir") {
-        return Err(format!("{name} is not supported yet"));
-    }
     let rest = line[end..].trim_start();
     let rest = rest.strip_prefix('=').unwrap_or(rest).trim_start();
     let (value, after) = match rest.strip_prefix('\'') {

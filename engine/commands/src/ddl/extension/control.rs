@@ -1,8 +1,10 @@
 //! Control files (PostgreSQL's documentation, "Extension Files").
 
+mod includes;
+
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
-use redoubt_statement::settings::file::{Assignment, lines};
+use redoubt_statement::settings::file::Assignment;
 use redoubt_statement::settings::split_identifiers;
 use redoubt_version::Behavior;
 
@@ -55,9 +57,7 @@ impl Control {
     /// With what a file says.
     pub(super) fn read(mut self, text: &str, file: &str, kind: ControlFile) -> PgResult<Control> {
         let syntax = |message| PgError::new(code::SYNTAX_ERROR, message);
-        for (number, line) in lines(text) {
-            let Assignment { name, value } =
-                line.map_err(|what| syntax(format!("{what} in file \"{file}\" line {number}")))?;
+        for Assignment { name, value } in includes::assignments(text, file.as_ref(), 0)? {
             let invalid =
                 |what| PgError::new(code::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" {what}"));
             let boolean =
