@@ -1,9 +1,11 @@
 //! TLS towards clients: the certificate and key of `ssl_cert_file` and `ssl_key_file`, and what SCRAM binds a
 //! channel to.
 
+use redoubt_version::Behavior;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{WebPkiClientVerifier, danger::ClientCertVerifier};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -11,6 +13,9 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use x509_cert::der::asn1::ContextSpecific;
+use x509_cert::der::{Encode, SliceReader, TagNumber};
+use x509_cert::spki::AlgorithmIdentifierRef;
 
 /// libpq before 18 may read as little as this at a time, and then polls the socket. The rest of a longer record would lie
 /// unseen in its TLS library.
@@ -50,10 +55,15 @@ impl Tls {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let clients = authorities
             .map_or(Ok(WebPkiClientVerifier::no_client_auth()), |path| client_verifier(path, revoked))?;
+        let certified = certified_key(chain, private, &provider)
+            .map_err(|error| format!("could not use private key file \"{}\": {error}", key.display()))?;
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_client_cert_verifier(clients).with_single_cert(chain, private))
-            .map_err(|error| format!("could not use private key file \"{}\": {error}", key.display()))?;
+            .map_err(|error| error.to_string())?
+            .with_client_cert_verifier(clients)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
+        // A resumed session would log in without a look at the client's certificate, which may have expired.
+        (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
         config.max_fragment_size = Some(MAX_RECORD_BYTES);
         let acceptor = TlsAcceptor::from(Arc::new(config.clone()));
         config.alpn_protocols = vec![ALPN_PROTOCOL.into()];
@@ -73,7 +83,9 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        self.acceptor.accept(stream).await
+        let acceptor =
+            if Behavior::ExtendedHandshake.is_on() { &self.direct_acceptor } else { &self.acceptor };
+        acceptor.accept(stream).await
     }
 
     /// The handshake without an SSLRequest. Only ALPN tells then that the client means to reach a database.
@@ -86,6 +98,27 @@ impl Tls {
             Some(_) => Ok(stream),
             None => Err(std::io::Error::other("a direct SSL connection needs ALPN")),
         }
+    }
+}
+
+/// Compares key and certificate itself, because rustls reads no certificate of X.509 version 1.
+fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    provider: &rustls::crypto::CryptoProvider,
+) -> Result<CertifiedKey, &'static str> {
+    let key = provider
+        .key_provider
+        .load_private_key(key)
+        .map_err(|_| "only RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, and Ed25519 are supported")?;
+    let certified = CertifiedKey::new(chain, key);
+    let named = crate::certificate::parse(&certified.cert[0])
+        .and_then(|parsed| parsed.tbs_certificate().subject_public_key_info().to_der().ok());
+    let is_named = named.zip(certified.key.public_key()).is_some_and(|(named, own)| named == *own);
+    if is_named || certified.keys_match().is_ok() {
+        Ok(certified)
+    } else {
+        Err("it does not belong to the certificate")
     }
 }
 
@@ -145,7 +178,22 @@ fn check_key_file(path: &Path) -> Result<(), String> {
 /// The hash that `tls-server-end-point` means: by the hash function of the certificate's own signature, SHA-256
 /// where that one is weaker.
 fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
-    Some(match crate::certificate::parse(certificate)?.signature_algorithm().oid.as_bytes() {
+    let parsed = crate::certificate::parse(certificate)?;
+    let signature = parsed.signature_algorithm();
+    Some(match signature.oid.as_bytes() {
+        // RSA-PSS names its hash function in its first parameter, unless that is SHA-1.
+        [42, 134, 72, 134, 247, 13, 1, 1, 10] => {
+            let mut parameters = SliceReader::new(signature.parameters.as_ref()?.value()).ok()?;
+            let hash =
+                ContextSpecific::<AlgorithmIdentifierRef<'_>>::decode_explicit(&mut parameters, TagNumber(0))
+                    .ok()?;
+            match hash.as_ref().map(|hash| hash.value.oid.as_bytes()) {
+                None | Some([96, 134, 72, 1, 101, 3, 4, 2, 1]) => Sha256::digest(certificate).to_vec(),
+                Some([96, 134, 72, 1, 101, 3, 4, 2, 2]) => Sha384::digest(certificate).to_vec(),
+                Some([96, 134, 72, 1, 101, 3, 4, 2, 3]) => Sha512::digest(certificate).to_vec(),
+                Some(_) => return None,
+            }
+        }
         // MD5 and SHA-1 with RSA, SHA-1 with ECDSA, SHA-256 with either.
         [42, 134, 72, 134, 247, 13, 1, 1, 4 | 5 | 11]
         | [42, 134, 72, 206, 61, 4, 1]

@@ -1,21 +1,28 @@
-//! Short-lived tokens: `redoubt1.EXPIRY.SIGNATURE`, where the signature is an HMAC of the expiry and the role.
+//! Short-lived tokens: `redoubt2.ISSUED.EXPIRY.SIGNATURE`, where the signature is an HMAC of the rest and the role. Earlier
+//! releases issued `redoubt1.EXPIRY.SIGNATURE`.
 
 use redoubt_session::scram::hmac;
 use std::time::SystemTime;
 
-const PREFIX: &str = "redoubt1.";
+/// How far the clock that issued a token may be ahead. Beyond that the token would outlast its lifetime by too much.
+const MAX_SKEW_S: u64 = 300;
+const MAX_LIFETIME_S: u64 = 86_400;
 
 /// A token that is good for a role from now on for so long.
 pub fn issue(secret: &str, role: &str, lifetime_s: u64) -> String {
-    signed(secret, role, now_s() + lifetime_s)
+    let now_s = now_s();
+    signed(secret, role, &format!("redoubt2.{now_s}.{}", now_s + lifetime_s))
 }
 
 /// The error is the cause, which the client may know.
 pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(), &'static str> {
-    let expiry_s = token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.')?.0.parse().ok());
-    let expiry_s = expiry_s.ok_or("the password is not a token")?;
-    if !secret.is_some_and(|secret| is_same(signed(secret, role, expiry_s).as_bytes(), token.as_bytes())) {
+    let (head, _) = token.rsplit_once('.').unwrap_or_default();
+    let (issued_s, expiry_s) = validity_s(head).ok_or("the password is not a token")?;
+    if !secret.is_some_and(|secret| is_same(signed(secret, role, head).as_bytes(), token.as_bytes())) {
         return Err("the token's signature does not match");
+    }
+    if issued_s > now_s() + MAX_SKEW_S {
+        return Err("the token was issued by a clock that is ahead of the server's");
     }
     if now_s() < expiry_s { Ok(()) } else { Err("the token has expired") }
 }
@@ -37,8 +44,18 @@ pub fn new_secret() -> String {
     hex(&bytes)
 }
 
-fn signed(secret: &str, role: &str, expiry_s: u64) -> String {
-    let head = format!("{PREFIX}{expiry_s}.");
+fn validity_s(head: &str) -> Option<(u64, u64)> {
+    match Vec::from_iter(head.splitn(3, '.'))[..] {
+        ["redoubt2", issued, expiry] => issued.parse().ok().zip(expiry.parse().ok()),
+        ["redoubt1", expiry] => {
+            expiry.parse().ok().map(|at_s: u64| (at_s.saturating_sub(MAX_LIFETIME_S), at_s))
+        }
+        _ => None,
+    }
+}
+
+fn signed(secret: &str, role: &str, head: &str) -> String {
+    let head = format!("{head}.");
     let signature = hmac(secret.as_bytes(), &[head.as_bytes(), role.as_bytes()]);
     head + &hex(&signature)
 }
