@@ -28,6 +28,8 @@ const SEND_BUFFER_BYTES: usize = 8192;
 
 /// How often a write that waits looks whether its session has been terminated.
 const LOOK_AROUND: Duration = Duration::from_millis(50);
+/// How often a COPY that waits for its client looks whether its thread is wanted.
+const READ_LOOK_AROUND: Duration = Duration::from_secs(1);
 
 /// The stream's half for answers, through which long results and notices leave early.
 struct Outgoing<S> {
@@ -132,7 +134,7 @@ impl<S: AsyncRead + Send> Receive for Incoming<S> {
                         biased;
                         read = half.read_buf(bytes) => Some(read),
                         () = woken.notified() => None,
-                        () = tokio::time::sleep(patience.unwrap_or_default()), if patience.is_some() => None,
+                        () = tokio::time::sleep(patience.unwrap_or(READ_LOOK_AROUND)) => None,
                     }
                 })
             });

@@ -1,5 +1,6 @@
 //! A client's socket, which another thread can look at while a statement runs.
 
+use crate::workers::Lookout;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use redoubt_session::settings::{Parameter, Settings};
@@ -8,7 +9,7 @@ use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
@@ -100,18 +101,26 @@ impl Socket {
         }
     }
 
-    /// What to call while a statement runs, with how long it has: tells the session if its client has gone.
-    pub(crate) fn lookout(&self) -> impl Fn(Duration) + Send + Sync + use<> {
-        let shared = Arc::downgrade(&self.0);
-        move |running_for| {
-            let Some(shared) = shared.upgrade() else { return };
-            let readiness = shared.transport.try_lock().and_then(|transport| transport.readiness());
-            if let (Some(session), Some(Ok(ready))) = (shared.session.get(), readiness)
-                && ready.is_read_closed()
-            {
-                session.client_has_gone(running_for);
-            }
+    /// For the watcher of its statements.
+    pub(crate) fn lookout(&self) -> impl Lookout + use<> {
+        Arc::downgrade(&self.0)
+    }
+}
+
+impl Lookout for Weak<Shared<dyn Transport>> {
+    /// Tells the session if its client has gone.
+    fn look_after(&self, running_for: Duration) {
+        let Some(shared) = self.upgrade() else { return };
+        let readiness = shared.transport.try_lock().and_then(|transport| transport.readiness());
+        if let (Some(session), Some(Ok(ready))) = (shared.session.get(), readiness)
+            && ready.is_read_closed()
+        {
+            session.client_has_gone(running_for);
         }
+    }
+
+    fn session(&self) -> Option<Lifeline> {
+        self.upgrade()?.session.get().cloned()
     }
 }
 

@@ -7,6 +7,8 @@
 //!
 //! Tokio supplies sockets and timers only. Its scheduler cannot take a core from a task that does not offer it.
 
+mod shortage;
+
 use crate::admission::Admission;
 use async_task::{ScheduleInfo, WithInfo};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -49,8 +51,17 @@ struct Job {
     id: u64,
     /// Its last turn took [`WORTH_A_THREAD`] or more.
     was_slow: AtomicBool,
+    lookout: Box<dyn Lookout>,
+}
+
+/// The watcher's way to a task that is in a turn.
+pub(crate) trait Lookout: Send + Sync + 'static {
     /// Called at most every [`ROUND`] during a long turn, with how long that has lasted.
-    look_after: Box<dyn Fn(Duration) + Send + Sync>,
+    fn look_after(&self, _running_for: Duration) {}
+
+    fn session(&self) -> Option<redoubt_session::Lifeline> {
+        None
+    }
 }
 
 /// The threads of one server. Dropping this waits for the turns that run, then drops the connections that are left.
@@ -101,6 +112,7 @@ struct State {
     /// When a turn of a [`SLICE`] or more last ended.
     last_long_turn: Option<Instant>,
     pace: Pace,
+    shortage: shortage::Shortage,
     over: bool,
 }
 
@@ -198,17 +210,13 @@ impl Spawner {
         self.0.reactor().enter()
     }
 
-    /// Runs a task. During its long turns another thread calls `look_after` now and then, with their length so far.
-    pub(crate) fn spawn(
-        &self,
-        future: impl Future<Output = ()> + Send + 'static,
-        look_after: impl Fn(Duration) + Send + Sync + 'static,
-    ) {
+    /// Runs a task.
+    pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static, lookout: impl Lookout) {
         let mut state = self.0.state.lock();
         let id = state.next_id;
         state.next_id += 1;
         let (pool, entry) = (self.0.clone(), Entry(self.0.clone(), id));
-        let job = Arc::new(Job { id, was_slow: AtomicBool::new(false), look_after: Box::new(look_after) });
+        let job = Arc::new(Job { id, was_slow: AtomicBool::new(false), lookout: Box::new(lookout) });
         let future = Box::pin(future);
         let (runnable, task) = async_task::Builder::new().metadata(job).spawn(
             |_| async move {
@@ -305,8 +313,8 @@ impl Pool {
                 let pool = self.clone();
                 let thread = std::thread::Builder::new().name("redoubt-session".into());
                 if let Err(error) = thread.stack_size(STACK_BYTES).spawn(move || pool.work(number)) {
-                    tracing::warn!(%error, "no thread could be started for waiting connections");
                     let mut state = self.state.lock();
+                    state.shortage.note_refusal(&error);
                     state.set_seated(number, false);
                     state.vacant.push(number);
                     state.arriving = false;
@@ -457,8 +465,9 @@ impl Pool {
             let call = self.find_help(&mut state, for_sockets);
             MutexGuard::unlocked(&mut state, || {
                 self.call(call);
-                long.drain(..).for_each(|(job, since)| (job.look_after)(now - since));
+                long.drain(..).for_each(|(job, since)| job.lookout.look_after(now - since));
             });
+            self.relieve_shortage(&mut state);
         }
     }
 }
@@ -527,6 +536,8 @@ mod tests {
     use super::*;
     use std::sync::{Barrier, mpsc};
 
+    impl Lookout for () {}
+
     const PATIENCE: Duration = Duration::from_secs(120);
 
     #[test]
@@ -540,7 +551,7 @@ mod tests {
                 tokio::time::sleep(SLICE).await;
                 done.send(all.wait()).expect("the test waits");
             };
-            workers.spawner().spawn(task, |_| ());
+            workers.spawner().spawn(task, ());
         }
         for _ in 0..8 {
             ended.recv_timeout(PATIENCE).expect("all eight run at once");
@@ -551,12 +562,12 @@ mod tests {
     fn a_panic_ends_one_task_and_a_stop_drops_the_rest() {
         let workers = Workers::start(1).expect("threads");
         let (tell, told) = mpsc::channel();
-        workers.spawner().spawn(async { panic!("on purpose") }, |_| ());
+        workers.spawner().spawn(async { panic!("on purpose") }, ());
         let task = async move {
             tell.send(()).expect("the test waits");
             std::future::pending::<()>().await;
         };
-        workers.spawner().spawn(task, |_| ());
+        workers.spawner().spawn(task, ());
         assert_eq!(told.recv_timeout(PATIENCE), Ok(()));
         drop(workers);
         assert_eq!(told.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));

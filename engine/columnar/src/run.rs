@@ -74,8 +74,14 @@ pub(crate) fn threads() -> usize {
 }
 
 pub(crate) fn runtime() -> PgResult<&'static Runtime> {
-    static RUNTIME: OnceLock<Result<Runtime, String>> = OnceLock::new();
-    let made = RUNTIME.get_or_init(|| {
+    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
+    static STARTING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _turn = RUNTIME.get().is_none().then(|| STARTING.lock());
+    if let Some(runtime) = RUNTIME.get() {
+        return Ok(runtime);
+    }
+    // Tokio panics when the system refuses its first thread. The next statement tries again.
+    let made = std::panic::catch_unwind(|| {
         Builder::new_multi_thread()
             .worker_threads(threads())
             .thread_name("columnar")
@@ -86,7 +92,8 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
             .build()
             .map_err(|error| error.to_string())
     });
-    made.as_ref().map_err(|error| {
+    let made = made.unwrap_or_else(|_| Err("the limit on tasks is reached".into()));
+    made.map(|made| RUNTIME.get_or_init(|| made)).map_err(|error| {
         PgError::new(code::INSUFFICIENT_RESOURCES, format!("could not start threads for DataFusion: {error}"))
     })
 }

@@ -2,7 +2,7 @@
 
 use crate::instance::statistics::Total;
 use parking_lot::Mutex;
-use redoubt_buffer::{Usage, WaitSign};
+use redoubt_buffer::{Usage, Wait, WaitSign};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts::Interruptible;
 use redoubt_txn::{Interrupt, Interrupts};
@@ -84,6 +84,17 @@ impl Lifeline {
         if !check_after.is_zero() && running_for >= *check_after {
             self.raise(Interrupt::ClientGone);
         }
+    }
+
+    /// Fails the statement for the sake of its thread, if it waits for a lock or sleeps. Says whether it does.
+    pub fn reclaim_waiting_thread(&self) -> bool {
+        self.0.interrupts.raise_if_waiting(Interrupt::OutOfThreads)
+    }
+
+    /// The same whatever it does. One whose client does not read can only end with its session.
+    pub fn reclaim_thread(&self) {
+        let is_stuck = self.0.wait.get() == Some(Wait::ClientWrite);
+        self.raise(if is_stuck { Interrupt::Terminate } else { Interrupt::OutOfThreads });
     }
 
     /// Whether the session has been told to end, so that a client that does not read is not waited for.

@@ -327,6 +327,7 @@ impl Session {
     pub fn check_while_idle(&self) -> PgResult<()> {
         let interrupts = self.facts.backend.interrupts();
         interrupts.clear(Interrupt::Cancel);
+        interrupts.clear(Interrupt::OutOfThreads);
         interrupts.check()
     }
 

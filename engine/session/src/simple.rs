@@ -75,6 +75,7 @@ impl Session {
     pub(crate) fn begin_work(&mut self) {
         self.facts.statement_timestamp_us = timestamp::now_us();
         self.facts.backend.interrupts().clear(Interrupt::Cancel);
+        self.facts.backend.interrupts().clear(Interrupt::OutOfThreads);
         self.observe_asynchronous_commits();
         self.adopt_reloaded_settings();
         self.withdraw_slot_snapshot();

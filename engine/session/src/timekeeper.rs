@@ -63,9 +63,12 @@ impl Timekeeper {
         if !state.started {
             let shared = self.0.clone();
             let thread = std::thread::Builder::new().name("redoubt-timers".into());
-            thread
-                .spawn(move || shared.run())
-                .map_err(|error| PgError::internal(format!("timers cannot run: {error}")))?;
+            thread.spawn(move || shared.run()).map_err(|error| {
+                PgError::new(
+                    redoubt_error::code::INSUFFICIENT_RESOURCES,
+                    format!("timers cannot run: {error}"),
+                )
+            })?;
             state.started = true;
         }
         let key = (Instant::now() + after, state.next);

@@ -28,6 +28,8 @@ pub enum Interrupt {
     SnapshotTooOld = 128,
     /// `transaction_timeout` has passed.
     TransactionTimeout = 256,
+    /// The server can start no thread, and other sessions need this one.
+    OutOfThreads = 512,
 }
 
 /// One connection's pending interrupts. Anyone may raise one; the connection's own thread checks.
@@ -43,6 +45,16 @@ impl Interrupts {
     pub fn raise(&self, interrupt: Interrupt) {
         self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
         self.wake();
+    }
+
+    /// Raises an interrupt only if the connection sleeps in [`Interrupts::wait`], and says whether it does.
+    pub fn raise_if_waiting(&self, interrupt: Interrupt) -> bool {
+        let _guard = self.lock.lock();
+        let is_waiting = self.changed.notify_all() > 0;
+        if is_waiting {
+            self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
+        }
+        is_waiting
     }
 
     /// Withdraws an interrupt, for timers that are switched off and cancels that came too late.
@@ -96,6 +108,12 @@ impl Interrupts {
         }
         if is(Interrupt::IdleSessionTimeout) {
             return fatal(code::IDLE_SESSION_TIMEOUT, "terminating connection due to idle-session timeout");
+        }
+        if is(Interrupt::OutOfThreads) {
+            self.clear(Interrupt::OutOfThreads);
+            let message = "canceling statement because the server cannot start another thread";
+            return Err(PgError::new(code::INSUFFICIENT_RESOURCES, message)
+                .hint("Raise the limit on tasks (TasksMax, pids.max, ulimit -u) above max_connections."));
         }
         for (interrupt, message) in [
             (Interrupt::StatementTimeout, "canceling statement due to statement timeout"),

@@ -1,0 +1,61 @@
+//! When the system refuses another thread. If all that there are wait for a lock, its holder could never commit. So the watcher
+//! then asks the sockets itself, and fails the youngest waiting statement whenever connections stand in the queue.
+
+use super::{Pool, State};
+use parking_lot::MutexGuard;
+use redoubt_session::Lifeline;
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+
+/// For so long the queue stands still before a statement that waits is failed,
+const WAITING_PATIENCE: Duration = Duration::from_millis(50);
+/// and before any other is.
+const RUNNING_PATIENCE: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Shortage {
+    /// A thread was refused since the watcher's last look.
+    is_refused: bool,
+    logged_at: Option<Instant>,
+    /// When the queue was last empty, or a statement was failed.
+    relieved_at: Option<Instant>,
+}
+
+impl Shortage {
+    pub(super) fn note_refusal(&mut self, error: &std::io::Error) {
+        self.is_refused = true;
+        if self.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            self.logged_at = Some(Instant::now());
+            tracing::warn!(%error, "no thread could be started for waiting connections");
+        }
+    }
+}
+
+impl Pool {
+    /// For the watcher, after each look.
+    pub(super) fn relieve_shortage(&self, state: &mut MutexGuard<'_, State>) {
+        if !std::mem::take(&mut state.shortage.is_refused) || !state.seated.is_empty() {
+            return;
+        }
+        MutexGuard::unlocked(state, || self.reactor().block_on(tokio::task::yield_now()));
+        if state.queue.is_empty() {
+            state.shortage.relieved_at = Some(Instant::now());
+        }
+        let moved_at = state.shortage.relieved_at.max(state.last_turn.map(|(_, at)| at));
+        let Some(stalled) = moved_at.map(|at| at.elapsed()).filter(|stalled| *stalled >= WAITING_PATIENCE)
+        else {
+            return;
+        };
+        let mut turns: Vec<_> = state.turns().cloned().collect();
+        let is_relieved = MutexGuard::unlocked(state, || {
+            turns.sort_unstable_by_key(|(_, since)| Reverse(*since));
+            let sessions: Vec<_> = turns.iter().filter_map(|(job, _)| job.lookout.session()).collect();
+            sessions.iter().any(Lifeline::reclaim_waiting_thread)
+                || stalled >= RUNNING_PATIENCE && sessions.first().map(Lifeline::reclaim_thread).is_some()
+        });
+        if is_relieved {
+            state.shortage.relieved_at = Some(Instant::now());
+        }
+    }
+}
