@@ -2,6 +2,7 @@
 
 pub(crate) mod archiving;
 pub(crate) mod backtrack;
+pub(crate) mod branch;
 pub(crate) mod cloning;
 pub(crate) mod drill;
 pub(crate) mod location;

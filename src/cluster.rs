@@ -14,12 +14,14 @@ pub(crate) mod standby;
 mod state;
 mod stream;
 mod volume;
+mod waking;
 mod warming;
 pub(crate) mod writing;
 
 pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
 pub(crate) use router::handover::Handover;
 pub(crate) use router::{BoundRouter, RouterHandle};
+pub(crate) use waking::Awake;
 
 use crate::backup::archiving;
 use crate::datadir::owner;
@@ -86,6 +88,7 @@ impl Recipient {
         request: &impl Serialize,
         limit: Option<Duration>,
     ) -> Result<A> {
+        let _awake = (!matches!(self, Self::Owner(_))).then(|| Awake::keep(dir, limit)).transpose()?;
         Command::Request { to: self, request: serde_json::to_value(request)?, limit }.run(dir)
     }
 

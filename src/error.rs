@@ -40,6 +40,8 @@ pub(crate) enum Error {
         "the cluster is encrypted with master key {0}; REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND must give that first"
     )]
     WrongMasterKey(String),
+    #[error("--advertise: \"{0}\" resolves to no address at which others reach this machine")]
+    Unresolved(String),
     #[error("a failover is under way")]
     FailoverUnderWay,
     #[error("there is no reader to fail over to")]
@@ -131,6 +133,7 @@ impl Error {
             | Self::FailoverUnderWay
             | Self::NotRunning { .. }
             | Self::NoReader
+            | Self::Unresolved(_)
             | Self::Archive(ArchiveError::Store { .. })
             | Self::Metadata(MetadataError::Failed(_))
             | Self::Open(OpenError::Unavailable(_)) => Class::Unavailable,

@@ -1,5 +1,6 @@
 //! Starting and supervising members. [`start`] alone decides what `redoubt start` runs.
 
+mod init;
 pub(crate) mod node;
 mod owner;
 mod processes;
@@ -18,6 +19,7 @@ use redoubt_quic::MemberName;
 
 /// Runs all that a directory holds, or `only` one member of a cluster of processes, until it is told to stop.
 pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
+    init::leave_process_1()?;
     owner::run(start, |start| {
         waiting::for_metadata(joining, &start.directory, Part::Instance)?;
         match (Topology::to_start(&start.directory, start.mode)?, only) {

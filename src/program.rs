@@ -1,12 +1,13 @@
 //! This program: its version, its file, and starting it again in the same process.
 
 use crate::error::Result;
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::hash::{BuildHasher, RandomState};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 static VERSION: OnceLock<&str> = OnceLock::new();
 /// Set in the environment of a process that has started itself again.
@@ -56,4 +57,13 @@ pub(crate) fn binary() -> Result<PathBuf> {
     // A chroot may have no /proc.
     let find = || std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(PathBuf::from));
     Ok(BINARY.get_or_init(find).clone().ok_or("this program cannot be found")?)
+}
+
+/// Does `work` on a thread of its own, or on the caller's if the system refuses one.
+pub(crate) fn spawn_or_run(name: &str, work: impl FnOnce() + Send + 'static) {
+    let work = Arc::new(Mutex::new(Some(work)));
+    let run = move || work.lock().take().map(|work| work());
+    if std::thread::Builder::new().name(name.into()).spawn(run.clone()).is_err() {
+        run();
+    }
 }

@@ -2,6 +2,7 @@
 
 use crate::admin::status::Status;
 use crate::backup::cloning::{LOOK, State, StateStore, wish_detached};
+use crate::cluster::Awake;
 use crate::error::{Error, Result};
 use std::path::Path;
 use std::thread;
@@ -11,6 +12,7 @@ pub(crate) fn detach(dir: &Path) -> Result<()> {
     if Status::of(dir)?.standby.is_some() {
         return Err("a standby is detached by redoubt ctl promote".into());
     }
+    let _awake = Awake::keep(dir, None)?;
     let store = StateStore::of(dir)?;
     if store.get()? != State::Detached {
         wish_detached(dir)?;

@@ -67,7 +67,7 @@ fn carry_out(place: &str, request: Request) -> Result<Value> {
                 Mode::Embedded,
                 None,
                 None,
-                false,
+                cloning::Reading::Verified,
             )?;
             json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
         }

@@ -2,16 +2,16 @@
 
 use crate::admin::backups;
 use crate::admin::status::Status;
-use crate::backup::archiving;
 use crate::backup::backtrack::{self, Backtracked};
 use crate::backup::reservation::{self, Purpose, Reservation};
 use crate::backup::restore::RecoveryTarget;
-use crate::cluster::standby;
+use crate::backup::{archiving, branch};
+use crate::cluster::{Awake, Overview, Recipient, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
-use crate::error::Result;
+use crate::error::{Class, Context, Result};
 use redoubt_archive::{CatalogSource, Stop};
 use redoubt_session::settings::Settings;
 use std::fs::{self, File};
@@ -19,6 +19,9 @@ use std::path::Path;
 use std::time::Duration;
 
 const LOOK: Duration = Duration::from_millis(20);
+const REHEARSAL_LIMIT: Duration = Duration::from_secs(60);
+/// A supervisor may live on while its instance fails again and again.
+const START_LIMIT: Duration = Duration::from_secs(600);
 
 /// Takes a cluster back, or forward again. `overrides` are settings for the storage nodes.
 pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
@@ -27,10 +30,11 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
     archiving::open(place, CatalogSource::SavedListing)?;
     let check = || {
         backups::flush(place);
-        target.plan(place, CatalogSource::SavedListing).map(drop)
+        backtrack::rehearse(place, target)
     };
     let run = |stop| backtrack::run(place, target, cluster.topology.mode(), &cluster.settings, stop);
-    cluster.while_stopped(dir, Purpose::Backtrack, check, run)
+    let done = cluster.while_stopped(dir, Purpose::Backtrack, check, run)?;
+    branch::check_files(dir).map(|()| done)
 }
 
 /// A cluster whose volume a command is going to write.
@@ -61,18 +65,55 @@ impl Maintenance {
         check: impl FnOnce() -> Result<()>,
         work: impl FnOnce(Stop) -> Result<T>,
     ) -> Result<T> {
-        match (&self.topology, self.running.as_ref().map(|running| running.pid)) {
-            (Topology::Machine(_), pid) => {
-                check().and_then(|()| while_reserved(dir, pid, purpose, || work(Stop::Resign)))?
+        let pid = self.running.as_ref().map(|running| running.pid);
+        match (&self.topology, pid) {
+            (Topology::Machine(_), _) => {
+                let instances =
+                    Overview::of(dir).ok().and_then(|overview| overview.instances).unwrap_or_default();
+                for member in &instances {
+                    rehearse(dir, Some(member.id)).context(member.name())?;
+                }
+                check()?;
+                let done = while_reserved(dir, purpose, || work(Stop::Resign))?;
+                if pid.is_none() && instances.is_empty() { done } else { once_restarted(dir, pid, done) }
             }
-            (_, Some(pid)) => check().and_then(|()| while_suspended(dir, pid, || work(Stop::Resign)))?,
+            (_, Some(_)) => {
+                rehearse(dir, None).and_then(|()| check())?;
+                once_restarted(dir, pid, while_suspended(dir, || work(Stop::Resign))?)
+            }
             (_, None) => work(Stop::Final),
         }
     }
+
+    /// Those of the running server's command line.
+    pub(super) fn arguments(&self) -> &[String] {
+        self.running.as_ref().map_or(&[], |running| &running.settings)
+    }
 }
 
-/// Does `work` while the instances of all machines are stopped. `pid` is this machine's server, if it runs.
-fn while_reserved<T>(dir: &Path, pid: Option<u32>, purpose: Purpose, work: impl FnOnce() -> T) -> Result<T> {
+/// Fails if the server of an instance, or the only one, could not start again.
+fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
+    match Recipient::Owner(instance).ask(dir, &Request::Rehearse, Some(REHEARSAL_LIMIT)) {
+        // One of an earlier release does not answer.
+        Err(error) if error.class() == Class::Unavailable => {
+            tracing::warn!(%error, "it is unverified that the server can start again");
+            Ok(())
+        }
+        answer => answer.context("the server is not stopped"),
+    }
+}
+
+/// The outcome of some work, which is a success only if the cluster has a writer again.
+fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
+    let restarted = wait_for_writer(dir, pid);
+    if let (Err(_), Err(error)) = (&done, &restarted) {
+        tracing::error!("{error}");
+    }
+    done.and_then(|done| restarted.map(|()| done).context("the volume has been changed"))
+}
+
+/// Does `work` while the instances of all machines are stopped.
+fn while_reserved<T>(dir: &Path, purpose: Purpose, work: impl FnOnce() -> T) -> Result<T> {
     let metadata = Cluster::read(dir)?.metadata()?;
     let (reservation, begun) = (Reservation::take(&*metadata, purpose)?, std::time::Instant::now());
     // A writer that takes longer to notice is fenced, and no other can open the volume.
@@ -81,40 +122,34 @@ fn while_reserved<T>(dir: &Path, pid: Option<u32>, purpose: Purpose, work: impl 
     }
     let done = work();
     reservation.release(&*metadata)?;
-    if let Some(Err(error)) = pid.map(|pid| wait_for_writer(dir, pid)) {
-        tracing::error!("{error}");
-    }
     Ok(done)
 }
 
 /// Promotes a standby. Returns its report once there is a writer.
 pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Promoted> {
     let report = standby::promote(dir, allow_data_loss)?;
-    wait_for_writer(dir, report.pid)?;
+    wait_for_writer(dir, Some(report.pid)).context(&report.message)?;
     Ok(report)
 }
 
 /// Does `work` while a running cluster is stopped. It starts again however that ends.
-pub(crate) fn while_suspended<T>(directory: &Path, pid: u32, work: impl FnOnce() -> T) -> Result<T> {
+fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is under way")?;
     owner::ask::<()>(directory, &Request::Suspend)?;
-    let done = work();
-    drop(lock);
-    if let Err(error) = wait_for_writer(directory, pid) {
-        tracing::error!("{error}");
-    }
-    Ok(done)
+    Ok(work())
 }
 
-/// Waits for as long as the process lives that is to start one.
-pub(crate) fn wait_for_writer(directory: &Path, pid: u32) -> Result<()> {
-    while !Status::of(directory).is_ok_and(|status| status.writer.is_some()) {
-        let has_ended =
-            || !fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+/// `pid` is the process that is to start one, if that is on this machine.
+fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
+    let lives =
+        |pid| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+    let (has_ended, begun) = (|| !pid.is_none_or(lives), std::time::Instant::now());
+    let has_writer = |_awake| Status::of(directory).is_ok_and(|status| status.writer.is_some());
+    while !Awake::keep(directory, None).is_ok_and(has_writer) {
         let had_ended = has_ended();
         std::thread::park_timeout(LOOK);
-        if had_ended && has_ended() {
+        if had_ended && has_ended() || begun.elapsed() > START_LIMIT {
             return Err("the server did not start again; its log says why".into());
         }
     }

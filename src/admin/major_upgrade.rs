@@ -4,12 +4,15 @@
 //! succeeded.
 
 use super::maintenance::Maintenance;
+use crate::backup::branch::{self, Source};
 use crate::backup::reservation::Purpose;
 use crate::backup::{archiving, cloning, location, offline};
+use crate::cluster::Awake;
 use crate::datadir::directory;
 use crate::datadir::topology::Topology;
-use crate::error::{Error, Result};
+use crate::error::{Context, Error, Result};
 use crate::instance::catalog_copy::{self, CatalogCopy};
+use crate::instance::rehearsal;
 use crate::instance::server::open_engine;
 use redoubt_archive::{CatalogSource, Request, Stop};
 use redoubt_client::Volume;
@@ -46,6 +49,9 @@ pub(crate) fn run(
     if cluster.running.as_ref().is_some_and(|running| running.formats != super::upgrade::formats()) {
         return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
     }
+    rehearsal::check_files(dir, cluster.arguments(), to)
+        .context(format!("the cluster could not start as PostgreSQL {to}"))?;
+    let _awake = Awake::keep(dir, None)?;
     let copy = match CatalogCopy::ask(&home)? {
         None if only_checks => Some(copy_of_stopped(dir, &cluster)?),
         copy => copy,
@@ -94,6 +100,11 @@ fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
 }
 
 fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
+    let outcome = upgrade_catalogs(volume, to)?;
+    branch::open(volume, Source::Ended).map(|()| outcome)
+}
+
+fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     let engine = open_engine(volume, &Settings::default())?;
     redoubt_catalog::bootstrap(&engine)?;
     attempt(to, &catalog_copy::prepared_transactions(&engine), || {

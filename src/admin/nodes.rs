@@ -61,6 +61,11 @@ impl Nodes {
     pub(crate) fn add(&self, id: u16) -> Result<()> {
         let NodeRow { entry, state, .. } = self.find(id)?;
         if state != State::Active {
+            // First here, where members keep copies: an opening asks the node even if etcd forgets the next step.
+            Registry::change(&self.etcd, |registry| {
+                registry.never_added.remove(&id);
+                Ok(())
+            })?;
             Placement::add(&self.etcd, entry.node(), entry.protocol_zone())?;
         }
         Ok(())

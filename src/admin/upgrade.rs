@@ -2,15 +2,15 @@
 
 pub(crate) mod nodes;
 
-use crate::cluster::{Overview, Recipient, standby};
+use crate::cluster::{Awake, Overview, Recipient, standby};
 use crate::datadir::members::Cluster;
-use crate::datadir::options::Start;
 use crate::datadir::owner::{Description, Request};
 use crate::datadir::registry::Registry;
 use crate::datadir::requests::Call;
 use crate::datadir::topology::Topology;
-use crate::datadir::{control, directory, settings};
+use crate::datadir::{control, directory};
 use crate::error::{Class, Context, Error, Result};
+use crate::instance::rehearsal;
 use crate::instance::reports::{GroupStatus, WriterStatus};
 use crate::{cluster, program};
 use nodes::NodeUpgrade;
@@ -50,9 +50,9 @@ fn check_binary() -> Result<String> {
 }
 
 /// The same for a server, which also has to be able to read its configuration.
-pub(crate) fn check_server(start: &Start) -> Result<String> {
-    settings::load_again(start).context("it could not start again")?;
-    check_binary()
+pub(crate) fn check_server() -> Result<String> {
+    let version = check_binary()?;
+    rehearsal::run().map(|()| version)
 }
 
 /// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
@@ -61,8 +61,10 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<U
     let topology = Topology::of(dir)?;
     if matches!(topology, Topology::Standby(_)) {
         let (old, version) = (standby::current_run(dir)?, standby::upgrade(dir)?);
-        return wait("the standby", || standby::current_run(dir).ok().filter(|new| *new != old))
-            .map(|_| Upgraded { version, silent: Vec::new() });
+        wait("the standby", || standby::current_run(dir).ok().filter(|new| *new != old))?;
+        // It answers that before it has an engine.
+        wait("the standby", || Call::to(dir, crate::instance::checks::SOCKET).ok())?;
+        return Ok(Upgraded { version, silent: Vec::new() });
     }
     let owner = describe(dir, None)?;
     // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
@@ -91,6 +93,8 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<U
     if !is_machine {
         upgrade_supervisor(dir, None)?;
     }
+    // A paused cluster has not shown yet that the new binary opens it.
+    Awake::keep(dir, Some(LIMIT))?;
     Ok(Upgraded { version, silent })
 }
 

@@ -3,12 +3,13 @@
 //! The pages that have changed since get their old images as new records. The log only grows, so that the archive keeps what
 //! was undone, and another backtrack brings it back.
 
+use crate::backup::branch::{self, Source};
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
-use crate::datadir::directory::Mode;
-use crate::error::Result;
+use crate::datadir::directory::{self, Mode};
+use crate::error::{Context, Result};
 use crate::progress;
-use redoubt_archive::{Archiver, Backtrack, CatalogSource, Request, Stop, Target};
+use redoubt_archive::{Archiver, Backtrack, CatalogSource, Position, Request, Stop, Target};
 use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
@@ -36,6 +37,7 @@ pub(crate) fn run(
 ) -> Result<Backtracked> {
     let dir = Path::new(place);
     offline::with_volume(dir, mode, None, settings, |volume| {
+        directory::upgrade(dir)?;
         volume.inherit(&cloning::opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
         let report = go(place, target, volume, &archiver);
@@ -45,20 +47,31 @@ pub(crate) fn run(
     })
 }
 
-fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver) -> Result<Backtracked> {
-    let control = PageId::new(0);
-    let present = archiver.wait_for(Request::Flush)?;
+/// Reads all that a backtrack would need now, while the cluster runs.
+pub(crate) fn rehearse(place: &str, target: &RecoveryTarget) -> Result<()> {
+    let scratch = tempfile::Builder::new().prefix(SCRATCH).tempdir_in(place)?;
+    read(place, target, None, scratch.path()).map(drop)
+}
+
+/// The old images of the pages that have changed up to `end`, or else up to the archive's end.
+fn read(place: &str, target: &RecoveryTarget, end: Option<Lsn>, scratch: &Path) -> Result<Backtrack> {
     let archive = archiving::open(place, CatalogSource::SavedListing)?;
     let target = match target {
         RecoveryTarget::Snapshot(name) => Target::Lsn(archive.snapshot(name)?.catalog.end()),
         RecoveryTarget::Log(target) => target.clone(),
     };
-    let (plan, scratch) = (archive.plan(&target)?, Path::new(place).join(SCRATCH));
+    let (plan, end) = (archive.plan(&target)?, end.unwrap_or(archive.catalog.end()));
     let backtrack = progress::show("reading", |progress| {
-        Backtrack::read(&archive, &plan, restore::commit_time, volume.vdl(), &scratch, progress)
+        Backtrack::read(&archive, &plan, restore::commit_time, end, scratch, progress)
     })?;
+    restore::check(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?).map(|()| backtrack)
+}
+
+fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver) -> Result<Backtracked> {
+    let control = PageId::new(0);
+    let present = archiver.wait_for(Request::Flush)?;
+    let backtrack = read(place, target, Some(volume.vdl()), &Path::new(place).join(SCRATCH))?;
     let mut afterwards = backtrack.past.page(control)?;
-    restore::check(&backtrack.past.manifest(), &afterwards)?;
     let mut meanwhile = volume.read_page(control, present)?;
     let (origin, touched_pages) =
         (backtrack_origin(&meanwhile)?.unwrap_or(present), pages_in_use(&meanwhile));
@@ -67,5 +80,7 @@ fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver
     let pages = progress::show("writing", |progress| {
         backtrack.put_back(volume, archiver, &meanwhile, afterwards, progress)
     })?;
+    branch::open(volume, Source::MayHaveGoneOn)
+        .context(format!("backtracked from LSN {}", Position(origin)))?;
     Ok(Backtracked { pages, to: cloning::describe(&backtrack.past), from: origin })
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod machines;
 
+use crate::backup::branch::{self, Source};
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::reservation::Reservation;
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
@@ -80,6 +81,16 @@ impl StateStore {
     }
 }
 
+/// How a new origin gets the archive's objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reading {
+    OnDemand,
+    /// Linked or copied. Links are not read.
+    Shared,
+    /// The same, and all are read back.
+    Verified,
+}
+
 /// Makes a clone in `directory` of the archive or the cluster at `from`.
 pub(crate) fn run(
     from: &str,
@@ -88,18 +99,18 @@ pub(crate) fn run(
     mode: Mode,
     copies: Option<Copies>,
     joining: Option<&Joining>,
-    is_on_demand: bool,
+    reading: Reading,
 ) -> Result<AsOf> {
     let source = CatalogSource::SavedListing;
     restore::make_directory(from, source, target, directory, mode, joining, |archive, plan, dir, mode| {
         copies::choose(dir, copies)?;
-        let origin = begin(archive, &plan.clone().on_demand(is_on_demand), dir)?;
+        let origin = begin(archive, plan, reading, dir)?;
         // Its first base backup would take the space that it has saved.
         config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
         match Machine::read(dir)? {
             Some(machine) => machines::make_volume(archive, is_snapshot, &origin, dir, &machine)?,
-            None => make_volume(&origin, dir, mode, &Settings::default())?,
+            None => make_volume(&origin, dir, mode, &Settings::default(), Source::MayHaveGoneOn)?,
         }
         let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         origin.confirm_hold(
@@ -115,20 +126,32 @@ pub(crate) fn describe(origin: &Origin) -> AsOf {
 }
 
 /// Gives a new directory its configuration files and an origin.
-pub(crate) fn begin(archive: &Archive, plan: &Plan, dir: &Path) -> Result<Origin> {
+pub(crate) fn begin(archive: &Archive, plan: &Plan, reading: Reading, dir: &Path) -> Result<Origin> {
     restore::write_files(dir, &archive.files(plan)?)?;
     let origin = progress::show("reading", |progress| {
-        Origin::create(archive, plan, restore::commit_time, &dir.join(ORIGIN), progress)
+        let create = if reading == Reading::Verified { Origin::create_verified } else { Origin::create };
+        let plan = plan.clone().on_demand(reading == Reading::OnDemand);
+        create(archive, &plan, restore::commit_time, &dir.join(ORIGIN), progress)
     })?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
     Ok(origin)
 }
 
 /// Makes the volume over an origin that is saved.
-pub(crate) fn make_volume(origin: &Origin, dir: &Path, mode: Mode, settings: &Settings) -> Result<()> {
+pub(crate) fn make_volume(
+    origin: &Origin,
+    dir: &Path,
+    mode: Mode,
+    settings: &Settings,
+    source: Source,
+) -> Result<()> {
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
     let page_count = pages_in_use(&origin.page(PageId::new(0))?);
-    offline::with_volume(dir, mode, Some(new), settings, |volume| Ok(origin.bequeath(volume, page_count)?))
+    offline::with_volume(dir, mode, Some(new), settings, |volume| {
+        origin.bequeath(volume, page_count)?;
+        volume.inherit(&opener(dir))?;
+        branch::open(volume, source)
+    })
 }
 
 /// For [`Volume::inherit`].

@@ -1,5 +1,6 @@
 //! The volume of a cluster that does not run, with no engine. On one machine its storage nodes run in this process.
 
+use crate::backup::{archiving, cloning};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
@@ -7,6 +8,7 @@ use crate::datadir::{copies, encryption, settings};
 use crate::error::Result;
 use crate::instance::node;
 use crate::instance::storage::Nodes;
+use redoubt_archive::Stop;
 use redoubt_client::Volume;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
 use redoubt_io::DirectoryLock;
@@ -64,6 +66,15 @@ pub(crate) fn with_volume<T>(
     (storage.stop)()?;
     nodes.into_iter().try_for_each(|node| node.shards.stop())?;
     Ok(done)
+}
+
+/// For a cluster that was stopped during a pause, when it had no writer to tell its standbys.
+pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
+    with_volume(dir, Mode::Processes, None, settings, |volume| {
+        volume.inherit(&cloning::opener(dir))?;
+        let is_done = archiving::resume(volume, dir)?.stop(Stop::Final);
+        if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }
+    })
 }
 
 /// Keeps out the cluster's owner, and every member that has ever run.

@@ -3,6 +3,7 @@
 //! It is made in a folder of the target and moved up when it is whole, so that no server takes half of one for a cluster.
 
 use crate::backup::archiving::{self, ENGINE_EPOCH};
+use crate::backup::branch::{self, Source};
 use crate::backup::location;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::reservation::{self, Purpose, Reservation};
@@ -162,7 +163,8 @@ pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Re
     let past = read(archive, plan, dir)?;
     let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
     let fill = |volume: &redoubt_client::Volume| {
-        Ok(progress::show("writing", |progress| past.fill(volume, progress))?)
+        progress::show("writing", |progress| past.fill(volume, progress))?;
+        branch::open(volume, Source::at(archive, past.lsn))
     };
     match Machine::read(dir)? {
         Some(_) => reservation::fill_cluster(dir, &archive.location().absolute().to_string(), new, fill)?,

@@ -3,6 +3,7 @@
 //! The result is another volume, so the old one can still be opened if more nodes turn up.
 
 use crate::backup::archiving::{ENGINE_EPOCH, FILES};
+use crate::backup::branch::{self, Source};
 use crate::backup::cloning::ORIGIN;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, AsOf};
@@ -132,7 +133,8 @@ fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &Path, mode: Mod
     };
     offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
         progress::show("writing", |progress| fill_volume(volume, page_count, page, progress))?;
-        Ok(volume.reserve_pages(last_page)?)
+        volume.reserve_pages(last_page)?;
+        branch::open(volume, Source::MayHaveGoneOn)
     })?;
     let groups = groups.into_inner();
     Ok(Report {

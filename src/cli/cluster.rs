@@ -9,7 +9,6 @@ use crate::datadir::{join_token, metadata};
 use crate::error::Result;
 use redoubt_protocol::Copies;
 use redoubt_version::PostgresVersion;
-use std::net::IpAddr;
 
 const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
 
@@ -72,15 +71,15 @@ pub(crate) struct Lifetime {
     lifetime_s: u64,
 }
 
-/// How a member joins. Needed for its first start only.
+/// How a member joins, and where it is reached.
 #[derive(clap::Args)]
 pub(crate) struct JoinArguments {
     /// Makes a new directory a member of the cluster for which `redoubt cluster init` or `token` printed this token.
     #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
     join: Option<String>,
-    /// With --join: the address at which other machines reach this one; by default the one from which it reaches etcd.
-    #[arg(long, value_name = "ADDR", requires = "join")]
-    advertise: Option<IpAddr>,
+    /// The address or host name at which other machines reach this member; by default the address from which it reaches etcd.
+    #[arg(long, value_name = "HOST")]
+    advertise: Option<String>,
 }
 
 impl From<JoinArguments> for Joining {

@@ -1,7 +1,8 @@
 //! `redoubt restore`, `backtrack`, `ctl clone` and `ctl promote`.
 
 use crate::admin::{backups, maintenance};
-use crate::backup::cloning;
+use crate::backup::branch;
+use crate::backup::cloning::{self, Reading};
 use crate::backup::restore::{self, RecoveryTarget};
 use crate::cli::output;
 use crate::cluster::standby;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// Arguments of `redoubt restore`.
 #[derive(Args)]
+#[command(mut_arg("advertise", |advertise| advertise.requires("join")))]
 pub(crate) struct Arguments {
     /// The directory of a cluster that is archived, or an archive.
     #[arg(long, value_name = "DIR")]
@@ -86,15 +88,18 @@ pub(crate) struct CloneArguments {
     /// Copies no pages now. The clone reads them from the archive, until it has fetched them all in the background.
     #[arg(long, conflicts_with = "join")]
     on_demand: bool,
+    /// Reads all shared pages now, and takes an older base backup if one is damaged.
+    #[arg(long, conflicts_with = "on_demand")]
+    verify: bool,
     /// Makes the first instance of the new cluster on several machines that has this token. REDOUBT_JOIN is not read.
     #[arg(long, value_name = "TOKEN", conflicts_with = "processes")]
     join: Option<String>,
     /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
     copies: Option<Copies>,
-    /// With --join: the address at which other machines reach this one.
-    #[arg(long, value_name = "ADDR", requires = "join")]
-    advertise: Option<std::net::IpAddr>,
+    /// With --join: the address or host name at which other machines reach this one.
+    #[arg(long, value_name = "HOST", requires = "join")]
+    advertise: Option<String>,
     /// One JSON document instead of text.
     #[arg(long)]
     json: bool,
@@ -154,7 +159,8 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         |archive, plan, dir, mode| copies::choose(dir, copies).and_then(|()| make(archive, plan, dir, mode)),
     )?;
     let done = if standby { "the standby begins at" } else { "restored to" };
-    output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))
+    output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))?;
+    branch::check_files(&directory)
 }
 
 /// Before the archive at `from` is read.
@@ -178,8 +184,18 @@ pub(super) fn backtrack(
 }
 
 pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
-    let CloneArguments { directory, from, target, processes, on_demand, join, copies, advertise, json } =
-        arguments;
+    let CloneArguments {
+        directory,
+        from,
+        target,
+        processes,
+        on_demand,
+        verify,
+        join,
+        copies,
+        advertise,
+        json,
+    } = arguments;
     let joining = join.is_some().then_some(Joining { join, advertise });
     let target = prepare(&from, target)?;
     let at = cloning::run(
@@ -189,11 +205,23 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         super::mode(processes),
         copies,
         joining.as_ref(),
-        on_demand,
+        match (on_demand, verify) {
+            (true, _) => Reading::OnDemand,
+            (_, true) => Reading::Verified,
+            _ => Reading::Shared,
+        },
     )?;
+    let shown = directory.display().to_string();
     let document =
-        json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory.display().to_string() });
-    output::either(json, &document, &format!("cloned at {at}\n{}", how_to_start(&directory, processes)))
+        json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": shown, "verified": verify });
+    let doubt =
+        if verify { "" } else { "its shared pages are unverified until they are read; see --verify\n" };
+    output::either(
+        json,
+        &document,
+        &format!("cloned at {at}\n{doubt}{}", how_to_start(&directory, processes)),
+    )?;
+    branch::check_files(&directory)
 }
 
 pub(super) fn promote(arguments: PromoteArguments) -> Result<()> {

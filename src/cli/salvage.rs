@@ -1,5 +1,6 @@
 //! `redoubt salvage`.
 
+use crate::backup::branch;
 use crate::backup::salvage::{self, GroupReport, Report};
 use crate::cli::{output, restore};
 use crate::datadir::copies;
@@ -29,7 +30,8 @@ pub(crate) struct Arguments {
 
 pub(super) fn run(Arguments { from, directory, processes, copies, json }: Arguments) -> Result<()> {
     let report = salvage::run(&from, &directory, super::mode(processes), copies)?;
-    output::either(json, &report, &(describe(&report) + &restore::how_to_start(&directory, processes)))
+    output::either(json, &report, &(describe(&report) + &restore::how_to_start(&directory, processes)))?;
+    branch::check_files(&directory)
 }
 
 fn describe(report: &Report) -> String {

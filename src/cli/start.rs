@@ -5,6 +5,7 @@ use crate::cli::output;
 use crate::datadir::options::{CustomEndpoint, Start, parse_instance};
 use crate::datadir::{copies, settings};
 use crate::error::Result;
+use crate::instance::rehearsal;
 use crate::{cluster, launch};
 use clap::Args;
 use redoubt_protocol::{Copies, NodeId};
@@ -60,6 +61,9 @@ pub(crate) struct StartArguments {
     /// With --processes: starts the writer again, in the foreground.
     #[arg(long, requires = "processes")]
     writer: bool,
+    /// Checks what a start needs, beside a server that has this port, and starts nothing.
+    #[arg(long, hide = true)]
+    rehearse: Vec<u16>,
     #[command(flatten)]
     joining: JoinArguments,
 }
@@ -140,6 +144,9 @@ impl StartArguments {
 
 pub(super) fn run(arguments: StartArguments) -> Result<()> {
     let start = arguments.options();
+    if !arguments.rehearse.is_empty() {
+        return rehearsal::check(&start, &arguments.rehearse);
+    }
     if let Some(name) = &arguments.print {
         return output::line(settings::value_of(&start, name)?);
     }
@@ -154,6 +161,9 @@ pub(super) fn node(arguments: NodeArguments) -> Result<()> {
 }
 
 pub(super) fn writer(WriterArguments { start, exclusive, owned }: WriterArguments) -> Result<()> {
+    if !start.rehearse.is_empty() {
+        return rehearsal::check(&start.options(), &start.rehearse);
+    }
     launch::writer::run(&start.options(), exclusive, owned)
 }
 

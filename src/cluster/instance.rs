@@ -14,7 +14,7 @@ use crate::backup::{archiving, cloning};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::options::Start;
-use crate::datadir::owner;
+use crate::datadir::{metadata, owner};
 use crate::error::Result;
 use crate::instance::server::{self, Front, Server, Services};
 use crate::instance::storage::{Nodes, Storage};
@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use redoubt_access::Engine;
 use redoubt_archive::Stop;
 use redoubt_catalog::Catalog;
-use redoubt_client::Volume;
+use redoubt_client::{MetadataStore, Volume};
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
 use redoubt_session::Instance;
@@ -77,6 +77,7 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
         directory: options.directory.clone(),
         port: Some(own.port),
         readers: state.admission.readers,
+        mode: if state.admission.is_alone { Mode::default() } else { Mode::Processes },
         listen: state.admission.listen.clone(),
         postgres_version: state.admission.postgres_version.and_then(PostgresVersion::from_major),
         settings: [&state.admission.settings[..], &options.settings].concat(),
@@ -113,10 +114,14 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
 fn watch_nodes(
     state: &State,
     volume: &Volume,
+    store: &dyn MetadataStore,
     follow_placement: impl Fn(&Volume) -> Result<()>,
 ) -> Result<()> {
     let mut begun = std::time::Instant::now();
-    while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF || state.status().members.len() < 2 {
+    while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF
+        || state.status().members.len() < 2
+        || metadata::check_writable(store).is_err()
+    {
         // Without the metadata store no other instance could take over, and this one could not start again.
         if follow_placement(volume).is_err() {
             begun = std::time::Instant::now();
@@ -183,8 +188,8 @@ impl Run {
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
             volume.ask_for_confirmation();
-            let follower = self.nodes.placement_follower(settings);
-            self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume, follower));
+            let (store, follower) = (self.cluster.metadata()?, self.nodes.placement_follower(settings));
+            self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume, &*store, follower));
         }
         self.state.complete_takeover(storage.volume.volume_epoch())?;
         Ok((storage, log))

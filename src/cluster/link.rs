@@ -66,6 +66,8 @@ pub(super) enum Request {
         socket: String,
     },
     Status,
+    /// Ends a pause, and prevents one while this link is open.
+    Wake,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -125,6 +127,8 @@ pub(super) enum Order {
     Dialed {
         is_local: bool,
     },
+    /// The answer to [`Request::Wake`] while a cluster that can pause has no writer.
+    Waking,
 }
 
 impl Order {

@@ -103,7 +103,7 @@ fn listen(
                 });
             }),
             Order::Refused(reason) => tracing::warn!(%reason, "the router has refused a promotion"),
-            Order::Admitted(_) | Order::Promoted(_) | Order::Dialed { .. } => {}
+            Order::Admitted(_) | Order::Promoted(_) | Order::Dialed { .. } | Order::Waking => {}
         }
     }
 }

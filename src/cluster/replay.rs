@@ -16,7 +16,7 @@ use std::io::{BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often the writer hears of a reader that waits for a lock, or is paused.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
@@ -57,6 +57,8 @@ impl Replay {
         *state.stream.lock() = Some(stream.clone());
         state.tell_writer(&ToWriter::Question(state.asked.load(Ordering::SeqCst)));
         let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
+        // Since when replay has been held up without catching up. The writer's clock may differ from this machine's.
+        let mut behind = None;
         while let Ok((message, records)) = stream::read(&mut input) {
             match message {
                 ToReader::Begin { .. } => return Err(out_of_order()),
@@ -65,6 +67,7 @@ impl Replay {
                     let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
                     state.update(|status| status.receiver = Some(receiver));
                     while state.is_paused_for(LOCK_INTERVAL) {
+                        behind.get_or_insert_with(Instant::now);
                         // Without its writer it may be needed as the next one.
                         if !self.report() {
                             state.update(|status| status.pause.wish(false));
@@ -72,7 +75,7 @@ impl Replay {
                     }
                     self.engine.txns().refuse_borrowing_below(Lsn::new(horizon));
                     self.apply(&records, Lsn::new(vdl))?;
-                    let locks = self.lock(&outcomes.effects.locks, Lsn::new(vdl), sent_us, instance);
+                    let locks = self.lock(&outcomes.effects.locks, Lsn::new(vdl), &mut behind, instance);
                     self.show(&outcomes, Lsn::new(vdl), sent_us)?;
                     drop(locks);
                     self.report();
@@ -83,6 +86,7 @@ impl Replay {
                     state.update(|_| ());
                 }
             }
+            behind.take_if(|_| input.buffer().is_empty() && rustix::io::ioctl_fionread(stream) == Ok(0));
         }
         // If the writer is still there, it learns from this that its reader is not.
         let _closed_already = stream.shutdown(std::net::Shutdown::Both);
@@ -117,11 +121,18 @@ impl Replay {
     }
 
     /// Sessions in the way are ended after `max_standby_streaming_delay`, or at once when the writer has gone.
-    fn lock(&self, tags: &[LockTag], vdl: Lsn, sent_us: i64, instance: &Instance) -> Option<ReplayLocks> {
+    fn lock(
+        &self,
+        tags: &[LockTag],
+        vdl: Lsn,
+        behind: &mut Option<Instant>,
+        instance: &Instance,
+    ) -> Option<ReplayLocks> {
         tags.first()?;
+        let behind = *behind.get_or_insert_with(Instant::now);
         let locks = self.engine.txns().lock_for_replay(tags, vdl, LOCK_INTERVAL, |holders| {
             let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
-            if !self.report() || (0..(now_us() - sent_us) / 1000).contains(&delay_ms) {
+            if !self.report() || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms) {
                 instance.end_conflicting(holders);
             }
         });

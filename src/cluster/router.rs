@@ -60,12 +60,13 @@ struct Local {
     /// When it asked for a switchover that is not done yet, and who was the writer.
     switchover: Option<(u64, u64)>,
     is_expelled: bool,
+    prevents_pause: bool,
 }
 
 impl Local {
     fn new(link: Link) -> Self {
         let (member, follows, has_offer, returns_at, switchover, is_expelled) = Default::default();
-        Self { link, member, follows, has_offer, returns_at, switchover, is_expelled }
+        Self { link, member, follows, has_offer, returns_at, switchover, is_expelled, prevents_pause: false }
     }
 }
 
@@ -353,6 +354,13 @@ impl Router {
             Request::Dial { instance, socket } => {
                 self.dial(instance, socket, files).unwrap_or_else(Order::refusal)
             }
+            Request::Wake => {
+                self.locals.entry(key).and_modify(|local| local.prevents_pause = true);
+                if self.scaler.as_ref().is_none_or(|scaler| scaler.writer(&self.members()).is_some()) {
+                    return;
+                }
+                Order::Waking
+            }
             Request::Status => Order::Members(self.members()),
         };
         self.tell(key, &answer, &[]);
@@ -414,7 +422,8 @@ impl Router {
 
     fn scale(&mut self, clients_wait: bool) {
         if let Some(mut scaler) = self.scaler.take() {
-            scaler.step(self.now_ms, &self.members(), clients_wait);
+            let is_wanted = clients_wait || self.locals.values().any(|local| local.prevents_pause);
+            scaler.step(self.now_ms, &self.members(), is_wanted);
             self.scaler = Some(scaler);
         }
     }

@@ -37,7 +37,9 @@ pub(super) struct Scaler {
     /// The same by the clock of heartbeats.
     used_us: i64,
     /// What the last writer has said of its jobs.
-    next_job_us: Option<i64>,
+    pub(super) next_job_us: Option<i64>,
+    /// The wall clock at the last step.
+    clock_us: i64,
     /// When all readers were last needed.
     needed_ms: u64,
     /// A reader that stops when its clients have left, and since when it gets none.
@@ -63,6 +65,7 @@ impl Scaler {
             used_ms: 0,
             used_us: 0,
             next_job_us: None,
+            clock_us: 0,
             needed_ms: 0,
             draining: None,
         })
@@ -71,6 +74,19 @@ impl Scaler {
     pub(super) fn takes_clients(&self, member: &Member) -> bool {
         let is_draining = member.role == Role::Reader && self.draining.is_some_and(|(id, _)| id == member.id);
         !self.is_own(member) || self.wanted.lock().contains(&member.id) && !is_draining
+    }
+
+    /// The writer, unless it is about to stop.
+    pub(super) fn writer<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
+        members.iter().find(|member| member.role == Role::Writer && self.takes_clients(member))
+    }
+
+    /// When the clock was set back, only a writer can tell when the next job is due.
+    fn watch_clock(&mut self) {
+        let now_us = now_us();
+        if now_us < std::mem::replace(&mut self.clock_us, now_us) {
+            (self.used_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
+        }
     }
 
     /// The others were started by hand.
@@ -82,7 +98,8 @@ impl Scaler {
         let mut wanted = self.wanted.lock().clone();
         let find = |id: &u16| members.iter().find(|member| member.id == *id && member.role != Role::Starting);
         let settled: Option<Vec<&Member>> = wanted.iter().map(find).collect();
-        let writer = members.iter().find(|member| member.role == Role::Writer && self.takes_clients(member));
+        let writer = self.writer(members);
+        self.watch_clock();
         if let Some(writer) = members.iter().find(|member| member.role == Role::Writer) {
             self.next_job_us = writer.next_job_us;
         }

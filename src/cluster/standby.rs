@@ -5,6 +5,7 @@ mod following;
 mod serving;
 
 use super::restart;
+use crate::backup::branch::{self, Source};
 use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, AsOf};
 use crate::backup::{cloning, reservation};
@@ -28,6 +29,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const SOCKET: &str = "standby";
+/// The name of the folder that the standby began with.
+const VOLUME_FILE: &str = "primary_volume";
 
 #[derive(Serialize, Deserialize)]
 enum Request {
@@ -59,15 +62,38 @@ pub(crate) struct Promoted {
     pub(crate) at: AsOf,
     /// It has every commit of the old primary.
     pub(crate) complete: bool,
+    /// All its pages were read.
+    #[serde(default)]
+    pub(crate) verified: bool,
     pub(crate) message: String,
     pub(crate) pid: u32,
 }
 
 /// Fills an empty directory, and says of which moment it is.
 pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, _: Mode) -> Result<AsOf> {
-    let origin = cloning::begin(archive, plan, dir)?;
+    let origin = cloning::begin(archive, plan, cloning::Reading::Verified, dir)?;
+    check_branch(dir, archive.location())?;
     directory::write_durably(&dir.join(PRIMARY_FILE), &format!("{}\n", archive.location().absolute()))?;
     Ok(cloning::describe(&origin))
+}
+
+/// Every branch is archived in a folder of another name, and may have other records at the same LSNs.
+fn check_branch(dir: &Path, source: &Location) -> Result<()> {
+    let source = source.to_string();
+    let Some(folder) = source
+        .rsplit(['/', '?'])
+        .find(|part| part.strip_prefix("volume-").is_some_and(|number| number.len() == 16))
+    else {
+        return Ok(());
+    };
+    match fs::read_to_string(dir.join(VOLUME_FILE)) {
+        Ok(known) if known == folder => Ok(()),
+        Ok(known) => {
+            Err(format!("{PRIMARY_FILE} names {folder}, another branch than {known}; make this standby anew")
+                .into())
+        }
+        Err(_) => Ok(directory::write_durably(&dir.join(VOLUME_FILE), folder)?),
+    }
 }
 
 /// What a running standby says of itself.
@@ -107,18 +133,19 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
     let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
     let source = Location::parse(source.trim_end(), dir).context(PRIMARY_FILE)?;
+    check_branch(dir, &source)?;
     let _lock = DirectoryLock::acquire(&folder)?;
     directory::upgrade(dir)?;
     let origin = Arc::new(Origin::open(&folder)?);
     let mirror = Mirror::open(origin.clone(), source.clone())?;
-    let following = Following::start(origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+    let following = Following::start(dir, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
-    let (asked, checked, upgrade) = (following.clone(), start.clone(), is_upgraded.clone());
+    let (asked, upgrade) = (following.clone(), is_upgraded.clone());
     requests::serve(dir, SOCKET, move |request, call| match request {
         Request::Status => call.answer(Ok(asked.describe())),
         Request::Promote { allow_data_loss } => asked.begin_promotion(allow_data_loss, Some(call)),
         Request::Run => call.answer(Ok(program::run())),
-        Request::Upgrade => match (services.check_upgrade)(&checked) {
+        Request::Upgrade => match (services.check_upgrade)() {
             Ok(version) => {
                 call.answer(Ok(version));
                 upgrade.store(true, Ordering::SeqCst);
@@ -147,8 +174,8 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
             return restart::start_again_with(listeners, sessions);
         }
         End::Restart => following.origin.save()?,
-        End::Promote { stopped_at, call } => {
-            let report = become_primary(&following, stopped_at, dir, mode, &settings);
+        End::Promote { stopped_at, is_verified, call } => {
+            let report = become_primary(&following, stopped_at, is_verified, dir, mode, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }
@@ -164,6 +191,7 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
 fn become_primary(
     following: &Following,
     stopped_at: Option<Time>,
+    is_verified: bool,
     dir: &Path,
     mode: Mode,
     settings: &Settings,
@@ -172,20 +200,22 @@ fn become_primary(
     following.catch_up()?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
     origin.save()?;
+    let source = if stopped_at.is_some() { Source::Ended } else { Source::MayHaveGoneOn };
     let has_joined = Machine::read(dir)?.is_some();
     if has_joined {
         // Other machines cannot read this one's origin, so the nodes get all pages first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
         let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
         reservation::fill_cluster(dir, &following.source.to_string(), new, |volume| {
-            Ok(origin.fill(volume, page_count, &mut |_, _| ())?)
+            origin.fill(volume, page_count, &mut |_, _| ())?;
+            branch::open(volume, source)
         })?;
     } else {
         // Left by an attempt that did not finish.
         if directory::volume_dir(dir).exists() {
             fs::remove_dir_all(directory::volume_dir(dir))?;
         }
-        cloning::make_volume(origin, dir, mode, settings)?;
+        cloning::make_volume(origin, dir, mode, settings, source)?;
         cloning::wish_detached(dir)?;
     }
     fs::remove_file(dir.join(PRIMARY_FILE))?;
@@ -193,15 +223,20 @@ fn become_primary(
     if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN)) {
         tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN);
     }
+    let verified = is_verified || has_joined;
+    let doubt =
+        if verified { "" } else { "; its pages are unverified until redoubt ctl detach has returned" };
     let verdict = match stopped_at {
+        Some(time) if !verified => format!("the log has arrived up to the primary's clean stop at {time}"),
         Some(time) => format!("nothing is lost up to the primary's clean stop at {time}"),
         None => "later commits of the old primary are lost".into(),
     };
-    let message = format!("promoted at {}; {verdict}", cloning::describe(origin));
+    let message = format!("promoted at {}; {verdict}{doubt}", cloning::describe(origin));
     tracing::info!("{message}");
     Ok(Promoted {
         at: cloning::describe(origin),
         complete: stopped_at.is_some(),
+        verified,
         message,
         pid: std::process::id(),
     })

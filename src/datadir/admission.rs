@@ -1,6 +1,7 @@
 //! A running member's watch over etcd: it keeps its copy of the metadata and its list of admitted certificates current,
 //! and stops when it has been removed.
 
+use crate::datadir::join_token::GrantAges;
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::{Certificate, Registry};
 use crate::error::{Error, Result};
@@ -20,7 +21,8 @@ const MAX_LOGGED: usize = 16;
 pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     let (store, own, admitted) = (machine.store()?, machine.identity()?, Admitted::default());
     let (identity, machine) = (machine.identity()?.admitting(admitted.clone()), machine.clone());
-    let listed = match refresh(&store, &machine, &own) {
+    let mut grants = GrantAges::default();
+    let listed = match refresh(&store, &machine, &own, &mut grants) {
         Err(Error::Metadata(_)) => BTreeSet::new(),
         listed => listed?,
     };
@@ -29,7 +31,7 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
         // With several servers of etcd the errors take turns, so all since the last success are remembered.
         let mut logged = BTreeSet::new();
         loop {
-            match refresh(&store, &machine, &own) {
+            match refresh(&store, &machine, &own, &mut grants) {
                 Ok(listed) => {
                     admitted.set(listed, thread::current());
                     logged.clear();
@@ -69,8 +71,16 @@ pub(crate) fn follow(store: &Arc<dyn MetadataStore>) -> Result<Admitted> {
 }
 
 /// Returns the fingerprints of all members.
-fn refresh(store: &MirroredMetadata, machine: &Machine, identity: &Identity) -> Result<BTreeSet<String>> {
-    let registry = Registry::change(store, |registry| enrol(registry, machine, identity).map(drop))?;
+fn refresh(
+    store: &MirroredMetadata,
+    machine: &Machine,
+    identity: &Identity,
+    grants: &mut GrantAges,
+) -> Result<BTreeSet<String>> {
+    let registry = Registry::change(store, |registry| {
+        grants.expire(registry);
+        enrol(registry, machine, identity).map(drop)
+    })?;
     store.synchronize()?;
     Ok(registry.fingerprints())
 }

@@ -9,9 +9,10 @@ use crate::error::{Error, Result};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use redoubt_client::{MemoryMetadata, MirroredMetadata};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
-use redoubt_etcd::Access;
+use redoubt_etcd::{Access, Etcd};
 use serde::{Deserialize, Serialize};
-use std::time::UNIX_EPOCH;
+use std::collections::BTreeMap;
+use std::time::{Instant, UNIX_EPOCH};
 
 const MAX_GRANTS: usize = 100;
 const PLACE: &[u8] = b"authority key";
@@ -41,6 +42,9 @@ enum Proof {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Grant {
     expires_s: u64,
+    /// Earlier releases did not note it.
+    #[serde(default)]
+    lifetime_s: Option<u64>,
     authority_key: SealedKey,
 }
 
@@ -93,7 +97,8 @@ impl Token {
     }
 
     pub(super) fn connect(&self) -> Result<ClusterEtcd> {
-        ClusterEtcd::new(&self.metadata, &Access::default().with_environment(), self.cluster)
+        let etcd = Etcd::new(&self.metadata, &Access::default().with_environment())?;
+        Ok(ClusterEtcd::new(etcd, &self.metadata, self.cluster))
     }
 
     /// Enters a new token in the registry, and returns its text.
@@ -103,11 +108,18 @@ impl Token {
         authority_key: &str,
         lifetime_s: u64,
     ) -> Result<String> {
-        if registry.grants.iter().filter(|grant| !grant.has_expired()).count() >= MAX_GRANTS {
+        if registry.grants.len() >= MAX_GRANTS {
+            registry.grants.retain(|grant| !grant.has_expired());
+        }
+        if registry.grants.len() >= MAX_GRANTS {
             return Err(format!("a cluster has at most {MAX_GRANTS} join tokens at a time").into());
         }
         let (secret, expires_s) = (redoubt_embedded::random()?, now_s().saturating_add(lifetime_s));
-        registry.grants.push(Grant { expires_s, authority_key: SealedKey::new(authority_key, secret) });
+        registry.grants.push(Grant {
+            expires_s,
+            lifetime_s: Some(lifetime_s),
+            authority_key: SealedKey::new(authority_key, secret),
+        });
         let proof = Proof::Secret { secret: BASE64_URL_SAFE_NO_PAD.encode(secret), expires_s };
         let token = Self { metadata: metadata.into(), cluster: registry.cluster, proof };
         Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
@@ -133,6 +145,22 @@ impl Token {
 impl Grant {
     pub(super) fn has_expired(&self) -> bool {
         now_s() > self.expires_s
+    }
+}
+
+/// Since when a running member has seen each grant. The wall clock deletes none, or one member's would revoke all tokens.
+#[derive(Default)]
+pub(super) struct GrantAges(BTreeMap<String, Instant>);
+
+impl GrantAges {
+    /// Deletes the grants that it has seen for their whole lifetime.
+    pub(super) fn expire(&mut self, registry: &mut Registry) {
+        self.0.retain(|key, _| registry.grants.iter().any(|grant| grant.authority_key.0 == *key));
+        registry.grants.retain(|grant| {
+            let age_s =
+                self.0.entry(grant.authority_key.0.clone()).or_insert_with(Instant::now).elapsed().as_secs();
+            grant.lifetime_s.map_or_else(|| !grant.has_expired(), |lifetime_s| age_s <= lifetime_s)
+        });
     }
 }
 

@@ -25,13 +25,13 @@ use std::{fs, io};
 
 const MACHINE_FILE: &str = "machine.json";
 
-/// How a member joins. Needed for its first start only.
+/// How a member joins, and where it is reached.
 #[derive(Clone, Default)]
 pub(crate) struct Joining {
     /// The cluster's token.
     pub(crate) join: Option<String>,
-    /// The address at which other machines reach this one.
-    pub(crate) advertise: Option<IpAddr>,
+    /// The address or host name at which other machines reach this one.
+    pub(crate) advertise: Option<String>,
 }
 
 /// What a member's directory says of it.
@@ -46,15 +46,23 @@ pub(crate) struct Machine {
     pub(crate) id: u16,
     pub(crate) is_node: bool,
     pub(crate) address: IpAddr,
+    /// The last `--advertise`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    advertise: Option<String>,
 }
 
 impl Machine {
     /// Nothing unless the directory has joined a cluster.
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
+        Ok(Self::read_stored(directory)?
+            .map(|stored| Self { etcd: stored.etcd.with_environment(), ..stored }))
+    }
+
+    fn read_stored(directory: &Path) -> Result<Option<Self>> {
         let path = directory.join(MACHINE_FILE);
         let read = || -> io::Result<Self> {
             let stored: Self = serde_json::from_slice(&fs::read(&path)?)?;
-            Ok(Self { directory: directory.into(), etcd: stored.etcd.with_environment(), ..stored })
+            Ok(Self { directory: directory.into(), ..stored })
         };
         path.exists().then(read).transpose().context(format!("\"{}\"", path.display()))
     }
@@ -70,7 +78,33 @@ impl Machine {
 
     /// etcd alone: nothing is written to the member's directory.
     pub(crate) fn connect(&self) -> Result<ClusterEtcd> {
-        ClusterEtcd::new(&self.metadata, &self.etcd, self.cluster)
+        let directory = self.directory.clone();
+        let stored_user = move || Self::read_stored(&directory).ok()??.etcd.user;
+        Ok(ClusterEtcd::new(
+            Etcd::new(&self.metadata, &self.etcd)?.with_renewed_user(stored_user),
+            &self.metadata,
+            self.cluster,
+        ))
+    }
+
+    /// For a start: the member may have come back with its disk at another address.
+    fn relocate(self, advertise: Option<&str>) -> Result<Self> {
+        let advertise = advertise.map(String::from).or_else(|| self.advertise.clone());
+        let may_stay = advertise == self.advertise && is_own(self.address);
+        if may_stay && advertise.is_none() {
+            return Ok(self);
+        }
+        let address = match find_address(advertise.as_deref(), self.connect()?.servers()) {
+            Err(_) if may_stay => self.address,
+            found => found?,
+        };
+        if (address, &advertise) != (self.address, &self.advertise)
+            && let Some(stored) = Self::read_stored(&self.directory)?
+        {
+            tracing::info!(before = %self.address, %address, "the member's address is set anew");
+            Self { address, advertise: advertise.clone(), ..stored }.write()?;
+        }
+        Ok(Self { address, advertise, ..self })
     }
 
     pub(super) fn moved_to(self, url: Option<&str>) -> Self {
@@ -118,6 +152,7 @@ impl Machine {
             authority_key,
         });
         registry.nodes.extend(zone.map(|zone| NodeEntry { id, zone }));
+        registry.never_added.extend((is_node && registry.copies() == Copies::One).then_some(id));
         Ok(())
     }
 }
@@ -191,7 +226,11 @@ impl Joining {
                 if is_node { "node" } else { "start" }
             )
             .into()),
-            machine => Ok(machine),
+            Some(machine) => machine.relocate(self.advertise.as_deref()).map(Some),
+            None if self.advertise.is_some() => {
+                Err("--advertise needs --join, or a directory that has joined".into())
+            }
+            None => Ok(None),
         }
     }
 
@@ -215,7 +254,8 @@ impl Joining {
             cluster: token.cluster,
             id: 0,
             is_node: zone.is_some(),
-            address: self.advertise.map_or_else(|| own_address(etcd.servers(), sources_towards), Ok)?,
+            address: find_address(self.advertise.as_deref(), etcd.servers())?,
+            advertise: self.advertise.clone(),
         };
         shared_config::admit(&token.store()?)?;
         directory::begin(dir)?;
@@ -225,6 +265,29 @@ impl Joining {
         machine.write()?;
         Ok(directory::finish(dir, Mode::Processes)?)
     }
+}
+
+/// The address of this machine that `--advertise` names, or else the one from which it reaches etcd's `servers`.
+fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
+    let Some(host) = advertise else { return own_address(servers, sources_towards) };
+    if let Ok(address) = host.parse() {
+        return if is_own(address) {
+            Ok(address)
+        } else {
+            Err(format!("this machine does not have the address {address}; give its own with --advertise")
+                .into())
+        };
+    }
+    let resolved = (host, 0).to_socket_addrs().into_iter().flatten();
+    let mut own: Vec<_> = resolved.map(|at| at.ip()).filter(|address| is_own(*address)).collect();
+    // Members reach each other within one family of addresses, which is most likely that of etcd.
+    let sources: Vec<_> = servers.iter().flat_map(|server| sources_towards(server)).collect();
+    own.sort_by_key(|address| sources.iter().all(|source| source.is_ipv4() != address.is_ipv4()));
+    own_address(servers, |_| own.clone()).map_err(|_| Error::Unresolved(host.into()))
+}
+
+fn is_own(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
 }
 
 /// The address to advertise. A machine's own name often resolves to a loopback address, which is taken only if the URL

@@ -7,7 +7,7 @@ use crate::error::{Context, Result};
 use parking_lot::Mutex;
 use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, Revised};
 use redoubt_embedded::SharedFileMetadata;
-use redoubt_etcd::{Access, Etcd};
+use redoubt_etcd::Etcd;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -23,6 +23,15 @@ pub(crate) fn open(dir: &Path) -> Result<MirroredMetadata> {
     match Machine::read(dir)? {
         Some(machine) => machine.store(),
         None => with_copy(dir, files(&dir.join(STORE_FOLDER))?),
+    }
+}
+
+/// For who is about to give up a writer, whose successor needs a write. A store that is full still answers reads.
+pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
+    const KEY: &str = "probe";
+    match store.compare_and_set(KEY, store.read(KEY)?.map(|stored| stored.revision), b"written") {
+        Ok(_) | Err(MetadataError::Conflict) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -89,8 +98,13 @@ pub(crate) struct ClusterEtcd {
 }
 
 impl ClusterEtcd {
-    pub(super) fn new(url: &str, access: &Access, cluster: u64) -> Result<Self> {
-        Ok(Self { etcd: Etcd::new(url, access)?, url: url.into(), cluster, checked_at: Mutex::default() })
+    pub(super) fn new(etcd: Etcd, url: &str, cluster: u64) -> Self {
+        Self { etcd, url: url.into(), cluster, checked_at: Mutex::default() }
+    }
+
+    /// As [`check_writable`], and adds nothing to etcd's history.
+    pub(crate) fn probe(&self) -> Result<(), MetadataError> {
+        self.check(true).and_then(|()| self.etcd.probe())
     }
 
     pub(super) fn servers(&self) -> &[String] {

@@ -15,6 +15,8 @@ pub(crate) enum Request {
     Describe,
     /// Stop the cluster, answer, and start it again.
     Suspend,
+    /// Refused if the cluster could not start again.
+    Rehearse,
     /// Answered with the version of the binary that members would start from now, if that fits the cluster.
     CheckBinary,
     /// For a supervisor: if this is its run, start again from that binary while the members go on.

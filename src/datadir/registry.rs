@@ -24,6 +24,9 @@ pub(crate) struct Registry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) postgres_version: Option<u32>,
     pub(crate) nodes: Vec<NodeEntry>,
+    /// With one copy: the nodes that `ctl node add` has never named. Unless the volume began on them, they hold nothing.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) never_added: BTreeSet<u16>,
     pub(super) last_node: u16,
     pub(super) last_instance: u16,
     pub(super) removed_instances: BTreeSet<u16>,
@@ -49,7 +52,7 @@ impl Registry {
         Self::decode(&store.read(REGISTRY_KEY)?.ok_or("the cluster's registry is missing")?.value)
     }
 
-    /// Applies a change, again if another was faster, and drops expired tokens and removed members' certificates.
+    /// Applies a change, again if another was faster, and drops removed members' certificates.
     /// Returns the registry as it is afterwards.
     pub(crate) fn change(
         store: &dyn MetadataStore,
@@ -60,7 +63,6 @@ impl Registry {
             let mut registry = Self::decode(&stored.value)?;
             let before = serde_json::to_vec(&registry)?;
             change(&mut registry)?;
-            registry.grants.retain(|grant| !grant.has_expired());
             let listed = std::mem::take(&mut registry.certificates).into_iter();
             registry.certificates = listed.filter(|of| !registry.has_removed(of.is_node, of.id)).collect();
             let changed = Some(serde_json::to_vec(&registry)?).filter(|after| *after != before);

@@ -27,16 +27,18 @@ pub(crate) fn serve<R: DeserializeOwned>(
     let _of_an_earlier_process = fs::remove_file(directory.join(name));
     let listener = at_short_path(directory, name, UnixListener::bind)?;
     fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o600))?;
-    let thread = || std::thread::Builder::new().name("redoubt-request".into());
+
     let accept = move || {
         for call in listener.incoming().flatten().map(Call) {
             let handle = handle.clone();
-            let _unanswered = thread().spawn(move || {
-                call.read(Some(PATIENCE), MAX_REQUEST_BYTES).map(|request| handle(request, call))
+            crate::program::spawn_or_run("redoubt-request", move || {
+                if let Ok(request) = call.read(Some(PATIENCE), MAX_REQUEST_BYTES) {
+                    handle(request, call);
+                }
             });
         }
     };
-    thread().spawn(accept).map(drop)
+    std::thread::Builder::new().name("redoubt-request".into()).spawn(accept).map(drop)
 }
 
 /// Connects to a socket in a directory.

@@ -118,7 +118,10 @@ impl Drop for Stop {
 async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>) {
     let service = service_fn(move |request| {
         let sources = sources.clone();
-        tokio::task::spawn_blocking(move || answer(&request, &sources))
+        let (tell, told) = tokio::sync::oneshot::channel();
+        // A probe that waited for a thread would have the server taken for dead.
+        crate::program::spawn_or_run("redoubt-metrics", move || drop(tell.send(answer(&request, &sources))));
+        told
     });
     let mut server = hyper::server::conn::http1::Builder::new();
     server.timer(hyper_util::rt::TokioTimer::new()).header_read_timeout(Duration::from_secs(10));

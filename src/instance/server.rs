@@ -11,7 +11,7 @@ use crate::datadir::shared_config::{Scope, SharedConfig};
 use crate::error::{Context, Error, Result};
 use crate::instance::health::{InstanceStatus, Obstacle, Probe};
 use crate::instance::metrics::MetricsServer;
-use crate::instance::{caches, capacity, reload, web};
+use crate::instance::{caches, capacity, metadata_watch, rehearsal, reload, web};
 use crate::signals;
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
@@ -50,7 +50,7 @@ pub(crate) struct Services {
     pub(crate) measure: fn(),
     pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), Obstacle>,
     /// The version that the server would start again as, if it could.
-    pub(crate) check_upgrade: fn(&Start) -> Result<String>,
+    pub(crate) check_upgrade: fn() -> Result<String>,
 }
 
 /// A server's settings and sockets, before it has storage.
@@ -93,6 +93,7 @@ impl Front {
         let (mut settings, rules) = settings::load(start, found)?;
         settings.set_fact(Parameter::InstanceName, name);
         settings::warn_of_unknown(&settings);
+        rehearsal::note_ports(&settings);
         if name.is_empty() {
             settings::refuse_scaling(&settings)?;
         }
@@ -110,6 +111,7 @@ impl Front {
             "" => None,
             address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services))?),
         };
+        metadata_watch::start(&start.directory)?;
         let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
         Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
     }

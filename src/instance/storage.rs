@@ -15,6 +15,7 @@ use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, NodeId, VolumeGeometry, VolumeId};
 use redoubt_quic::{MemberName, QuicTransport};
 use redoubt_session::settings::{Parameter, Settings};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -92,9 +93,11 @@ impl Nodes {
         let (metadata, after_s) = (self.metadata.clone(), settings.int(Parameter::ReplaceAfter) as u64);
         move |volume| {
             volume.follow_placement()?;
-            let joined = Registry::read(&*metadata)?
+            let registry = Registry::read(&*metadata)?;
+            let joined = registry
                 .nodes
                 .iter()
+                .filter(|node| !registry.never_added.contains(&node.id))
                 .map(|node| (node.node(), node.protocol_zone()))
                 .collect();
             volume.set_spares(joined, (after_s > 0).then(|| Duration::from_secs(after_s)));
@@ -118,10 +121,22 @@ impl Nodes {
         let Self { cluster, receiver, .. } = self;
         let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
         let (mut found, mut nodes) = (found, cluster.nodes.clone());
+        let mut unused = BTreeSet::new();
         if cluster.machine.is_some() {
-            nodes = Registry::read(&*metadata)?.nodes;
+            let registry = Registry::read(&*metadata)?;
+            nodes = registry.nodes;
+            // With one copy, any silent node might hold a whole group. The layout names those that the volume began on.
+            if Placement::exists(&*metadata)? {
+                let placement = Placement::read(&*metadata)?;
+                unused = registry.never_added;
+                unused.retain(|id| placement.segments.get(&NodeId::new(*id)).is_none_or(|count| *count == 0));
+            }
         }
-        let known: Vec<_> = nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect();
+        let known: Vec<_> = nodes
+            .iter()
+            .filter(|node| !unused.contains(&node.id))
+            .map(|node| (node.node(), node.protocol_zone()))
+            .collect();
         if *found == Found::Cluster || cluster.machine.is_some() {
             Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
         }

@@ -5,6 +5,7 @@ use crate::datadir::options::Start;
 use crate::datadir::owner::{Description, MAINTENANCE_FILE, Request, SOCKET};
 use crate::datadir::requests::{self, Call};
 use crate::error::Result;
+use crate::instance::rehearsal;
 use crate::{program, signals};
 use parking_lot::Mutex;
 use std::fs::{self, File};
@@ -31,12 +32,12 @@ impl Owner {
             formats,
             settings: start.settings.clone(),
         };
-        let checked = start.clone();
         let handle = move |request, call: Call| match request {
             Request::Describe => call.answer(Ok(&description)),
-            Request::CheckBinary => call.answer(upgrade::check_server(&checked)),
+            Request::Rehearse => call.answer(rehearsal::run()),
+            Request::CheckBinary => call.answer(upgrade::check_server()),
             Request::Upgrade { run } => {
-                let checked = upgrade::check_server(&checked).map(drop);
+                let checked = upgrade::check_server().map(drop);
                 let is_due = checked.is_ok() && run == description.run;
                 call.answer(checked);
                 IS_UPGRADE_DUE.fetch_or(is_due, Ordering::SeqCst);

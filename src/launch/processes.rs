@@ -8,6 +8,7 @@ mod child;
 mod upgrade;
 
 use super::{reserved, waiting};
+use crate::backup::offline;
 use crate::backup::reservation::Reservation;
 use crate::cluster::restart::Files;
 use crate::cluster::scaling::Wanted;
@@ -17,7 +18,7 @@ use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::Start;
 use crate::datadir::{control, copies, settings};
 use crate::error::{Context, Error, Result};
-use crate::instance::server;
+use crate::instance::{rehearsal, server};
 use crate::launch::owner::Owner;
 use crate::{program, signals};
 use child::Child;
@@ -56,6 +57,7 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
     let found = directory::examine(&start.directory, Mode::Processes)?;
     let settings =
         kept.as_ref().map_or_else(|| server::check_start(start, &found), |kept| kept.settings(start))?;
+    rehearsal::note_ports(&settings);
     if has_other_machines {
         settings::refuse_scaling(&settings)?;
     }
@@ -63,7 +65,7 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         .then(|| BoundRouter::new(start, &settings))
         .transpose()?;
     let wanted = router.as_ref().and_then(BoundRouter::wanted);
-    let (cluster, _lock) = prepare(start, &found)?;
+    let (cluster, lock) = prepare(start, &found)?;
     if has_other_machines {
         waiting::for_origin(&cluster)?;
     }
@@ -89,7 +91,14 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         None => members.spawn_all(),
     };
     let outcome = started.and_then(|()| members.attend(&reloads, wanted.as_ref()));
+    let is_paused = wanted.is_some_and(|wanted| wanted.lock().is_empty());
     members.stop();
+    if is_paused && members.settings.text(Parameter::ArchiveMode) != "off" {
+        drop((members.router, lock));
+        if let Err(error) = offline::archive_clean_stop(&start.directory, &members.settings) {
+            tracing::warn!(%error, "the archive does not say that the server has stopped");
+        }
+    }
     outcome
 }
 

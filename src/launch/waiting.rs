@@ -14,8 +14,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// As [`Joining::enter`]. A member of a cluster on several machines returns only when etcd answers.
 pub(super) fn for_metadata(joining: &Joining, directory: &Path, part: Part) -> Result<Option<Machine>> {
     retry(
-        "the metadata store",
-        |error| matches!(error, Error::Metadata(MetadataError::Failed(_))),
+        "the metadata store and the member's address",
+        |error| matches!(error, Error::Metadata(MetadataError::Failed(_)) | Error::Unresolved(_)),
         || {
             joining
                 .enter(directory, part)?

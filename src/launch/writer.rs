@@ -52,7 +52,11 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
     }
     // After a crash or in an upgrade it has the command line that made the volume.
     let is_repeated = found == Found::Cluster && (owned || program::is_restarted());
-    let start = &Start { segment_pages: start.segment_pages.filter(|_| !is_repeated), ..start.clone() };
+    let start = &Start {
+        segment_pages: start.segment_pages.filter(|_| !is_repeated),
+        mode: Mode::Processes,
+        ..start.clone()
+    };
     let cluster = Cluster::read(&start.directory)?;
     let home = cluster.member_dir(MemberName::Writer);
     let _lock = match exclusive {
@@ -68,10 +72,10 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
 }
 
 /// What is returned is notified when `redoubt ctl upgrade` wants this server to start again.
-fn serve_upgrades(start: Start, home: &Path, epoch: u64) -> Arc<Notify> {
+fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
     let upgrades = Arc::new(Notify::new());
     let wanted = upgrades.clone();
-    let handle = move |(), call: Call| match upgrade::check_server(&start) {
+    let handle = move |(), call: Call| match upgrade::check_server() {
         Ok(_) => {
             call.answer(Ok(epoch));
             wanted.notify_one();
@@ -107,8 +111,7 @@ fn serve(
     let written = Arc::new(volume.clone().into());
     let server = front.assemble(start, &start.directory, written, &engine, Catalog::new(), durability)?;
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
-    let (host, upgrades) =
-        (server.host.clone(), serve_upgrades(start.clone(), home, volume.volume_epoch().get()));
+    let (host, upgrades) = (server.host.clone(), serve_upgrades(home, volume.volume_epoch().get()));
     restart::resume(&host, sessions);
     let (listeners, is_upgraded, mut fenced, mut kept) =
         (server.listeners().duplicate()?, Cell::new(false), None, None);

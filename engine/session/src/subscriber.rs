@@ -2,6 +2,7 @@
 //! (`docs/decisions/0033-one-worker-for-a-subscription.md`).
 
 mod apply;
+mod branch;
 mod initial_copy;
 mod roles;
 mod worker;

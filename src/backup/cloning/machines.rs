@@ -2,6 +2,7 @@
 //! from that before it starts.
 
 use super::{ORIGIN, State};
+use crate::backup::branch::{self, Source};
 use crate::backup::offline::NewVolume;
 use crate::backup::reservation::{self, Reservation};
 use crate::backup::{archiving, restore};
@@ -52,7 +53,9 @@ pub(super) fn make_volume(
         volume.set_origin_lsn(Some(lsn))?;
         volume.reserve_pages(PageId::new(pages_in_use(&origin.page(PageId::new(0))?).saturating_sub(1)))?;
         // With page 0 nobody takes the volume for empty.
-        Ok(origin.fill(volume, 1, &mut |_, _| ())?)
+        origin.fill(volume, 1, &mut |_, _| ())?;
+        volume.inherit(&super::opener(dir))?;
+        branch::open(volume, Source::MayHaveGoneOn)
     })
 }
 

@@ -36,6 +36,8 @@ pub(crate) struct Handover {
     evicted: VecDeque<u64>,
     keepalive: [u32; 4],
     wanted: Option<BTreeSet<u16>>,
+    #[serde(default)]
+    next_job_us: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -119,6 +121,7 @@ impl Router {
             inherited: self.inherited,
             evicted: self.evicted,
             keepalive: self.keepalive.0,
+            next_job_us: self.scaler.as_ref().and_then(|scaler| scaler.next_job_us),
             wanted: self.scaler.map(|scaler| scaler.wanted.lock().clone()),
         };
         Ok((handover, files))
@@ -150,8 +153,9 @@ impl Router {
         self.others = left.others.into_iter().map(|(router, said)| (router, (said, 0))).collect();
         (self.inherited, self.evicted, self.keepalive) =
             (left.inherited, left.evicted, Keepalive(left.keepalive));
-        if let Some((scaler, wanted)) = self.scaler.as_ref().zip(left.wanted) {
+        if let Some((scaler, wanted)) = self.scaler.as_mut().zip(left.wanted) {
             *scaler.wanted.lock() = wanted;
+            scaler.next_job_us = left.next_job_us;
         }
         if let Some(peers) = &self.peers {
             for (socket, other, number) in left.carried {

@@ -148,7 +148,7 @@ impl Router {
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
-    /// Nobody steps down unless the metadata store answers: no instance could take its place.
+    /// Nobody steps down unless the metadata store takes writes: no instance could take its place.
     pub(super) fn ask_for_change(&mut self, asker: u64, change: Change) {
         self.pending_changes += 1;
         let _panic_was_reported = self.store.send(Job::Check(asker, change));

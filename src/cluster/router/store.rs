@@ -4,6 +4,7 @@ use super::events::{Event, EventSender};
 use super::peers::Peers;
 use super::roles::Change;
 use crate::datadir::joining::Machine;
+use crate::datadir::metadata;
 use crate::error::Result;
 use redoubt_client::{MetadataStore, Placement};
 use redoubt_protocol::{Appointment, ElectionRecord, ElectionRequest};
@@ -58,7 +59,7 @@ pub(super) fn spawn(
             events.send(match job {
                 Job::Election(request) => Event::Stored(store.ask(request)),
                 Job::Check(key, change) => {
-                    Event::Checked(key, change, store.ask(ElectionRequest::Read).map(drop))
+                    Event::Checked(key, change, metadata::check_writable(&*store.metadata))
                 }
             });
         }

@@ -3,14 +3,18 @@
 use super::StandbyStatus;
 use crate::backup::archiving::ENGINE_EPOCH;
 use crate::backup::{cloning, restore};
+use crate::datadir::joining::Machine;
+use crate::datadir::metadata;
 use crate::datadir::requests::Call;
-use crate::error::{Error, Result};
+use crate::error::{Context, Error, Result};
+use crate::instance::rehearsal;
 use crate::signals;
 use parking_lot::{Condvar, Mutex};
 use redoubt_archive::{ArchiveError, Location, Mirror, Origin, Position, Primary, Time};
 use redoubt_buffer::backtrack_origin;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, cpu_percent, now_us};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
@@ -38,6 +42,7 @@ pub(super) enum End {
     Promote {
         /// When the primary was stopped, if the archive shows that and has arrived whole.
         stopped_at: Option<Time>,
+        is_verified: bool,
         call: Option<Call>,
     },
 }
@@ -50,6 +55,7 @@ pub(super) struct Following {
     visible: AtomicU64,
     replayed_objects: AtomicU64,
     pub(super) source: Location,
+    directory: PathBuf,
     state: Mutex<State>,
     changed: Condvar,
     this: Weak<Self>,
@@ -74,6 +80,7 @@ fn engine_us(time: Time) -> i64 {
 
 impl Following {
     pub(super) fn start(
+        directory: &Path,
         origin: Arc<Origin>,
         mirror: Mirror,
         source: Location,
@@ -91,6 +98,7 @@ impl Following {
             origin,
             mirror,
             source,
+            directory: directory.into(),
             state: Mutex::new(state),
             changed: Condvar::new(),
             this: this.clone(),
@@ -174,12 +182,32 @@ impl Following {
             true => Ok(primary.complete_at),
             false => Err("the primary has not been stopped cleanly".into()),
         });
-        match (stopped_at, call) {
-            (Err(doubt), Some(call)) if !allow_data_loss => {
-                call.refuse(Error::MayLoseData(Box::new(doubt)));
+        let checked = match stopped_at {
+            Err(doubt) if !allow_data_loss => Err(Error::MayLoseData(Box::new(doubt))),
+            stopped_at => self.check_promotion(!allow_data_loss).map(|()| stopped_at.ok()),
+        };
+        match (checked, call) {
+            (Ok(stopped_at), call) => {
+                self.finish(End::Promote { stopped_at, is_verified: !allow_data_loss, call })
             }
-            (stopped_at, call) => self.finish(End::Promote { stopped_at: stopped_at.ok(), call }),
+            (Err(error), Some(call)) => call.refuse(error),
+            (Err(error), None) => tracing::error!(%error, "the promotion has failed"),
         }
+    }
+
+    /// Before any session is ended.
+    fn check_promotion(&self, reads_pages: bool) -> Result<()> {
+        rehearsal::run().context("the standby is not stopped")?;
+        if let Some(machine) = Machine::read(&self.directory)? {
+            metadata::check_writable(&machine.connect()?)?;
+        }
+        if reads_pages {
+            self.origin
+                .verify()
+                .context("the standby lacks pages, and should be made anew")
+                .map_err(|error| Error::MayLoseData(Box::new(error)))?;
+        }
+        Ok(())
     }
 
     pub(super) fn describe(&self) -> StandbyStatus {

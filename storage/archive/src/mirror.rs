@@ -101,7 +101,19 @@ impl Mirror {
         let is_new =
             |name: &&Name| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
         let new: Vec<_> = log.log_from(last.upto).filter(is_new).copied().collect();
-        for name in ahead(&new, |name| self.origin.store.put(name, &source.get(name)?).map(|_| *name)) {
+        let copy = |name: &Name| {
+            let content = source.get(name)?;
+            if (name.after..name.upto).contains(&last.upto)
+                && records_above(name, &content, last.upto).is_err()
+            {
+                let lsn = Position(last.upto);
+                return Err(ArchiveError::Refused(format!(
+                    "the archive is of another branch, which lacks LSN {lsn}; make this standby anew"
+                )));
+            }
+            self.origin.store.put(name, &content).map(|_| *name)
+        };
+        for name in ahead(&new, copy) {
             let name = name?;
             self.waiting.lock().push_back(name);
             *self.last.lock() = name;

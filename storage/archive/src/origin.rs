@@ -4,6 +4,7 @@
 pub(crate) mod head;
 mod saving;
 mod source;
+mod verifying;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -99,6 +100,17 @@ impl Origin {
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
+        Self::create_from(archive, plan, true, commit_time, directory, progress)
+    }
+
+    fn create_from(
+        archive: &Archive,
+        plan: &Plan,
+        uses_head: bool,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
         let base = plan.base();
         let must_encrypt = redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)?;
         // Writers of format 3 know no holds.
@@ -117,7 +129,7 @@ impl Origin {
             }
             Ok((index, lsn))
         };
-        let start = match source.checkpoint(plan).map(take) {
+        let start = match source.checkpoint(plan).filter(|_| uses_head).map(take) {
             Some(Ok(start)) => start,
             _ => take(Index::of_base(&archive.store, base)?)?,
         };

@@ -166,8 +166,8 @@ pub fn fill_volume(
                 && volume.read_page(record.page, volume.vdl())?.is_initialised();
         }
         if !is_skipping {
-            // Nothing is read from here on.
-            volume.set_read_floor(Lsn::MAX);
+            // Nothing is read until all is written.
+            volume.set_read_floor(last);
             last = last.max(append(volume, records)?);
         }
         progress(first, end);

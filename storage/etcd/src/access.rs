@@ -50,9 +50,9 @@ impl Access {
         }
     }
 
-    pub(crate) fn login(&self) -> Result<Option<(&str, &str)>, SetupError> {
+    pub(crate) fn check_user(&self) -> Result<(), SetupError> {
         let malformed = SetupError::Options("REDOUBT_ETCD_USER is not of the form NAME:PASSWORD");
-        self.user.as_deref().map(|user| user.split_once(':').ok_or(malformed)).transpose()
+        if self.user.as_deref().is_none_or(|user| user.contains(':')) { Ok(()) } else { Err(malformed) }
     }
 
     pub(crate) fn tls(&self, is_secure: bool) -> Result<TlsConfig, SetupError> {

@@ -3,6 +3,7 @@
 //! Every call blocks. Reads are linearizable.
 
 mod access;
+mod agent;
 mod resolver;
 
 pub use access::{Access, SetupError};
@@ -39,11 +40,18 @@ pub struct Etcd {
     prefix: String,
     /// Which server is asked first.
     turn: AtomicUsize,
-    agent: ureq::Agent,
+    agent: agent::RenewedAgent,
     scheme: &'static str,
-    /// The request that logs in, and the token that it gave.
-    login: Option<Value>,
-    token: Mutex<Option<String>>,
+    /// `NAME:PASSWORD`.
+    user: Mutex<Option<String>>,
+    renewed_user: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    /// Nothing before the first login. That gives no token while etcd asks for no passwords.
+    login: Mutex<Option<Login>>,
+}
+
+#[derive(Clone)]
+struct Login {
+    token: Option<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +60,16 @@ enum CallError {
     Transport(#[from] ureq::Error),
     #[error("{reason} (HTTP {status})")]
     Refused { status: u16, code: u64, reason: String },
+}
+
+impl CallError {
+    fn is_denial(&self) -> bool {
+        matches!(self, Self::Refused { reason, .. } if DENIALS.iter().any(|denial| reason.contains(denial)))
+    }
+
+    fn wants_login(&self) -> bool {
+        self.is_denial() || matches!(self, Self::Refused { code, .. } if LOGIN_AGAIN.contains(code))
+    }
 }
 
 /// The gateway writes numbers of 64 bits as strings, and leaves out what is zero.
@@ -81,7 +99,7 @@ impl Etcd {
             Some(("etcds", rest)) => ("https", rest),
             _ => return Err(wrong()),
         };
-        let config = ureq::Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+        access.check_user()?;
         let (hosts, name) = rest.split_once('/').unwrap_or((rest, "main"));
         let server = |host: &str| {
             let host: ureq::http::uri::Authority = host.parse().ok().filter(|_| !host.contains('@'))?;
@@ -93,15 +111,32 @@ impl Etcd {
             servers: servers.filter(|_| !name.is_empty() && !name.contains('/')).ok_or_else(wrong)?,
             prefix: format!("/redoubt/{name}/"),
             turn: AtomicUsize::new(0),
-            agent: ureq::Agent::with_parts(
-                config.tls_config(access.tls(scheme == "https")?).build(),
-                ureq::unversioned::transport::DefaultConnector::new(),
-                resolver::HostResolver,
-            ),
+            agent: agent::RenewedAgent::new(access, scheme == "https")?,
             scheme,
-            login: access.login()?.map(|(name, password)| json!({ "name": name, "password": password })),
-            token: Mutex::default(),
+            user: Mutex::new(access.user.clone()),
+            renewed_user: Box::new(|| None),
+            login: Mutex::default(),
         })
+    }
+
+    /// When etcd refuses this client, it tries the `NAME:PASSWORD` that `renewed_user` gives then.
+    #[must_use]
+    pub fn with_renewed_user(
+        self,
+        renewed_user: impl Fn() -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { renewed_user: Box::new(renewed_user), ..self }
+    }
+
+    /// Asks for a write under a condition that never holds. etcd checks quorum, permission and quota, and stores nothing.
+    ///
+    /// # Errors
+    /// When a real write would fail.
+    pub fn probe(&self) -> Result<(), MetadataError> {
+        let key = self.key(RECEIPT_KEY);
+        let never = json!({ "key": key, "target": "MOD", "result": "LESS", "mod_revision": "0" });
+        self.call("kv/txn", &json!({ "compare": [never], "success": [{ "request_put": { "key": key } }] }))
+            .map(drop)
     }
 
     /// Each as `HOST:PORT`.
@@ -113,29 +148,41 @@ impl Etcd {
     fn call_once(&self, method: &str, request: &Value, patience: Duration) -> Result<Value, MetadataError> {
         let turn = self.turn.load(Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
-        let ask = || {
-            let post = |token: Option<&str>| self.post(server, method, token, request, patience);
-            let Some(login) = &self.login else { return post(None) };
-            let known = self.token.lock().clone();
-            match known.map(|token| post(Some(&token))) {
-                None => {}
-                Some(Err(CallError::Refused { code, .. })) if LOGIN_AGAIN.contains(&code) => {}
-                Some(answer) => return answer,
-            }
-            // Checking a password takes etcd long.
-            let answer = self.post(server, "auth/authenticate", None, login, patience.max(WRITE_PATIENCE))?;
-            *self.token.lock() = answer["token"].as_str().map(str::to_owned);
-            post(answer["token"].as_str())
+        let post = |login: &Login| self.post(server, method, login.token.as_deref(), request, patience);
+        let post_as = |user: Option<&str>| {
+            let login = self.log_in(server, user, patience)?;
+            *self.login.lock() = Some(login.clone());
+            post(&login)
         };
-        ask().map_err(|error| {
+        let (user, known) = (self.user.lock().clone(), self.login.lock().clone());
+        let known = known.as_ref().map(post);
+        let known =
+            known.filter(|answer| user.is_none() || !answer.as_ref().is_err_and(CallError::wants_login));
+        let mut answer = known.unwrap_or_else(|| post_as(user.as_deref()));
+        if answer.as_ref().is_err_and(CallError::is_denial)
+            && let Some(renewed) = (self.renewed_user)().filter(|renewed| Some(renewed) != user.as_ref())
+        {
+            answer = post_as(Some(&renewed)).inspect(|_| *self.user.lock() = Some(renewed));
+        }
+        answer.map_err(|error| {
             self.turn.store(turn + 1, Ordering::Relaxed);
             let text = format!("etcd at {server}: {error}");
-            if DENIALS.iter().any(|denial| text.contains(denial)) {
-                MetadataError::Denied(text)
-            } else {
-                MetadataError::Failed(text)
-            }
+            if error.is_denial() { MetadataError::Denied(text) } else { MetadataError::Failed(text) }
         })
+    }
+
+    fn log_in(&self, server: &str, user: Option<&str>, patience: Duration) -> Result<Login, CallError> {
+        let Some((name, password)) = user.and_then(|user| user.split_once(':')) else {
+            return Ok(Login { token: None });
+        };
+        let request = json!({ "name": name, "password": password });
+        // Checking a password takes etcd long.
+        match self.post(server, "auth/authenticate", None, &request, patience.max(WRITE_PATIENCE)) {
+            Err(CallError::Refused { reason, .. }) if reason.contains("authentication is not enabled") => {
+                Ok(Login { token: None })
+            }
+            answer => Ok(Login { token: answer?["token"].as_str().map(str::to_owned) }),
+        }
     }
 
     fn post(
@@ -146,7 +193,7 @@ impl Etcd {
         request: &Value,
         patience: Duration,
     ) -> Result<Value, CallError> {
-        let mut post = self.agent.post(format!("{}://{server}/v3/{method}", self.scheme));
+        let mut post = self.agent.current().post(format!("{}://{server}/v3/{method}", self.scheme));
         if let Some(token) = token {
             post = post.header("Authorization", token);
         }
@@ -242,7 +289,7 @@ impl MetadataStore for Etcd {
                     return Ok(number(&answer["header"]["revision"]));
                 }
                 // After a new login, one call may have sent it twice.
-                Ok(_) if failures == 0 && self.login.is_none() => return Err(MetadataError::Conflict),
+                Ok(_) if failures == 0 && self.user.lock().is_none() => return Err(MetadataError::Conflict),
                 Ok(_) => return self.find_own_write(key, expected, receipt.as_bytes()),
                 Err(error)
                     if failures >= 3 * self.servers.len()

@@ -24,7 +24,10 @@ impl Resolver for HostResolver {
         }
         // A look-up cannot be interrupted, only left behind.
         let (sender, answer) = mpsc::channel();
-        std::thread::Builder::new().spawn(move || sender.send(server.to_socket_addrs()).is_ok())?;
+        let look_up = move || sender.send(server.to_socket_addrs()).is_ok();
+        if std::thread::Builder::new().spawn(look_up.clone()).is_err() {
+            look_up();
+        }
         let addresses = answer.recv_timeout(*timeout.after).map_err(|_| Error::Timeout(timeout.reason))??;
         addresses.take(MAX_ADDRESSES).for_each(|address| found.push(address));
         if found.is_empty() { Err(Error::HostNotFound) } else { Ok(found) }

@@ -22,6 +22,14 @@ impl Instance {
         Self::new(engine.clone(), Catalog::new(), Settings::default(), Box::new(Blocking(engine.clone())))
     }
 
+    /// Reads what every login needs: the roles and the databases.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn check_logins(&self) -> PgResult<()> {
+        login::databases(self, SCHEMA_OWNER).map(drop)
+    }
+
     /// Moves the catalogs to a later version, unless something is in the way, which is returned. The process must run no
     /// other session, and the instance is of no use afterwards.
     ///

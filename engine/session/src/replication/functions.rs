@@ -104,6 +104,7 @@ fn advance(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum
         let message = format!("cannot advance replication slot to {target}, minimum is {least}");
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
+    slot.accept_branch()?;
     env.facts.backend.note_permanent(slot.confirm(Lsn::new(target))?);
     Ok(slot_at(&args[0], "end_lsn", slot.confirmed_lsn()))
 }
@@ -141,6 +142,7 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
     }
     let (options, slot) = (plugin_options(&args[3])?, session.hold_slot(args[0].as_str()?)?);
+    slot.admit(Lsn::ZERO)?;
     let (mut decoder, end) = (Decoder::new(&slot, &options, env.scope)?, slot.log_end()?);
     if decoder.plugin.is_binary() && !is_binary {
         let (plugin, verb) = (&slot.definition.plugin, if consumes { "get" } else { "peek" });

@@ -52,6 +52,7 @@ pub(super) fn stream(
     client: &mut dyn Client,
 ) -> PgResult<()> {
     let slot = session.hold_slot(slot)?;
+    slot.admit(start)?;
     let decoder = Decoder::new(&slot, options, &StatementScope::latest(session.tx())?)?;
     let timeout = Some(Duration::from_millis(session.settings.int(Parameter::WalSenderTimeout) as u64))
         .filter(|time| !time.is_zero());

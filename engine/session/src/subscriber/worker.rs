@@ -1,7 +1,7 @@
 //! A subscription's worker: a session that copies new tables and then follows the publisher's stream.
 
 use super::apply::Tables;
-use super::{Failure, initial_copy};
+use super::{Failure, branch, initial_copy};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::ddl::Ddl;
@@ -105,6 +105,10 @@ fn work(
     };
     session.commit()?;
     let mut remote = subscription::connect(session.tx(), row, definition.owner_is_superuser)?;
+    if session.txns().is_origin_branched(row.oid) {
+        *is_copying = Some(false);
+        return branch::resume(session, &mut remote, row);
+    }
     if *is_copying.insert(definition.tables.iter().any(|table| table.srsubstate == 'i')) {
         return initial_copy::copy_tables(session, remote, &definition);
     }
@@ -169,7 +173,11 @@ impl Definition {
     }
 }
 
-fn change_row(session: &Session, oid: Oid, change: impl FnOnce(&mut PgSubscription)) -> PgResult<()> {
+pub(super) fn change_row(
+    session: &Session,
+    oid: Oid,
+    change: impl FnOnce(&mut PgSubscription),
+) -> PgResult<()> {
     let scope = StatementScope::current(session.tx())?;
     Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, oid, change)
 }

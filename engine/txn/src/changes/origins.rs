@@ -1,6 +1,6 @@
 //! How far each subscription has applied its publisher's commits.
 
-use redoubt_buffer::BlockNo;
+use redoubt_buffer::{BlockNo, Lsn};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,9 @@ pub(super) struct Origin {
     xid: Xid,
     before_lsn: u64,
     after_lsn: u64,
+    /// The publisher's slot may have served another branch of this volume since.
+    #[serde(default)]
+    is_branched: bool,
 }
 
 impl TxnManager {
@@ -26,8 +29,40 @@ impl TxnManager {
         let Some(origin) = self.inner.changes.state.lock().origins.get(&subscription).copied() else {
             return Ok(0);
         };
-        let has_committed = matches!(self.state_blocking(origin.xid)?, XidState::Committed(_));
+        let has_committed =
+            origin.xid.is_valid() && matches!(self.state_blocking(origin.xid)?, XidState::Committed(_));
         Ok(if has_committed { origin.after_lsn } else { origin.before_lsn })
+    }
+
+    /// Notes that a subscription may have gone on in another branch, until its position is next moved. No session may run.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn branch_origin(&self, subscription: u32) -> PgResult<()> {
+        let lsn = self.origin_progress(subscription)?;
+        let written = self.store_origin(subscription, |block| Origin {
+            subscription,
+            block,
+            xid: Xid::INVALID,
+            before_lsn: lsn,
+            after_lsn: lsn,
+            is_branched: true,
+        })?;
+        self.space().pool().wait_durable(written)
+    }
+
+    /// See [`TxnManager::branch_origin`].
+    pub fn is_origin_branched(&self, subscription: u32) -> bool {
+        self.inner.changes.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
+    }
+
+    fn store_origin(&self, subscription: u32, origin: impl FnOnce(BlockNo) -> Origin) -> PgResult<Lsn> {
+        let mut state = self.inner.changes.state.lock();
+        let known = state.origins.get(&subscription).map(|origin| origin.block);
+        let origin = origin(known.map_or_else(|| state.register.allocate(self.space()), Ok)?);
+        let written = Record::Origin(origin).write(self.space(), origin.block)?;
+        state.origins.insert(subscription, origin);
+        Ok(written)
     }
 
     /// Forgets the subscriptions that do not exist any more.
@@ -52,12 +87,7 @@ impl Txn {
     pub fn advance_origin(&self, subscription: u32, after_lsn: u64) -> PgResult<()> {
         let (txns, xid) = (self.manager(), self.xid()?);
         let before_lsn = txns.origin_progress(subscription)?;
-        let mut state = txns.inner.changes.state.lock();
-        let known = state.origins.get(&subscription).map(|origin| origin.block);
-        let block = known.map_or_else(|| state.register.allocate(txns.space()), Ok)?;
-        let origin = Origin { subscription, block, xid, before_lsn, after_lsn };
-        Record::Origin(origin).write(txns.space(), block)?;
-        state.origins.insert(subscription, origin);
-        Ok(())
+        let origin = |block| Origin { subscription, block, xid, before_lsn, after_lsn, is_branched: false };
+        txns.store_origin(subscription, origin).map(drop)
     }
 }

@@ -1,5 +1,7 @@
 //! Replication slots: named places in the change log.
 
+mod history;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -65,6 +67,8 @@ pub(super) struct Slot {
     confirmed_lsn: Option<u64>,
     /// Before the first commit that has not been confirmed.
     pub(super) cursor: Cursor,
+    #[serde(default)]
+    history: history::History,
     #[serde(skip)]
     pid: Option<i32>,
     #[serde(skip)]
@@ -133,6 +137,7 @@ impl TxnManager {
             block: None,
             confirmed_lsn: None,
             cursor: Cursor { place, first_page: place.page },
+            history: history::History::default(),
             pid: Some(pid),
             is_held: true,
             released_us: 0,
@@ -211,10 +216,11 @@ impl HeldSlot {
     pub fn start_like(&self, other: &str) -> PgResult<()> {
         let mut state = self.txns.inner.changes.state.lock();
         state.check_not_lost(other)?;
-        let Slot { cursor, confirmed_lsn: Some(lsn), .. } = *state.slot(other)? else {
+        let Slot { cursor, history, confirmed_lsn: Some(lsn), .. } = *state.slot(other)? else {
             let message = format!("cannot copy unfinished logical replication slot \"{other}\"");
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         };
+        state.slot(&self.definition.name)?.history = history;
         let written = self.store(&mut state, cursor, Lsn::new(lsn))?;
         drop(state);
         self.txns.space().pool().wait_durable(written)
@@ -276,6 +282,11 @@ impl HeldSlot {
     /// As [`HeldSlot::confirm`].
     pub fn set_failover(&mut self, failover: bool) -> PgResult<()> {
         self.definition.failover = failover;
+        self.save()
+    }
+
+    /// Makes the slot durable as it is.
+    fn save(&self) -> PgResult<()> {
         let confirmed = self.confirmed_lsn();
         let cursor = self.slot().cursor;
         let written = self.store(&mut self.txns.inner.changes.state.lock(), cursor, confirmed)?;

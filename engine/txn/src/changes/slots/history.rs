@@ -1,0 +1,102 @@
+//! Which positions a slot accepts (`docs/decisions/0066-branches.md`). A client names a bare LSN, and after a restore or a
+//! backtrack the same number may stand for commits that this volume does not have.
+
+use redoubt_buffer::Lsn;
+use redoubt_error::{PgError, PgResult, code};
+use serde::{Deserialize, Serialize};
+
+use super::{HeldSlot, Record};
+use crate::TxnManager;
+
+/// What a slot knows of other branches. The names are part of the format.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct History {
+    /// Commits up to here are shared with another branch, and no client has been admitted since.
+    branch_lsn: Option<u64>,
+    /// An operator vouches for a client that names no position.
+    is_accepted: bool,
+    /// The last position that was refused. It stays refused when this volume's LSNs have passed it.
+    foreign_lsn: Option<u64>,
+}
+
+impl TxnManager {
+    /// Notes in all slots that their clients may have followed another branch from here on. No session may run.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn branch_slots(&self) -> PgResult<()> {
+        let (space, mut written) = (self.space(), Lsn::ZERO);
+        for slot in self.inner.changes.state.lock().slots.values_mut() {
+            slot.history.branch_lsn.get_or_insert(space.pool().vdl().get());
+            slot.history.is_accepted = false;
+            if let Some(block) = slot.block {
+                written = Record::Slot(slot.clone()).write(space, block)?;
+            }
+        }
+        space.pool().wait_durable(written)
+    }
+}
+
+impl HeldSlot {
+    /// Admits a client that has all commits before `start`. Zero is a client that relies on the slot's position.
+    ///
+    /// # Errors
+    /// `55000` if it may have commits of another branch; what the volume says.
+    pub fn admit(&self, start: Lsn) -> PgResult<()> {
+        let history = self.slot().history;
+        if start == Lsn::ZERO && history.branch_lsn.is_some() && !history.is_accepted {
+            return Err(self
+                .refusal("Its client names no position, and may have changes that this cluster does not have.".into())
+                .hint("Make the slot and its client's copy anew. To read on anyway, call pg_replication_slot_advance() with the slot's confirmed_flush_lsn."));
+        }
+        if !self.has_position(start, history)? {
+            self.set_history(History { foreign_lsn: Some(start.get()), ..history })?;
+            let (high, low) = (start.get() >> 32, start.get() as u32);
+            return Err(self
+                .refusal(format!("The client's position {high:X}/{low:X} is not in this cluster's history."))
+                .hint("Drop the subscription, or the slot and the client's stored position, and copy the tables anew."));
+        }
+        self.set_history(History { foreign_lsn: history.foreign_lsn, ..History::default() })
+    }
+
+    /// Lets a client that names no position read on, whichever branch it has followed.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn accept_branch(&self) -> PgResult<()> {
+        let history = self.slot().history;
+        self.set_history(History { is_accepted: history.branch_lsn.is_some(), ..history })
+    }
+
+    fn has_position(&self, start: Lsn, history: History) -> PgResult<bool> {
+        if history.foreign_lsn == Some(start.get()) {
+            return Ok(false);
+        }
+        let end = self.log_end()?;
+        let Some(branch_lsn) = history.branch_lsn.filter(|_| start > self.confirmed_lsn()) else {
+            return Ok(start <= end.lsn.next());
+        };
+        // A commit's position is below its record, so one that was cut off may end before the branch. Only the shared
+        // commits tell: all later ones end after them.
+        let mut reader = self.reader()?;
+        while let Some(commit) = reader.next_commit(&end, Lsn::new(branch_lsn))? {
+            if start <= commit.end_lsn() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn set_history(&self, history: History) -> PgResult<()> {
+        let before = std::mem::replace(&mut self.slot().history, history);
+        if before == history { Ok(()) } else { self.save() }
+    }
+
+    fn refusal(&self, detail: String) -> PgError {
+        let message = format!(
+            "replication slot \"{}\" cannot continue from another branch of the cluster's history",
+            self.definition.name
+        );
+        PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail)
+    }
+}

@@ -1,0 +1,82 @@
+//! Whether a server that runs could start again. It has read its files and keys long ago, and keeps what it has when a reload
+//! fails. So a new process of the installed binary, with the same command line and environment, does all that a start does
+//! before it touches the volume.
+
+use crate::datadir::directory::{Found, Mode};
+use crate::datadir::options::Start;
+use crate::datadir::settings;
+use crate::datadir::topology::Topology;
+use crate::error::{Context, Result};
+use crate::instance::server;
+use crate::program;
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_version::PostgresVersion;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::Command;
+use std::sync::OnceLock;
+
+/// The ports that this process was started with, which a rehearsal finds taken.
+static OWN_PORTS: OnceLock<Vec<u16>> = OnceLock::new();
+
+pub(crate) fn note_ports(settings: &Settings) {
+    OWN_PORTS.get_or_init(|| sockets(settings).iter().flatten().map(SocketAddr::port).collect());
+}
+
+/// Rehearses the next start of this process.
+pub(crate) fn run() -> Result<()> {
+    let ports = OWN_PORTS.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
+    let output = Command::new(program::binary()?).args(std::env::args_os().skip(1)).args(ports).output();
+    let output = output.context("it could not start again")?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let (said, status) = (String::from_utf8_lossy(&output.stderr), output.status.to_string());
+    let reason = said.lines().find_map(|line| line.strip_prefix("redoubt: ")).unwrap_or(&status);
+    Err(format!("it could not start again: {reason}").into())
+}
+
+/// The new process's side.
+pub(crate) fn check(start: &Start, own_ports: &[u16]) -> Result<()> {
+    let (settings, _) = settings::load(&Start { segment_pages: None, ..start.clone() }, &Found::Cluster)?;
+    settings::shard_options(&settings)?;
+    settings::device(&settings)?;
+    if !matches!(Topology::of(&start.directory)?, Topology::Processes | Topology::Standby(Mode::Processes)) {
+        settings::refuse_scaling(&settings)?;
+    }
+    for socket in sockets(&settings)? {
+        let port = if own_ports.contains(&socket.port()) { 0 } else { socket.port() };
+        TcpListener::bind((socket.ip(), port)).context(format!("could not bind {socket}"))?;
+    }
+    Ok(())
+}
+
+/// Whether a directory's settings and rules load in a cluster of this version. For a command that runs no session. Certificates
+/// are left out: no archive has them, and a command line may name others.
+pub(crate) fn check_files(dir: &Path, arguments: &[String], version: PostgresVersion) -> Result<()> {
+    let start = Start { directory: dir.into(), settings: arguments.into(), ..Start::default() };
+    let before = PostgresVersion::current();
+    version.make_current();
+    let loaded = settings::load_settings(&start, true)
+        .and_then(|settings| settings::load_rules(dir, &settings, None, true));
+    before.make_current();
+    loaded.map(drop)
+}
+
+fn sockets(settings: &Settings) -> Result<Vec<SocketAddr>> {
+    let (ports, mut sockets) = ([Parameter::Port, Parameter::DataApiPort], Vec::new());
+    // A start does without IPv6 for `*`.
+    for address in
+        server::listen_addresses(settings)?.into_iter().filter(|at| at.is_ipv4() || !at.is_unspecified())
+    {
+        sockets.extend(ports.map(|port| SocketAddr::new(address, settings.int(port) as u16)));
+    }
+    for parameter in [Parameter::MetricsAddress, Parameter::ConsoleAddress] {
+        let (name, text) = (parameter.definition().name, settings.text(parameter));
+        if !text.is_empty() {
+            sockets
+                .push(text.parse().map_err(|_| format!("{name}: \"{text}\" is not an address with a port"))?);
+        }
+    }
+    Ok(sockets)
+}

@@ -1,0 +1,65 @@
+//! The HTTP client, which is made anew when its certificates are renewed in place.
+
+use crate::access::{Access, SetupError};
+use crate::resolver::HostResolver;
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
+use ureq::Agent;
+use ureq::unversioned::transport::DefaultConnector;
+
+/// How often the files are read. Their times would not tell: a renewal may keep them.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+type Contents = [Option<Vec<u8>>; 3];
+
+pub(crate) struct RenewedAgent {
+    access: Access,
+    is_secure: bool,
+    state: Mutex<State>,
+}
+
+struct State {
+    agent: Agent,
+    /// What the agent was made of.
+    contents: Contents,
+    checked_at: Instant,
+}
+
+impl RenewedAgent {
+    pub(crate) fn new(access: &Access, is_secure: bool) -> Result<Self, SetupError> {
+        let state = State {
+            contents: contents(access),
+            agent: agent(access, is_secure)?,
+            checked_at: Instant::now(),
+        };
+        Ok(Self { access: access.clone(), is_secure, state: Mutex::new(state) })
+    }
+
+    /// Files that do not fit together, as in the middle of a renewal, leave the agent as it is.
+    pub(crate) fn current(&self) -> Agent {
+        let mut state = self.state.lock();
+        if state.checked_at.elapsed() >= CHECK_INTERVAL {
+            state.checked_at = Instant::now();
+            let contents = contents(&self.access);
+            if contents != state.contents
+                && let Ok(agent) = agent(&self.access, self.is_secure)
+            {
+                (state.agent, state.contents) = (agent, contents);
+            }
+        }
+        state.agent.clone()
+    }
+}
+
+fn contents(access: &Access) -> Contents {
+    [&access.cacert, &access.cert, &access.key].map(|path| std::fs::read(path.as_ref()?).ok())
+}
+
+fn agent(access: &Access, is_secure: bool) -> Result<Agent, SetupError> {
+    let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    Ok(Agent::with_parts(
+        config.tls_config(access.tls(is_secure)?).build(),
+        DefaultConnector::new(),
+        HostResolver,
+    ))
+}
