@@ -52,7 +52,7 @@ pub fn etcd() -> PathBuf {
     PATH.clone()
 }
 
-fn fetched(what: &str) -> PathBuf {
+pub(crate) fn fetched(what: &str) -> PathBuf {
     let tool = crate::project_path("tools/fetch-postgresql");
     let output = Command::new(tool).arg(what).output().expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

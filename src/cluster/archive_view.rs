@@ -2,7 +2,7 @@
 //!
 //! The proof is the writer's newest object: its name has an LSN, an epoch and a time that no other place has.
 
-use super::Recipient;
+use super::{Command, Recipient};
 use crate::backup::archiving::Question;
 use crate::backup::location;
 use crate::error::{Error, Result};
@@ -49,14 +49,20 @@ pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
                 let _tried_again = note_departure(&folder, newest.epoch);
             }
             let view = Question::View { instance: instance.clone(), problem };
-            let _told_again = Recipient::Archiver.ask::<()>(&dir, &view, PATIENCE);
+            let _told_again = ask::<()>(&dir, &view);
         }
     };
     thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::Threads)
 }
 
+/// A paused cluster is left paused.
+fn ask<A: serde::de::DeserializeOwned>(dir: &Path, question: &Question) -> Result<A> {
+    Command::Request { to: Recipient::Archiver, request: serde_json::to_value(question)?, limit: PATIENCE }
+        .run(dir)
+}
+
 fn newest_object(dir: &Path) -> Option<(Location, Name)> {
-    let newest = Recipient::Archiver.ask::<Option<Name>>(dir, &Question::NewestObject, PATIENCE).ok()??;
+    let newest = ask::<Option<Name>>(dir, &Question::NewestObject).ok()??;
     Some((Location::parse(&location::last_folder(dir)?, dir).ok()?, newest))
 }
 

@@ -2,7 +2,9 @@
 
 mod backtrack;
 mod bases;
+mod clocks;
 mod clones;
+mod drills;
 mod faults;
 mod holds;
 mod merging;
@@ -11,6 +13,7 @@ mod operating;
 mod ownership;
 mod regions;
 mod s3;
+mod scrubbing;
 mod space;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
@@ -39,11 +42,16 @@ impl Drop for Home {
 
 /// Starts a server that archives. What is no option is a setting.
 fn start(dir: &Path, words: &[&str]) -> Server {
+    start_as(dir, words, |command| command)
+}
+
+/// The same, with a change to its environment.
+fn start_as(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
     let words = ["archive_mode=on"].iter().chain(words);
     let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
     let port = unused_port();
     let mut command = Server::command(dir, port, &arguments.collect::<Vec<_>>());
-    s3::give_keys(&mut command);
+    change(s3::give_keys(&mut command));
     Server::start_by(command, dir, port)
 }
 
@@ -114,6 +122,27 @@ fn count(dir: &Path, what: &str) -> usize {
 /// The folder that a directory's volume is archived in.
 fn folder(dir: &Path) -> PathBuf {
     list(dir)["location"].as_str().expect("a path").into()
+}
+
+/// The objects of one kind in a folder, in the order of the log.
+fn objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
+    let mut paths: Vec<_> =
+        fs::read_dir(folder.join(kind)).expect("a folder").flatten().map(|file| file.path()).collect();
+    paths.sort();
+    paths
+}
+
+/// Commits something, and returns the object that has it, which is not the newest.
+fn archive_commit(server: &Server, sql: &str) -> PathBuf {
+    server.psql(&format!("{sql}; COMMIT; SELECT pg_switch_wal()"));
+    let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
+    server.psql("COMMENT ON SCHEMA public IS 'later'; COMMIT; SELECT pg_switch_wal()");
+    folder(&server.dir).join(name)
+}
+
+fn set(server: &Server, name: &str, value: &str) {
+    server.psql(&format!("ALTER SYSTEM SET {name} = '{value}'"));
+    server.psql("SELECT pg_reload_conf()");
 }
 
 /// Copies a directory with its times and modes.

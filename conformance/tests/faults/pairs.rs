@@ -1,6 +1,6 @@
 //! Accidents in pairs on three machines, while something else is under way. The operator has only the manual's commands.
-//! After each pair, six copies must return, and the cluster and a restore must have every acknowledged row. In the end all
-//! machines are lost, and new ones are filled from the archive.
+//! After each pair, six copies must return, and the cluster and a restore must have every acknowledged row. In the end a drill
+//! must pass; then all machines are lost, and new ones are filled from the archive.
 //!
 //! One round runs; with `FAULT_MINUTES` (`make faults`), rounds go on for so long. Each has a seed, from `FAULT_SEED` up.
 
@@ -12,7 +12,7 @@ mod site;
 use crate::network::{self, CLIENTS, MACHINES, address, output};
 use crate::{Disk, NOISE, PATIENCE};
 use archive::Archive;
-use redoubt_conformance::{Dice, etcd, members, project_path};
+use redoubt_conformance::{Dice, ShiftedClock, etcd, members, project_path};
 use rows::{Acknowledged, Rows};
 use site::{Site, instance};
 use std::process::Command;
@@ -39,10 +39,15 @@ enum Accident {
     StoreFull,
     StoreHangs,
     StoreLosesAnswers,
+    StoreThrottles,
+    /// One of the log, which a restore of the present needs.
+    ObjectDamaged,
+    /// An instance's, by a day to a month in either direction, and back.
+    ClockJumps,
 }
 
 /// No two different ones destroy more than a zone and one more node.
-const ACCIDENTS: [Accident; 14] = {
+const ACCIDENTS: [Accident; 17] = {
     use Accident::*;
     [
         DiskEmptied,
@@ -59,6 +64,9 @@ const ACCIDENTS: [Accident; 14] = {
         StoreFull,
         StoreHangs,
         StoreLosesAnswers,
+        StoreThrottles,
+        ObjectDamaged,
+        ClockJumps,
     ]
 };
 
@@ -133,6 +141,9 @@ impl Campaign {
         if dice.in_hundred(20) {
             self.site.back_up_etcd();
         }
+        if round.has(Accident::ObjectDamaged) {
+            self.choose_victim();
+        }
         let (before, snapshot) = (self.rows.acknowledged(), format!("round-{seed}"));
         let activity = self.begin(round.activity, self.site.draw_member(&mut dice), &snapshot);
         // These times are a part of the accidents: nothing that is checked depends on them.
@@ -163,13 +174,56 @@ impl Campaign {
             self.check_cluster(at);
             self.site.check_upgraded();
         }
-        self.flush_archive();
-        output(&mut self.site.redoubt(CLIENTS, &self.restore_to("restored"))).expect("a restore");
-        self.site.check_restored("restored", self.archived);
+        self.check_archive(&round);
         let (rows, groups) =
             (self.archived, members::groups(&wait_for("status", || self.site.status(1))).len());
         let outcome = outcome.as_ref().map(|said| said.lines().last().unwrap_or_default());
         eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
+    }
+
+    fn choose_victim(&mut self) {
+        let name = wait_for("an object with records", || {
+            self.flush_archive();
+            let name = sql("SELECT last_archived_wal FROM pg_stat_archiver");
+            let ends: Vec<_> = name.split(['/', '-']).collect();
+            (ends.get(1) != ends.get(2)).then(|| name.clone()).ok_or(name.clone())
+        });
+        let listed = self.site.insist(1, &format!("ctl backup list -D {}", instance(1)));
+        let folder = listed.split(['/', '?', '\n']).find(|part| part.starts_with("volume-")).expect(&listed);
+        self.archive.choose_victim(format!("{folder}/{name}"));
+    }
+
+    fn check_archive(&mut self, round: &Round) {
+        if round.has(Accident::ObjectDamaged) {
+            self.drill(true);
+        }
+        let mut restore = self.site.redoubt(CLIENTS, &self.restore_to("restored"));
+        if round.has(Accident::ClockJumps) {
+            wait_for("the writer's clock is right", || {
+                let now_s = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+                let shown_s = sql("SELECT extract(epoch FROM now())::bigint");
+                shown_s.parse().is_ok_and(|shown_s| now_s.abs_diff(shown_s) < 30).then_some(()).ok_or(shown_s)
+            });
+            self.flush_archive();
+            restore.args(["--time", &sql("SELECT now()")]);
+            sql("SELECT pg_switch_wal()");
+        } else {
+            self.flush_archive();
+        }
+        output(&mut restore).expect("a restore");
+        self.site.check_restored("restored", self.archived);
+        self.archive.undo_damage();
+    }
+
+    /// One that a failover has broken off is repeated. Only planted damage may be found, and the cluster must get over that.
+    fn drill(&self, has_damage: bool) {
+        let words = manual::command("ctl backup drill", &[("-D", &instance(2))]);
+        wait_for(&words, || {
+            output(&mut self.site.redoubt(2, &words)).inspect_err(|said| {
+                let is_planted = has_damage && said.contains("is damaged");
+                assert!(is_planted || !said.contains("cannot restore the present"), "{said}");
+            })
+        });
     }
 
     fn drop_interrupted(&self, snapshot: &str) {
@@ -234,7 +288,12 @@ impl Campaign {
             Accident::EtcdMemberHangs => site.signal_etcd("STOP", &[machine]),
             Accident::EtcdFromBackup => site.reset_etcd(true),
             Accident::EtcdLost => site.reset_etcd(false),
+            Accident::ClockJumps => {
+                site.clocks[machine - 1].shift(dice.pick(&[-86_400, 86_400]) * i64::from(dice.between(1, 30)))
+            }
+            Accident::ObjectDamaged => self.archive.damage(),
             Accident::StoreAway
+            | Accident::StoreThrottles
             | Accident::StoreFull
             | Accident::StoreHangs
             | Accident::StoreLosesAnswers => self.archive.strike(accident),
@@ -245,6 +304,7 @@ impl Campaign {
     fn mend(&mut self, round: &Round) {
         MACHINES.into_iter().for_each(|machine| network::set_cut_off(machine, false));
         self.archive.mend();
+        self.site.clocks.iter().for_each(|clock| clock.shift(0));
         let site = &mut self.site;
         let survivor = MACHINES.into_iter().find(|at| site.home.join(instance(*at)).exists()).expect("one");
         let directory = instance(survivor);
@@ -303,6 +363,7 @@ impl Campaign {
 
     fn lose_all_machines(&mut self) {
         self.flush_archive();
+        self.drill(false);
         self.site.insist(2, &manual::command("ctl backup verify", &[("-D", &instance(2))]));
         MACHINES.into_iter().for_each(|machine| drop(self.site.replace_machine(machine)));
         self.site.make_cluster();
@@ -318,6 +379,7 @@ impl Campaign {
 fn three_machines_survive_accidents_in_pairs() {
     // Fetched while the process still has the real network.
     etcd();
+    ShiftedClock::right();
     let _reported_later = Command::new(project_path("tools/fetch-seaweedfs")).output();
     let Some(disk) = Disk::of_size("4G") else { return };
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));

@@ -136,15 +136,15 @@ fn a_restore_encrypts_a_cluster_and_its_archive_needs_every_key_that_wrote_to_it
     let home = Home::new(&[&old]);
     home.check(&restore(&plain), Ok("restored"));
     let server = home.start("-c archive_mode=on");
-    home.check("ctl backup create", Ok(""));
+    server.psql("SELECT pg_create_restore_point('old')");
     home.with(&[&new, &old]).check("ctl key rotate", Ok("pg_reload_conf"));
     server.psql("SELECT pg_reload_conf()");
     server.psql("INSERT INTO t TABLE t");
     server.stop();
     assert!(!has_secret(&home.dir));
     Home::new(&[]).check(&restore(&home), Err("it is encrypted"));
-    for key in [&old, &new] {
-        Home::new(&[key]).check(&restore(&home), Err("not among the given keys"));
+    for (key, target) in [(&old, ""), (&new, " --name old")] {
+        Home::new(&[key]).check(&(restore(&home) + target), Err("not among the given keys"));
     }
     let again = Home::new(&[&new, &old]);
     again.check(&restore(&home), Ok("restored"));
@@ -165,4 +165,29 @@ fn key_status_names_the_keys_that_rotation_leaves_in_use() {
         home.with(&[&new, &old]).check("ctl key rotate", Ok(says));
         home.with(&[]).check("ctl key status", Ok(says));
     }
+}
+
+#[test]
+fn a_drill_has_only_the_current_key_and_passes_soon_after_a_rotation() {
+    let (old, new) = (new_key(), new_key());
+    let home = Home::new(&[&old]);
+    let server = home.start("--copies 1 -c archive_mode=on");
+    server.psql("CREATE TABLE t AS SELECT 7");
+    home.check("ctl backup drill", Ok("proven"));
+    // The server still has the key that a new machine would lack.
+    home.with(&[&new]).check("ctl backup drill", Err("not among the given keys"));
+    home.check("ctl backup verify", Err("is unverified"));
+    home.with(&[&new, &old]).check("ctl key rotate", Ok(""));
+    home.check("ctl backup drill", Err("not among the given keys"));
+    server.psql("SELECT pg_reload_conf()");
+    let begun = std::time::Instant::now();
+    while Server::log(&home.dir).matches("a base backup is done").count() < 2 {
+        assert!(begun.elapsed().as_secs() < 120, "no base backup follows");
+        server.psql("SELECT pg_switch_wal()");
+    }
+    home.check("ctl backup drill", Ok("proven"));
+    server.stop();
+    let restored = Home::new(&[&new]);
+    restored.check(&format!("restore --copies 1 --from {}", home.dir.display()), Ok("restored"));
+    assert_eq!(restored.start("").psql("TABLE t"), "7");
 }

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-const KEY_ID: &str = "redoubt-test";
-const SECRET: &str = "not-a-secret";
+pub(super) const KEY_ID: &str = "redoubt-test";
+pub(super) const SECRET: &str = "not-a-secret";
 
 /// The test's own keys, in the place of whatever its user has.
 pub(crate) fn give_keys(command: &mut Command) -> &mut Command {
@@ -39,6 +39,10 @@ pub(super) enum Link {
     Unanswered,
     /// Requests whose first line has this text get this status.
     RefusingSome(&'static str, &'static str),
+    /// Uploads need a checksum, as with Object Lock.
+    Locking,
+    /// A download of images stands still after its first bytes, until the client gives up. One of a range goes through.
+    Stalling,
     /// Conditional writes are not implemented.
     Unconditional,
     /// The next upload of the owner's object waits, and the link is `Holding` until it is set again.
@@ -203,6 +207,13 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
         Link::Unconditional if head.contains("\nif-match:") || head.contains("\nif-none-match:") => {
             return write!(client, "HTTP/1.1 501 Not Implemented\r\nConnection: close\r\n\r\n").map(|()| 0);
         }
+        Link::Locking
+            if !body.is_empty()
+                && !head.contains("\nx-amz-checksum-")
+                && !head.contains("\ncontent-md5:") =>
+        {
+            return write!(client, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n").map(|()| 0);
+        }
         Link::Tearing if is_upload => body.truncate(body.len() / 2),
         _ => {}
     }
@@ -211,6 +222,10 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     match link {
         Link::Tearing if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
         Link::Unanswered if is_upload => io::copy(&mut server, &mut io::sink()),
+        Link::Stalling if request.contains("/images/") && !head.contains("\nrange:") => {
+            io::copy(&mut server.take(4096), &mut client)?;
+            io::copy(&mut client, &mut io::sink())
+        }
         _ => io::copy(&mut server, &mut client),
     }
 }

@@ -76,6 +76,7 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
         crate::Client::connect(site.port(instance) + 2).check(ROWS, "4000");
     }
     run("ctl backup verify -D FAR");
+    run("ctl backup drill -D n1");
 }
 
 #[test]
@@ -136,4 +137,35 @@ fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
     wait("origins and snapshot are freed", || shared() == "0");
     site.start("i3");
     has_rows(&site, 3);
+}
+
+#[test]
+fn instances_that_do_not_share_their_archive_are_told_and_keep_running() {
+    let mut site = Site::initialised();
+    site.start(&format!("{NODES} i1"));
+    site.sql("ALTER SYSTEM SET archive_mode = on");
+    site.stop("i1");
+    site.start("i1");
+    site.sql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
+    site.run("ctl backup drill -D i1").expect("one instance sees its own");
+    site.start("i2");
+    let is_told = |text: &str| site.run("ctl status -D n1").is_ok_and(|said| said.contains(text));
+    wait("the status tells", || is_told("on instance-2, "));
+    assert!(site.log("i2").contains("does not see the writer's archive"));
+    refused(site.run("ctl backup drill -D i1"), "is stale");
+
+    wait("the other takes over", || reader(&site) == "i1" || site.run("ctl failover -D i1").is_ok());
+    site.sql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
+    refused(site.run("ctl backup drill -D i1"), "is stale");
+    refused(site.run("ctl snapshot create s -D i1"), "is stale");
+    refused(site.run("restore --from i1 -D new"), "is stale");
+    site.run("ctl backup verify -D i1").expect_err("stale");
+    wait("the former writer notices", || is_told("on instance-1, "));
+    site.stop("i1 i2");
+    for (place, warning) in
+        [("i1", "has not reached this archive"), ("i1/archive", "gone on without this archive")]
+    {
+        let said = site.run(&format!("ctl backup list -D {place}")).expect("a list");
+        assert!(said.contains(warning), "{said}");
+    }
 }

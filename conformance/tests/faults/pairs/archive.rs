@@ -10,15 +10,18 @@ use crate::network::{CLIENTS, address, host};
 use s3::Link;
 use std::fs::{self, File};
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::process::Command;
 
 pub struct Archive {
     pub location: String,
     store: Store,
+    /// The object that is to be damaged, and its content.
+    victim: Option<(String, Vec<u8>)>,
 }
 
 enum Store {
-    S3 { _server: s3::Store, set_link: Box<dyn Fn(Link)> },
+    S3 { server: s3::Store, set_link: Box<dyn Fn(Link)> },
     Directory { disk: Disk, filling: Option<File> },
 }
 
@@ -33,19 +36,20 @@ impl Archive {
         if let Some(server) = wants_s3.then(s3::Store::start).flatten() {
             let (url, link) =
                 server.location_at(TcpListener::bind(address(CLIENTS, 0)).expect("a port"), "pairs");
-            let store = Store::S3 { _server: server, set_link: Box::new(link) };
-            return Self { location: url.display().to_string(), store };
+            let store = Store::S3 { server, set_link: Box::new(link) };
+            return Self { location: url.display().to_string(), store, victim: None };
         }
         fs::create_dir(disk.0.join("store")).expect("a folder");
         let location = disk.0.join("store/archive").display().to_string();
-        Self { location, store: Store::Directory { disk, filling: None } }
+        Self { location, store: Store::Directory { disk, filling: None }, victim: None }
     }
 
-    /// A directory cannot hang or lose an answer, and is away instead.
+    /// A directory cannot hang, throttle or lose an answer, and is away instead.
     pub fn strike(&mut self, accident: Accident) {
         match &mut self.store {
             Store::S3 { set_link, .. } => set_link(match accident {
                 Accident::StoreFull => Link::Refusing("507 Insufficient Storage"),
+                Accident::StoreThrottles => Link::RefusingSome("", "503 Slow Down"),
                 Accident::StoreHangs => Link::Silent,
                 Accident::StoreLosesAnswers => Link::Unanswered,
                 _ => Link::Away,
@@ -54,6 +58,43 @@ impl Archive {
                 *filling = Some(disk.fill(0))
             }
             Store::Directory { disk, .. } => rename(disk, "store", "away"),
+        }
+    }
+
+    /// By its path within the location.
+    pub fn choose_victim(&mut self, path: String) {
+        let sound = self.read(&path).expect(&path);
+        self.victim = Some((path, sound));
+    }
+
+    /// It loses all its bytes, for which a full disk has room too.
+    pub fn damage(&self) {
+        self.replace(&self.victim.as_ref().expect("one is chosen").0, b"");
+    }
+
+    /// The cluster cannot replace every object. What stays must not hide other damage from the last `verify`.
+    pub fn undo_damage(&mut self) {
+        if let Some((path, sound)) = self.victim.take()
+            && self.read(&path).is_some_and(|content| content.is_empty())
+        {
+            self.replace(&path, &sound);
+        }
+    }
+
+    fn read(&self, path: &str) -> Option<Vec<u8>> {
+        match &self.store {
+            Store::S3 { server, .. } => server.read(&format!("pairs/{path}")),
+            Store::Directory { disk, .. } => fs::read(file(disk, path)).ok(),
+        }
+    }
+
+    /// A snapshot's link to it stays as it is.
+    fn replace(&self, path: &str, content: &[u8]) {
+        match &self.store {
+            Store::S3 { server, .. } => assert!(server.overwrite(&format!("pairs/{path}"), content)),
+            Store::Directory { disk, .. } => fs::remove_file(file(disk, path))
+                .and_then(|()| fs::write(file(disk, path), content))
+                .expect(path),
         }
     }
 
@@ -66,6 +107,10 @@ impl Archive {
             }
         }
     }
+}
+
+fn file(disk: &Disk, path: &str) -> PathBuf {
+    disk.0.join(if disk.0.join("away").exists() { "away" } else { "store" }).join("archive").join(path)
 }
 
 fn rename(disk: &Disk, from: &str, to: &str) {

@@ -4,7 +4,7 @@ mod etcd;
 
 use super::{archive, manual, rows, wait_for};
 use crate::network::{CLIENTS, MACHINES, address, host, ip, namespace, output};
-use redoubt_conformance::{Dice, members, redoubt_binary};
+use redoubt_conformance::{Dice, ShiftedClock, members, redoubt_binary};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,6 +21,8 @@ pub struct Site {
     pub home: PathBuf,
     /// The machine of each storage node.
     pub nodes: BTreeMap<u64, usize>,
+    /// Those of the instances.
+    pub clocks: [ShiftedClock; 3],
     last_node: u64,
     /// The machine whose member of etcd has to be replaced.
     lost_etcd: Option<usize>,
@@ -41,6 +43,7 @@ impl Site {
         let mut site = Self {
             home: home.into(),
             nodes,
+            clocks: MACHINES.map(|_| ShiftedClock::right()),
             last_node: 0,
             lost_etcd: None,
             archive: archive.into(),
@@ -242,7 +245,11 @@ impl Site {
         }
         let log = self.home.join(name.replace('/', "-") + ".log");
         let log = File::options().create(true).append(true).open(log).expect("a log");
-        let child = self.command(machine, program, words).stderr(log).spawn().expect("it starts");
+        let mut command = self.command(machine, program, words);
+        if name == instance(machine) {
+            self.clocks[machine - 1].give_to(&mut command);
+        }
+        let child = command.stderr(log).spawn().expect("it starts");
         self.running.insert(name.into(), child);
     }
 

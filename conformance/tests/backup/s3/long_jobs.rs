@@ -1,0 +1,130 @@
+//! Restores and servers that outlast their bucket's troubles, and their own keys.
+
+use super::store::{KEY_ID, Link, SECRET, Store};
+use super::{ROWS, give_keys};
+use crate::{Home, archived_at, ask_new, ask_restored, restore, start, start_as, verify, wait_until};
+use redoubt_conformance::redoubt_binary;
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Child, Command};
+
+const THROTTLING_LOG: Link = Link::RefusingSome("/log/", "503 Slow Down");
+
+#[test]
+fn with_seaweedfs() {
+    let Some(store) = &Store::start() else { return };
+    std::thread::scope(|scope| {
+        for test in [
+            a_restore_waits_for_a_store_that_throttles,
+            a_download_may_take_longer_than_a_request,
+            a_restore_goes_on_with_what_it_has_fetched,
+            uploads_have_checksums,
+            renewed_keys_are_read,
+            the_endpoint_of_the_url_counts,
+        ] {
+            scope.spawn(move || test(store));
+        }
+    });
+}
+
+/// A base backup, and a hundred rows in the log after it.
+fn fill(url: &Path) {
+    let home = Home::new("filled");
+    let server = start(&home.0, &["--copies=1", &archived_at(url)]);
+    server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100); COMMIT; SELECT pg_switch_wal()");
+    assert_eq!(server.stop(), Some(0));
+}
+
+/// Returns when the restore has met a failure that outlasts the client's own retries.
+fn begin_restore(url: &Path, home: &Home) -> Child {
+    let (log, mut command) = (home.0.with_extension("said"), Command::new(redoubt_binary()));
+    give_keys(&mut command).args(["restore", "--copies=1", "--from"]).arg(url).arg("-D").arg(&home.0);
+    let child = command.stderr(File::create(&log).expect("a file")).spawn().expect("the binary starts");
+    wait_until("it is throttled", || {
+        std::thread::park_timeout(std::time::Duration::from_millis(50));
+        fs::read_to_string(&log).expect("a file").contains("status code: 503")
+    });
+    child
+}
+
+fn a_restore_waits_for_a_store_that_throttles(store: &Store) {
+    let (url, link) = store.location("waiting");
+    fill(&url);
+    for fault in [THROTTLING_LOG, Link::RefusingSome("list-type", "503 Slow Down")] {
+        link(fault);
+        let home = Home::new("waiting");
+        let mut restore = begin_restore(&url, &home);
+        link(Link::Sound);
+        assert!(restore.wait().expect("it ends").success());
+        assert_eq!(ask_new(&home, &[], ROWS), "100");
+    }
+}
+
+fn a_download_may_take_longer_than_a_request(store: &Store) {
+    let (url, link) = store.location("slow");
+    fill(&url);
+    link(Link::Stalling);
+    assert_eq!(ask_restored(&url, &["--copies=1"], ROWS), "100");
+}
+
+fn a_restore_goes_on_with_what_it_has_fetched(store: &Store) {
+    let (home, (url, link)) = (Home::new("resumed"), store.location("resumed"));
+    fill(&url);
+    link(THROTTLING_LOG);
+    let mut killed = begin_restore(&url, &home);
+    assert!(restore(&url, &[], &home.0).expect_err("in use").contains("another command"));
+    killed.kill().and_then(|()| killed.wait()).expect("it ends");
+    link(Link::RefusingSome("/log/", "403 Access Denied"));
+    assert!(restore(&url, &[], &home.0).expect_err("no log").contains("repeat the command"));
+    assert!(verify(&url).expect_err("no log").contains("is unverified"));
+    link(Link::RefusingSome("/images/", "403 Access Denied"));
+    restore(&url, &["--copies=1"], &home.0).expect("it has the images");
+    assert!(!home.0.join("restore-downloads").exists());
+    assert_eq!(ask_new(&home, &[], ROWS), "100");
+}
+
+fn uploads_have_checksums(store: &Store) {
+    let (home, (url, link)) = (Home::new("locked"), store.location("locked"));
+    link(Link::Locking);
+    fill(&url);
+    verify(&url).expect("a sound archive");
+    let server = start(&home.0, &["--copies=1", &(archived_at(&url) + "&checksums=off")]);
+    assert!(server.try_psql("SELECT pg_switch_wal()").expect_err("none").contains("400 Bad Request"));
+}
+
+fn renewed_keys_are_read(store: &Store) {
+    let (home, (url, _link)) = (Home::new("renewed"), store.location("renewed"));
+    let file = home.0.with_extension("credentials");
+    let renew = |secret| {
+        let profile = |name, secret| {
+            format!("[{name}]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n")
+        };
+        fs::write(&file, profile("default", "another") + &profile("backup", secret)).expect("written");
+    };
+    renew("expired");
+    let server = start_as(&home.0, &["--copies=1", &(archived_at(&url) + "&credentials=file")], |command| {
+        command.env("AWS_SHARED_CREDENTIALS_FILE", &file).env("AWS_PROFILE", "backup")
+    });
+    assert!(server.try_psql("SELECT pg_switch_wal()").expect_err("old keys").contains("403"));
+    renew(SECRET);
+    wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
+}
+
+/// The command has keys, and every endpoint that its environment could name is a link of this test that refuses.
+fn the_endpoint_of_the_url_counts(store: &Store) {
+    let ((url, _link), (other, link)) = (store.location("role"), store.location("role"));
+    link(Link::RefusingSome("", "403 Access Denied"));
+    let (_, other) = other.to_str().and_then(|url| url.split_once("endpoint=")).expect("an endpoint");
+    let endpoints = [
+        "AWS_ENDPOINT_URL_S3",
+        "AWS_ENDPOINT_URL_STS",
+        "AWS_METADATA_ENDPOINT",
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    ];
+    let mut command = Command::new(redoubt_binary());
+    give_keys(command.env_clear()).envs(endpoints.map(|name| (name, other)));
+    let said = command
+        .args(["ctl", "backup", "list", "-D", &format!("{}&credentials=role", url.display())])
+        .output();
+    assert!(said.as_ref().is_ok_and(|said| said.status.success()), "{said:?}");
+}

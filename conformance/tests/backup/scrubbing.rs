@@ -1,0 +1,73 @@
+//! The writer finds damaged objects by itself, and replaces them.
+
+use crate::{
+    Home, archive_commit, ask_restored, count, folder, list, objects, redoubt, set, start, verify, wait_until,
+};
+use redoubt_conformance::{Server, metrics, unused_port};
+use std::fs;
+use std::time::Instant;
+
+/// The rest between two passes is a 32nd of the retention time.
+fn start_unscrubbed(home: &Home, port: u16) -> Server {
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let settings =
+        ["--copies=1", "autovacuum=off", "archive_timeout=1h", "redoubt.archive_retention=5min", &address];
+    let server = start(&home.0, &settings);
+    set(&server, "redoubt.archive_scrub_rate", "0");
+    server.psql("SELECT pg_switch_wal()");
+    server
+}
+
+#[test]
+fn what_the_volume_still_has_is_replaced_in_the_archive_and_its_snapshots() {
+    let (home, port) = (Home::new("scrub"), unused_port());
+    let server = start_unscrubbed(&home, port);
+    server.psql("CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 5000)");
+    redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    server.psql("SELECT redoubt_snapshot('s')");
+    // The snapshot's is a link to it.
+    let images = objects(&folder(&home.0), "images").into_iter().nth_back(1).expect("an object");
+    fs::write(images, "rotten").expect("written");
+    verify(&home.0).expect_err("damaged");
+    set(&server, "redoubt.archive_scrub_rate", "8MB");
+    let counters = ["redoubt_archive_damaged_total", "redoubt_archive_repaired_total"];
+    wait_until("both are replaced", || metrics(port, counters).expect("metrics") == [2.0, 2.0]);
+    verify(&home.0).expect("sound again");
+    redoubt(&["ctl", "backup", "drill"], &home.0).expect("proven");
+    assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "SELECT count(*) FROM t"), "5000");
+}
+
+#[test]
+fn other_damage_is_followed_by_a_base_backup() {
+    let (home, port) = (Home::new("rotten"), unused_port());
+    let server = start_unscrubbed(&home, port);
+    fs::remove_file(archive_commit(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
+    // Page 0 has changed since.
+    fs::write(&objects(&folder(&home.0), "images")[0], "rotten").expect("written");
+    set(&server, "redoubt.archive_scrub_rate", "8MB");
+    wait_until("both are found", || {
+        metrics(port, ["redoubt_archive_damaged_total"]).expect("metrics") == [2.0]
+    });
+    wait_until("there is a new base backup", || count(&home.0, "base_backups") > 1);
+    assert!(list(&home.0)["archiver"]["warnings"].to_string().contains("could not be replaced"));
+    assert_eq!(ask_restored(&home.0, &[], "TABLE t"), "7");
+}
+
+#[test]
+fn the_scrub_keeps_to_its_rate() {
+    let (home, port) = (Home::new("rate"), unused_port());
+    let server = start_unscrubbed(&home, port);
+    server.psql(&"SELECT pg_switch_wal();".repeat(20));
+    // Each object counts as 64 kB at least.
+    set(&server, "redoubt.archive_scrub_rate", "128kB");
+    let read = || metrics(port, ["redoubt_archive_scrubbed_bytes_total"]).expect("metrics")[0];
+    let (mut begun, mut seen) = (Instant::now(), vec![read()]);
+    wait_until("five objects are read", || {
+        let asked = Instant::now();
+        seen.push(read());
+        seen.dedup();
+        begun = if seen.len() == 1 { asked } else { begun };
+        seen.len() > 5
+    });
+    assert!(begun.elapsed().as_millis() >= 1900);
+}
