@@ -1,5 +1,8 @@
 //! The names in a client's certificate, which the handshake has verified.
 
+mod extensions;
+
+pub(crate) use extensions::extensions;
 use rustls::pki_types::CertificateDer;
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::certificate::{CertificateInner, Raw};
@@ -39,6 +42,10 @@ impl Name {
 
     pub(crate) fn common_name(&self) -> Option<String> {
         self.0.iter().flatten().find(|(label, _)| label == "CN").map(|(_, value)| value.clone())
+    }
+
+    pub(crate) fn attributes(&self) -> Vec<(String, String)> {
+        self.0.concat()
     }
 
     /// As `pg_stat_ssl` shows it.

@@ -57,9 +57,19 @@ impl Visitor {
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let (names, serial) = (shown.and_then(names), shown.and_then(serial));
         let certificate = names.as_ref().map(|names| names.each_ref().map(Name::with_slashes));
+        let attributes =
+            names.as_ref().map(|names| names.each_ref().map(Name::attributes)).unwrap_or_default();
+        let extensions = shown.map(|shown| crate::certificate::extensions(shown)).unwrap_or_default();
         Visitor {
             origin,
-            encryption: Some(EncryptionFacts { version, cipher, certificate, serial }),
+            encryption: Some(EncryptionFacts {
+                version,
+                cipher,
+                certificate,
+                serial,
+                attributes,
+                extensions,
+            }),
             peer_uid: None,
             subject: names.map(|[subject, _]| subject),
         }

@@ -39,7 +39,7 @@ pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
 pub use mtr::{Latched, Mtr, last_appended};
-pub use pool::{Access, BufferPool, PoolStats};
+pub use pool::{Access, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReads, ReadAhead};
 pub use space::{
     BlockNo, CHANGE_LOG_NODE, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork,

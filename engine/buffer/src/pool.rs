@@ -23,8 +23,11 @@ mod clock;
 mod fetch_ahead;
 mod file;
 mod filtered;
+mod inspect;
 mod replay;
 mod unread;
+
+pub use inspect::BufferState;
 
 /// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.
 const MAX_USAGE: u8 = 4;
@@ -310,7 +313,7 @@ impl BufferPool {
         }
     }
 
-    /// The pages in memory now, for tests and for `pg_buffercache`.
+    /// The pages in memory now.
     pub fn cached_pages(&self) -> Vec<PageId> {
         let tables = self.inner.shards.iter().map(|shard| shard.table.read());
         tables.flat_map(|table| table.slots.iter().map(|slot| slot.id).collect::<Vec<_>>()).collect()

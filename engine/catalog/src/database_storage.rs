@@ -114,6 +114,26 @@ pub fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool>
     Ok(user_relations(store.engine(), database, &store.snapshot())?.is_empty())
 }
 
+/// The rows of any database's `pg_class`, each with its storage if it has one.
+///
+/// # Errors
+/// Those of reading pages.
+pub fn database_relations(store: &PageStore<'_>, database: Oid) -> PgResult<Vec<(PgClass, Option<RelNode>)>> {
+    let (catalog, mut relations) = (catalog_of::<PgClass>(), Vec::new());
+    scan_heap(
+        open_catalog(store.engine(), database, catalog)?,
+        catalog,
+        &store.snapshot(),
+        &mut |_, row| {
+            let row = PgClass::from_datums(row)?;
+            let node = has_storage(row.relkind).then(|| node_of(&row, database));
+            relations.push((row, node));
+            Ok(())
+        },
+    )?;
+    Ok(relations)
+}
+
 /// The relations of a database that have storage, other than where bootstrap put the system's, with it.
 fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResult<Vec<(PgClass, RelNode)>> {
     let catalog = catalog_of::<PgClass>();

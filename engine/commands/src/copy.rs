@@ -52,6 +52,11 @@ pub fn copy(tx: Transaction<'_>, copy: &Copy, client: &mut dyn Client) -> PgResu
     Ok(format!("COPY {rows}"))
 }
 
+/// Fails as [`copy`] would for the statement's options.
+pub(crate) fn check_options(copy: &Copy) -> PgResult<()> {
+    CopyOptions::read(&copy.options, copy.is_from).map(drop)
+}
+
 /// The table copied.
 struct Target {
     relation: Arc<Relation>,

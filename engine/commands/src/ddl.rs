@@ -38,7 +38,7 @@ pub mod event_trigger;
 mod exclusion_constraint;
 mod extension;
 mod find_object;
-mod foreign;
+pub(crate) mod foreign;
 mod foreign_key;
 mod foreign_table;
 mod function_options;

@@ -1,8 +1,10 @@
-//! The functions of `amcheck`, `pgstattuple` and `pg_prewarm`, which read a relation page by page.
+//! The functions of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`, which look at pages.
 
 pub mod amcheck;
+pub mod buffercache;
 pub mod pgstattuple;
 pub mod prewarm;
+pub mod rowlocks;
 
 use crate::table_locks::kinds;
 use redoubt_access::Heap;

@@ -1,8 +1,10 @@
 //! Statements that are carried out, not planned: DDL, VACUUM and ANALYZE, COPY, LOCK. Each is a function that takes
 //! what it needs; see README.md.
 
+pub mod aws_s3;
 pub mod check;
 pub mod copy;
+pub mod dblink;
 pub mod ddl;
 pub mod inspect;
 mod maintenance;

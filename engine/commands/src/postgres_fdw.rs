@@ -1,7 +1,7 @@
 //! `postgres_fdw`: foreign tables on other servers (`docs/foreign-data.md`).
 
 mod conditions;
-mod connections;
+pub(crate) mod connections;
 mod import;
 mod options;
 

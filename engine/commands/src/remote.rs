@@ -1,9 +1,10 @@
-//! A client of another server, for `postgres_fdw`, subscriptions and imports. It blocks, and heeds its session's interrupts.
+//! A client of another server, for `postgres_fdw`, `dblink`, subscriptions and imports. It blocks, and heeds its session's interrupts.
 //!
 //! pgwire writes its messages. [`Fields`] reads the server's, because pgwire's decoders panic on a short one.
 
 mod conninfo;
 mod login;
+mod results;
 mod transport;
 
 pub use conninfo::ConnectionInfo;
@@ -14,6 +15,7 @@ use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::interrupts;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+pub(crate) use results::{Outcome, Reported};
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 use transport::{Address, Stream};
@@ -36,6 +38,8 @@ pub struct Remote {
     deadline: Option<Instant>,
     /// A query has been sent and its answer has not ended.
     is_busy: bool,
+    /// What the server has told beside its answers.
+    pub(crate) reported: Reported,
     /// The server has asked for the password.
     pub used_password: bool,
     /// Of the server.
@@ -61,6 +65,17 @@ impl Remote {
         info: &ConnectionInfo,
         parameters: &[(&str, &str)],
     ) -> PgResult<Remote> {
+        Remote::open(&Remote::with_defaults(tx, info), parameters)
+    }
+
+    /// The same for a user's own statements: the server's settings stay as they are, and notifications are kept.
+    pub(crate) fn connect_plainly(tx: Transaction<'_>, info: &ConnectionInfo) -> PgResult<Remote> {
+        let mut remote = Remote::start(&Remote::with_defaults(tx, info), &[], None)?;
+        remote.reported.notifications = Some(Vec::new());
+        Ok(remote)
+    }
+
+    fn with_defaults(tx: Transaction<'_>, info: &ConnectionInfo) -> ConnectionInfo {
         let mut info = info.clone();
         info.set_default("user", &tx.facts.current_user());
         // Without a host, it is this server's own socket directory, and by default its port.
@@ -70,11 +85,15 @@ impl Remote {
             info.set("host", directory.unwrap_or_default());
             info.set_default("port", &tx.settings.int(Parameter::Port).to_string());
         }
-        Remote::open(&info, parameters)
+        info
     }
 
-    /// The same outside a session. `info` must name the user.
+    /// Connects outside a session. `info` must name the user.
     pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<Remote> {
+        Remote::start(info, parameters, Some(SET_UP))
+    }
+
+    fn start(info: &ConnectionInfo, parameters: &[(&str, &str)], set_up: Option<&str>) -> PgResult<Remote> {
         info.check_supported()?;
         let (address, deadline) =
             (Address::of(info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
@@ -87,11 +106,12 @@ impl Remote {
                 cancel_key: Vec::new(),
                 deadline,
                 is_busy: false,
+                reported: Reported::default(),
                 used_password: false,
                 major_version: 0,
             };
             remote.log_in(info, parameters)?;
-            remote.query(SET_UP)?;
+            set_up.map(|sql| remote.query(sql)).transpose()?;
             remote.deadline = None;
             Ok(remote)
         };
@@ -211,6 +231,7 @@ impl Remote {
                 let message = &self.input[self.taken..][..bytes];
                 self.taken += bytes;
                 self.is_busy &= message[0] != b'Z';
+                self.reported.note(message[0], &message[5..])?;
                 return Ok((message[0], message[5..].to_vec()));
             }
             self.read_some()?;
@@ -223,7 +244,10 @@ impl Remote {
             match u32::from_be_bytes([a, b, c, d]) as usize {
                 ..4 | MAX_MESSAGE_BYTES.. => return Err(violation()),
                 length if self.taken + length >= self.input.len() => break,
-                length if matches!(kind, b'N' | b'A') => self.taken += length + 1,
+                length if matches!(kind, b'N' | b'A') => {
+                    self.reported.note(kind, &self.input[self.taken + 5..=self.taken + length])?;
+                    self.taken += length + 1;
+                }
                 length => return Ok(Some(length + 1)),
             }
         }

@@ -11,8 +11,12 @@ pub struct Scripted {
 }
 
 /// The scripts that lead to later versions, under the names that files would have.
-const UPDATES: &[(&str, &str)] =
-    &[("amcheck--1.3--1.5.sql", include_str!("../scripts/amcheck--1.3--1.5.sql"))];
+const UPDATES: &[(&str, &str)] = &[
+    ("amcheck--1.3--1.5.sql", include_str!("../scripts/amcheck--1.3--1.5.sql")),
+    ("lo--1.1--1.2.sql", ""),
+    ("pg_buffercache--1.3--1.6.sql", include_str!("../scripts/pg_buffercache--1.3--1.6.sql")),
+    ("pgaudit--1.7--18.0.sql", ""),
+];
 
 impl Scripted {
     /// The update script of this name, or else the first version's.
@@ -29,6 +33,31 @@ pub static SCRIPTED: &[Scripted] = &[
         script: include_str!("../scripts/amcheck.sql"),
     },
     Scripted {
+        name: "aws_commons",
+        control: "default_version = 1.2 \n comment = 'types for aws_s3'",
+        script: include_str!("../scripts/aws_commons.sql"),
+    },
+    Scripted {
+        name: "aws_s3",
+        control: "default_version = 1.2 \n requires = aws_commons \n comment = 'import from and export to S3'",
+        script: include_str!("../scripts/aws_s3.sql"),
+    },
+    Scripted {
+        name: "dblink",
+        control: "default_version = 1.2 \n relocatable = on \n comment = 'queries on other servers'",
+        script: include_str!("../scripts/dblink.sql"),
+    },
+    Scripted {
+        name: "lo",
+        control: "default_version = 1.1 \n relocatable = on \n trusted = on \n comment = 'large objects that go with their rows'",
+        script: include_str!("../scripts/lo.sql"),
+    },
+    Scripted {
+        name: "pg_buffercache",
+        control: "default_version = 1.3 \n relocatable = on \n comment = 'the pages in the buffer pool'",
+        script: include_str!("../scripts/pg_buffercache.sql"),
+    },
+    Scripted {
         name: "pg_cron",
         control: "default_version = 1.6 \n schema = pg_catalog \n comment = 'scheduled jobs'",
         script: include_str!("../scripts/pg_cron.sql"),
@@ -39,9 +68,24 @@ pub static SCRIPTED: &[Scripted] = &[
         script: include_str!("../scripts/pg_prewarm.sql"),
     },
     Scripted {
+        name: "pgaudit",
+        control: "default_version = 1.7 \n relocatable = on \n comment = 'audit logging'",
+        script: include_str!("../scripts/pgaudit.sql"),
+    },
+    Scripted {
+        name: "pgrowlocks",
+        control: "default_version = 1.2 \n relocatable = on \n comment = 'the locked rows of a table'",
+        script: include_str!("../scripts/pgrowlocks.sql"),
+    },
+    Scripted {
         name: "pgstattuple",
         control: "default_version = 1.5 \n relocatable = on \n comment = 'live, dead and free space'",
         script: include_str!("../scripts/pgstattuple.sql"),
+    },
+    Scripted {
+        name: "sslinfo",
+        control: "default_version = 1.2 \n relocatable = on \n comment = 'facts about the TLS connection'",
+        script: include_str!("../scripts/sslinfo.sql"),
     },
     // Every database has it, and it cannot be dropped.
     Scripted {

@@ -10,8 +10,11 @@ const LATER: &[(&str, PostgresVersion, &str)] = &[
     ("earthdistance", V18, "1.2"),
     ("fuzzystrmatch", V18, "1.2"),
     ("isn", V18, "1.3"),
+    ("lo", V18, "1.2"),
     ("ltree", V18, "1.3"),
+    ("pg_buffercache", V18, "1.6"),
     ("pg_stat_statements", V18, "1.12"),
+    ("pgaudit", V18, "18.0"),
     ("pgcrypto", V18, "1.4"),
     ("postgres_fdw", V18, "1.2"),
 ];

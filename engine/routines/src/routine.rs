@@ -38,7 +38,7 @@ const STACK_LEFT_BYTES: usize = 14 << 20;
 const STACK_GROWTH_BYTES: usize = 48 << 20;
 
 /// The function that is called.
-pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
+pub fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
     let oid: Oid = context.function;
     let row = env.catalog.proc_by_oid(oid)?;
     row.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
@@ -61,7 +61,8 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
 }
 
 /// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
-pub(crate) fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+pub fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    tx.audit_call(row)?;
     let command = tx.txn().command();
     let run = || tx.count_call(row, run);
     let result = on_stack(tx, || match (row.prosecdef, &row.proconfig) {

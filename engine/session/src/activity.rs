@@ -1,11 +1,12 @@
 //! What a session is doing, as other sessions see it (`pg_stat_activity`).
 
-use crate::session::{EncryptionFacts, Session};
+use crate::session::Session;
 use parking_lot::Mutex;
 use redoubt_buffer::{Count, Wait};
 use redoubt_error::{PgError, code};
 use redoubt_functions::{Oid, timestamp};
 use redoubt_plan::Plan;
+use redoubt_statement::facts::EncryptionFacts;
 use redoubt_statement::settings::Parameter;
 use redoubt_version::Behavior;
 use std::net::IpAddr;

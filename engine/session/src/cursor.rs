@@ -140,7 +140,7 @@ impl Session {
         scroll: Scroll,
         text: &str,
     ) -> PgResult<Cursor> {
-        let (execution, columns) = self.begin_cursor(&query, &params)?;
+        let (execution, columns) = self.begin_cursor(&query, &params, text)?;
         Ok(Cursor {
             execution,
             snapshot: Some(self.tx().txn().statement_snapshot()?),

@@ -61,6 +61,9 @@ impl Session {
         let memory = options.memory.then(|| PlanningMemory::of(&planned.plan));
         let planning_ms = milliseconds(started);
         let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
+        // Filling a new relation audits its own plan.
+        let is_audited = creates.is_none() || !options.analyze;
+        let _audit = is_audited.then(|| self.tx().audit_plan(&planned.plan, None, bound)).transpose()?;
         let measured = match creates {
             _ if !options.analyze => None,
             Some(create) => {

@@ -10,6 +10,7 @@ use redoubt_exec::Execution;
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
 use redoubt_statement::analyzed::KeptAnalysis;
+use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::block::State;
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, Format, OutputColumn};
@@ -445,7 +446,9 @@ impl Session {
             self.portal_formats = Some(portal.formats.clone());
             let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
             self.block.take_needs_commit();
+            let frame = self.tx().begin_utility_audit(utility, self.audited_text(&text), portal.bound());
             let tag = self.run_client_utility(utility, &text, portal.bound(), receiver);
+            self.tx().end_utility_audit(frame, &tag);
             self.portal_formats = None;
             let tag = tag?;
             self.count_parsed(began, statement, &text, &tag);
@@ -469,6 +472,7 @@ impl Session {
         }
         self.report_plan(&planned.plan);
         self.count_plan(&planned.plan);
+        let mut audit = AuditedPlan::default();
         let (mut execution, snapshot) = match portal.running.take() {
             Some(running) => running,
             None => {
@@ -479,12 +483,15 @@ impl Session {
                     false => Execution::at_once(planned.plan.clone(), &portal.params, &self.tx().work()),
                 };
                 self.tx().begin_auto_explain(&mut execution);
+                let text = self.audited_text(&portal.prepared.text);
+                audit = self.tx().audit_plan(&planned.plan, Some(text), portal.bound())?;
                 (execution, self.tx().txn().statement_snapshot()?)
             }
         };
         let scope = StatementScope::new(self.tx(), snapshot.clone())?;
         let (rows, more) =
             fetch(self.tx(), &scope, &mut execution, Some(&portal.columns[..]), limit, client)?;
+        audit.finish(rows.max(execution.processed()));
         drop(scope);
         self.tx().txn().advance_command()?;
         if more {

@@ -31,12 +31,14 @@ mod parameters;
 mod partitions;
 mod privileges;
 mod publications;
+mod remote;
 mod replication;
 mod routines;
 mod row_places;
 mod server;
 mod server_files;
 mod sizes;
+mod sslinfo;
 mod statistics;
 mod text_search;
 mod type_facts;
@@ -150,12 +152,14 @@ static FAMILIES: &[Family] = &[
     parameters::BUILTINS,
     partitions::BUILTINS,
     privileges::BUILTINS,
+    remote::BUILTINS,
     replication::BUILTINS,
     routines::BUILTINS,
     row_places::BUILTINS,
     server::BUILTINS,
     server_files::BUILTINS,
     sizes::BUILTINS,
+    sslinfo::BUILTINS,
     statistics::BUILTINS,
     statistics::COUNTERS,
     text_search::BUILTINS,
@@ -164,6 +168,7 @@ static FAMILIES: &[Family] = &[
     visibility::BUILTINS,
     xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
+    crate::audit::BUILTINS,
     crate::cron::functions::BUILTINS,
     crate::notify::BUILTINS,
     crate::replication_origins::BUILTINS,
@@ -186,9 +191,11 @@ static SET_FAMILIES: &[SetFamily] = &[
     parameters::SETS,
     partitions::SETS,
     privileges::SETS,
+    remote::SETS,
     replication::SETS,
     server::SETS,
     server_files::SETS,
+    sslinfo::SETS,
     statistics::SETS,
     text_search::SETS,
     type_facts::SETS,

@@ -54,6 +54,10 @@ impl Connection for Session {
         Session::notice(self, report);
     }
 
+    fn log(&self, report: &PgError) {
+        Session::log(self, report, "");
+    }
+
     fn sent_text(&self) -> String {
         Session::sent_text(self)
     }
@@ -122,6 +126,11 @@ impl Functions for Session {
     }
 
     fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()> {
+        let row = StatementScope::current(self.tx())?.catalog().proc_by_oid(function)?;
+        if row.is_some_and(|row| *row.prosrc == *crate::audit::EVENT_TRIGGER) {
+            crate::audit::log_objects(self.tx(), tag);
+            return Ok(());
+        }
         redoubt_routines::plpgsql::call_event_trigger(self.caller(), function, event, tag)
     }
 
@@ -162,7 +171,10 @@ impl RoutineHost for Session {
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        self.run_bound_utility(utility, text, bound, client)
+        let frame = self.tx().begin_utility_audit(utility, text, bound);
+        let result = self.run_bound_utility(utility, text, bound, client);
+        self.tx().end_utility_audit(frame, &result);
+        result
     }
 
     fn describe_utility(

@@ -7,6 +7,7 @@
 mod activity;
 mod advisory;
 mod archive;
+mod audit;
 mod autovacuum;
 mod cancel_secret;
 pub mod check;
@@ -63,6 +64,7 @@ pub use moving::MovedSession;
 pub use redoubt_buffer::{Wait, blocking, set_blocking_hook};
 pub use redoubt_commands::scram;
 pub use redoubt_statement::client::{Client, CopyData, Format, OutputColumn};
+pub use redoubt_statement::facts::EncryptionFacts;
 pub use redoubt_statement::settings;
-pub use session::{EncryptionFacts, Session, SessionStart};
+pub use session::{Session, SessionStart};
 pub use set::SystemChange;

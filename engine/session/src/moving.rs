@@ -125,7 +125,8 @@ impl Session {
         self.txn.get().is_none() && self.block.state() == State::Idle && self.portals.is_empty()
     }
 
-    /// Describes a session that is between transactions; nothing if it has temporary objects, cursors or advisory locks.
+    /// Describes a session that is between transactions; nothing if it has temporary objects, cursors, advisory locks or
+    /// connections of `dblink`.
     pub fn describe_for_move(&self) -> Option<MovedSession> {
         let is_tied = self.state.temporary.schema_name().is_some() || !self.cursors.borrow().is_empty();
         let has_slot = self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id()));
@@ -133,6 +134,7 @@ impl Session {
             || has_slot
             || self.origin.borrow().is_some()
             || self.replication.is_some()
+            || !self.foreign.links.is_empty()
             || self.facts.backend.has_session_locks()
         {
             return None;

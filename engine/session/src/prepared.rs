@@ -104,8 +104,12 @@ impl Session {
         let columns =
             if prepared.returns_rows() { self.announce(&planned.columns, client)? } else { Arc::from([]) };
 
+        let bound = Bound::numbered(&prepared.param_types, &params);
+        let mut audit =
+            self.tx().audit_plan(&planned.plan, Some(self.audited_text(&prepared.text)), bound)?;
         let tag =
             self.tx().run_plan(&StatementScope::current(self.tx())?, &planned, &params, &columns, client)?;
+        audit.finish_with_tag(&tag);
         Ok(tag)
     }
 

@@ -6,6 +6,7 @@ mod lag;
 mod pgoutput;
 mod sender;
 mod test_decoding;
+mod wal2json;
 
 use crate::instance::{Instance, Registration};
 use crate::session::Session;

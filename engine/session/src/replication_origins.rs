@@ -27,7 +27,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_replication_origin_session_setup": |env, _, args| Session::of(env.tx).set_up_origin(&args[0]);
     "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::of(env.tx).origin.borrow().is_some()));
     "pg_replication_origin_session_progress": |env, _, _| Session::of(env.tx).origin_progress(None);
-    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().inspect(|_| env.tx.set_has_origin(false)).map(|_| Datum::Void).ok_or_else(not_set_up);
+    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().inspect(|_| env.tx.set_origin(0)).map(|_| Datum::Void).ok_or_else(not_set_up);
     "pg_replication_origin_xact_setup": |env, _, args| Session::of(env.tx).set_origin_lsn(lsn(&args[0])?).ok_or_else(not_set_up);
     "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_origin_lsn(0).unwrap_or(Datum::Void));
 };
@@ -171,7 +171,7 @@ impl Session {
         let (id, holders) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
         holders.lock().insert(id, self.process_id());
         self.origin.replace(Some(SessionOrigin { holders, id, remote_lsn: 0 }));
-        self.tx().set_has_origin(true);
+        self.tx().set_origin(id);
         Ok(Datum::Void)
     }
 

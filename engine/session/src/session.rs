@@ -12,7 +12,7 @@ use redoubt_page::Lsn;
 use redoubt_sql::tree::Statement;
 use redoubt_statement::block::{Block, State};
 use redoubt_statement::client::Client;
-use redoubt_statement::facts::{SessionFacts, Users};
+use redoubt_statement::facts::{EncryptionFacts, SessionFacts, Users};
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::remembered::Remembered;
 use redoubt_statement::settings::{Parameter, SessionSettings};
@@ -38,19 +38,6 @@ pub struct SessionStart {
     pub encryption: Option<EncryptionFacts>,
     /// The server's own work, which neither NOLOGIN nor ALLOW_CONNECTIONS keeps out.
     pub is_admitted: bool,
-}
-
-/// What `pg_stat_ssl` shows of an encrypted connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EncryptionFacts {
-    /// The protocol's version.
-    pub version: String,
-    /// The cipher suite's name.
-    pub cipher: String,
-    /// The subject and the issuer of the client's certificate, if it has shown one.
-    pub certificate: Option<[String; 2]>,
-    /// Its serial number, most significant byte first.
-    pub serial: Option<Vec<u8>>,
 }
 
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
@@ -184,6 +171,7 @@ impl Session {
                 client_address: start.client_address,
                 server_address: start.server_address,
                 system_user: start.system_user.clone(),
+                encryption: start.encryption.clone().map(Box::new),
                 transaction_timestamp_us: Cell::new(now),
                 statement_timestamp_us: now,
             },

@@ -141,7 +141,8 @@ impl Session {
             // What a backslash means was settled when the whole text was read; a SET may have changed it since.
             let may_be_cached = several && statement.notices.is_empty() && !own.contains('\\');
             let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
-            let tag = cached.map_or_else(|| self.run_statement(statement, text, client), Ok)?;
+            let audited = if several { own } else { text };
+            let tag = cached.map_or_else(|| self.run_statement(statement, text, audited, client), Ok)?;
             self.count_parsed(began, statement, text, &tag);
             // Outside a block the last statement's success is the transaction's.
             if index == last || !several {
@@ -190,7 +191,7 @@ impl Session {
         let Some((planned, scope, params)) = self.tx().plan_of_text(text, normalised)? else {
             return Ok(None);
         };
-        self.run_planned(&scope, &planned, &params, client).map(Some)
+        self.run_planned(&scope, &planned, &params, text, client).map(Some)
     }
 
     /// Runs a plan, its columns told first.
@@ -199,10 +200,14 @@ impl Session {
         scope: &StatementScope<'_>,
         planned: &Planned,
         params: &[Datum],
+        text: &str,
         client: &mut dyn Client,
     ) -> PgResult<String> {
         self.report_plan(&planned.plan);
         self.count_plan(&planned.plan);
+        // The parameters are constants of the text.
+        let mut audit =
+            self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), Bound::default())?;
         let columns = planned.columns.clone();
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.row_description(&columns);
@@ -211,15 +216,17 @@ impl Session {
             true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,
             false => self.tx().run_plan(scope, planned, params, &columns, client)?,
         };
+        audit.finish_with_tag(&tag);
         self.tx().txn().advance_command()?;
         Ok(tag)
     }
 
-    /// Runs one statement and gives its command tag.
+    /// Runs one statement of `text` and gives its command tag. `own` is the text without the other statements.
     fn run_statement(
         &mut self,
         statement: &Statement,
         text: &str,
+        own: &str,
         client: &mut dyn Client,
     ) -> PgResult<String> {
         if let StatementKind::Utility(utility) = &statement.kind {
@@ -233,7 +240,10 @@ impl Session {
                 self.block.check_not_failed()?;
                 client.row_description(&crate::explain::columns(explain));
             }
-            return self.run_client_utility(utility, text, Bound::default(), client);
+            let frame = self.tx().begin_utility_audit(utility, self.audited_text(own), Bound::default());
+            let tag = self.run_client_utility(utility, text, Bound::default(), client);
+            self.tx().end_utility_audit(frame, &tag);
+            return tag;
         }
         self.block.check_not_failed()?;
         let dml = statement
@@ -242,6 +252,6 @@ impl Session {
             .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?;
         self.tx().ensure_transaction()?;
         let planned = self.tx().plan(&dml, &Params::fixed(Vec::new()))?;
-        self.run_planned(&StatementScope::current(self.tx())?, &planned, &[], client)
+        self.run_planned(&StatementScope::current(self.tx())?, &planned, &[], own, client)
     }
 }

@@ -144,7 +144,7 @@ impl Session {
             UtilityStatement::CreateSchema(create) => {
                 // No element is of a kind that keeps its text.
                 ddl::create_schema(self.tx(), create, &mut |element| {
-                    self.run_utility(element, "", client).map(drop)
+                    self.run_schema_element(element, client)
                 })?;
             }
             UtilityStatement::ReassignOwned { roles, new_role } => {
@@ -476,6 +476,7 @@ impl Session {
         let is_unloaded = name.starts_with("auto_explain.")
             && !self.state.has_loaded_auto_explain.get()
             && !self.settings.borrow().preloads("auto_explain");
+        let is_unloaded = is_unloaded || name.starts_with("pgaudit.") && !self.tx().is_audited();
         let is_privileged = is_unloaded || self.tx().may_set_restricted(name)?;
         self.settings.set(name, text, local, self.tx().setting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;

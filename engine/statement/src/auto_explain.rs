@@ -3,7 +3,7 @@
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
 use redoubt_plan::explain::{ExplainContext, ExplainFormat, ExplainOptions, NodeUsage, Report, explain};
 use std::hash::{BuildHasher, RandomState};
@@ -50,13 +50,7 @@ impl StatementScope<'_> {
         if !(0.0..=spent_ms).contains(&(tx.settings.int(Parameter::AutoExplainLogMinDuration) as f64)) {
             return;
         }
-        let severity = match &*tx.settings.text(Parameter::AutoExplainLogLevel) {
-            "log" => Severity::Log,
-            "info" => Severity::Info,
-            "notice" => Severity::Notice,
-            "warning" => Severity::Warning,
-            _ => Severity::Debug,
-        };
+        let severity = tx.log_level(Parameter::AutoExplainLogLevel);
         let text = text.map_or_else(|| tx.host.sent_text(), String::from);
         // A plan that cannot be shown is no reason to fail its statement.
         let plan =

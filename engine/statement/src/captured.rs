@@ -13,10 +13,15 @@ pub struct Captured {
     pub rows: Vec<Vec<Datum>>,
     /// What COPY FROM STDIN reads.
     pub copy_source: Option<CopySource>,
+    /// Where COPY TO STDOUT writes.
+    pub copy_sink: Option<CopySink>,
 }
 
 /// Gives piece after piece, and nothing at the end.
 pub type CopySource = Box<dyn FnMut() -> PgResult<Option<Vec<u8>>>>;
+
+/// Takes piece after piece.
+pub type CopySink = Box<dyn FnMut(&[u8]) -> PgResult<()>>;
 
 impl Client for Captured {
     fn row_description(&mut self, columns: &[OutputColumn]) {
@@ -45,8 +50,8 @@ impl Client for Captured {
         Ok(CopyData::Some)
     }
 
-    fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
-        Err(PgError::internal("a function has no client to copy to"))
+    fn copy_data(&mut self, data: &[u8]) -> PgResult<()> {
+        self.copy_sink.as_mut().ok_or_else(|| PgError::internal("a function has no client to copy to"))?(data)
     }
 
     // The rest is the protocol's, which functions do not speak.

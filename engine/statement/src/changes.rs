@@ -1,5 +1,6 @@
 //! Writing changed rows to the change log, while their database has a replication slot.
 
+mod details;
 pub mod format;
 
 use crate::scope::StatementScope;
@@ -23,6 +24,7 @@ pub(crate) struct DescribedTables {
     /// The command for which the rest has been checked.
     checked: Option<(Xid, SubId, CommandId)>,
     has_slot: bool,
+    needs_details: bool,
     catalogs: Option<CatalogState>,
     /// With the transaction that has logged the description. Nothing for a table that is not replicated.
     tables: FxHashMap<Oid, Option<(Arc<Described>, Xid)>>,
@@ -64,7 +66,7 @@ impl StatementScope<'_> {
         self.tx.log(&encoded(kind::ROW, &RowChange { table, old, new, action })?).map(drop)
     }
 
-    fn describe(&self, oid: Oid) -> PgResult<Option<Described>> {
+    fn describe(&self, oid: Oid, needs_details: bool) -> PgResult<Option<Described>> {
         let (catalog, relation) = (self.catalog(), self.relation(oid)?);
         if !relation.class.is_publishable() {
             return Ok(None);
@@ -105,7 +107,11 @@ impl StatementScope<'_> {
         }
         description.tables.sort_by_key(|table| above.iter().position(|oid| *oid == table.oid));
         let places = (0..relation.desc.len()).filter(|at| !relation.desc.attrs[*at].dropped).collect();
-        Ok(Some(Described { bytes: encoded(kind::DESCRIPTION, &description)?, table, places }))
+        let mut bytes = encoded(kind::DESCRIPTION, &description)?;
+        if needs_details {
+            self.column_details(&relation)?.write(&mut bytes)?;
+        }
+        Ok(Some(Described { bytes, table, places }))
     }
 
     fn describe_table(&self, table: &Relation) -> PgResult<Table> {
@@ -178,17 +184,19 @@ impl Transaction<'_> {
         self.txn().log_event(self.facts.database, self.txn().xid()?, &self.marked(change)?)
     }
 
-    /// Says whether the session's changes come from another database from now on.
-    pub fn set_has_origin(self, has_origin: bool) {
-        self.state.has_origin.set(has_origin);
+    /// Names the replication origin or the subscription that the session's changes come from; 0 is none.
+    pub fn set_origin(self, origin: Oid) {
+        self.state.origin.set(origin);
     }
 
     fn marked(self, change: &[u8]) -> PgResult<Cow<'_, [u8]>> {
-        if !self.state.has_origin.get() {
+        let origin = self.state.origin.get();
+        if origin == 0 {
             return Ok(change.into());
         }
         let mut bytes = Vec::new();
-        kind::REPLAYED.write(&mut bytes)?;
+        kind::ORIGIN.write(&mut bytes)?;
+        origin.write(&mut bytes)?;
         bytes.extend_from_slice(change);
         Ok(bytes.into())
     }
@@ -202,6 +210,11 @@ impl Transaction<'_> {
         if known.checked != now {
             if known.checked.is_none_or(|(xid, ..)| xid != top) {
                 known.has_slot = txn.manager().has_slot_in(self.facts.database);
+                let needs_details = known.has_slot
+                    && txn.manager().has_plugin_in(self.facts.database, format::DETAILED_PLUGIN);
+                if std::mem::replace(&mut known.needs_details, needs_details) != needs_details {
+                    known.tables.clear();
+                }
             }
             // The statement's own view may be older than a slot that did not wait for it, and than that slot's publication.
             let catalogs =
@@ -212,7 +225,7 @@ impl Transaction<'_> {
             (known.checked, known.catalogs) = (now, catalogs);
         }
         if known.has_slot && !known.tables.contains_key(&table) {
-            let described = StatementScope::latest(self)?.describe(table)?;
+            let described = StatementScope::latest(self)?.describe(table, known.needs_details)?;
             known.tables.insert(table, described.map(|described| (Arc::new(described), Xid::INVALID)));
         }
         let Some(Some((described, logged_by))) = known.tables.get_mut(&table) else { return Ok(None) };

@@ -33,10 +33,29 @@ pub struct SessionFacts {
     pub server_address: Option<(IpAddr, u16)>,
     /// `SYSTEM_USER`: the authentication method and the identity that it proved.
     pub system_user: Option<String>,
+    /// How the connection is encrypted, if it is.
+    pub encryption: Option<Box<EncryptionFacts>>,
     /// Start of the transaction, microseconds since 2000-01-01 UTC.
     pub transaction_timestamp_us: Cell<i64>,
     /// Arrival of the statement.
     pub statement_timestamp_us: i64,
+}
+
+/// What `pg_stat_ssl` and `sslinfo` show of an encrypted connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EncryptionFacts {
+    /// The protocol's version.
+    pub version: String,
+    /// The cipher suite's name.
+    pub cipher: String,
+    /// The subject and the issuer of the client's certificate, if it has shown one.
+    pub certificate: Option<[String; 2]>,
+    /// Its serial number, most significant byte first.
+    pub serial: Option<Vec<u8>>,
+    /// The attributes of its subject and of its issuer: short names and values.
+    pub attributes: [Vec<(String, String)>; 2],
+    /// Its extensions: name, value, and whether it is critical.
+    pub extensions: Vec<(String, String, bool)>,
 }
 
 /// Whom the session acts for. Functions that run as their owners change it while their callers run.

@@ -16,6 +16,8 @@ pub trait Host: Any + Connection + Functions + TransactionControl {}
 pub trait Connection {
     /// Logs a notice or a warning and tells the client.
     fn notice(&self, report: PgError);
+    /// Logs a report that the client must not see.
+    fn log(&self, report: &PgError);
     /// The text that the client has sent.
     fn sent_text(&self) -> String;
     /// Settings have changed: puts the timeouts among them into effect.
@@ -24,7 +26,7 @@ pub trait Connection {
     fn update_transaction_timer(&self) -> PgResult<()>;
     /// A transaction begins on a reader: waits for the writer's commits, if the session wants that.
     fn catch_up(&self) -> PgResult<()>;
-    /// The connections of `postgres_fdw`.
+    /// The connections of `postgres_fdw` and `dblink`.
     fn foreign_connections(&self) -> &dyn Any;
     /// A subscription is about to be made, changed or dropped.
     fn subscription_changes(&self, subscription: Oid, stops_worker: bool);

@@ -2,6 +2,7 @@
 //! privileges and locks. It knows no command, no procedural language and no session; see README.md.
 
 pub mod analyzed;
+pub mod audit;
 mod auto_explain;
 mod backslashes;
 pub mod block;

@@ -13,6 +13,7 @@ pub mod file;
 mod identifiers;
 mod libraries;
 mod live;
+mod lookup;
 mod reload;
 mod reports;
 pub mod table;

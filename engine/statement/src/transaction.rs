@@ -51,7 +51,11 @@ pub struct StatementState {
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
     pub(crate) described: RefCell<crate::changes::DescribedTables>,
-    pub(crate) has_origin: Cell<bool>,
+    pub(crate) origin: Cell<Oid>,
+    /// Nothing unless `pgaudit` is preloaded.
+    pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
+    /// The pages that `pg_buffercache` has last shown, in the order of their `bufferid`.
+    pub listed_buffers: RefCell<Vec<redoubt_page::PageId>>,
     pub(crate) path: RefCell<Option<KnownPath>>,
     pub(crate) roles: RefCell<ChosenRoles>,
     /// Where statements keep what they hold back.
@@ -96,7 +100,9 @@ impl StatementState {
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
             described: RefCell::default(),
-            has_origin: Cell::default(),
+            origin: Cell::default(),
+            audit: settings.preloads("pgaudit").then(RefCell::default),
+            listed_buffers: RefCell::default(),
             path: RefCell::default(),
             roles: RefCell::default(),
             work_space: crate::work::space(settings, process_id),
@@ -238,6 +244,17 @@ impl<'s> Transaction<'s> {
     /// Tells the client something that it may want to know.
     pub fn note(self, code: redoubt_error::SqlState, message: String) {
         self.notice(PgError::report(Severity::Notice, code, message));
+    }
+
+    /// The severity that a setting such as `auto_explain.log_level` names.
+    pub(crate) fn log_level(self, setting: Parameter) -> Severity {
+        match &*self.settings.text(setting) {
+            "log" => Severity::Log,
+            "info" => Severity::Info,
+            "notice" => Severity::Notice,
+            "warning" => Severity::Warning,
+            _ => Severity::Debug,
+        }
     }
 
     /// Sends the client a warning.

@@ -183,6 +183,11 @@ impl RowLocks {
         Some(self.shard(key).get(&key)?.last()?.xid)
     }
 
+    /// The locks on a row version, oldest first. Their transactions may have ended.
+    pub fn holders(&self, key: RowKey) -> Vec<(Xid, RowLockMode)> {
+        self.shard(key).get(&key).into_iter().flatten().map(|holder| (holder.xid, holder.mode)).collect()
+    }
+
     /// A row version was replaced by another: what others hold on it they hold on its successor too. The
     /// caller has both pages latched exclusively.
     pub fn carry_over(&self, txn: &Txn, from: RowKey, to: RowKey) {

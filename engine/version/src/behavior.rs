@@ -51,6 +51,10 @@ behaviors! {
         SoftRegInput,
         /// COPY and `file_fdw` take a text that stands for a column's default.
         CopyDefault,
+        /// `pgrowlocks` names a mode the same whether a row has one locker or several.
+        UniformRowLockNames,
+        /// `dblink` speaks of delegated credentials, and lists no options in a hint.
+        RevisedDblinkErrors,
         /// The hint to alter the parent's constraint has no comma.
         DerivedConstraintHintWithoutComma,
         /// Extensions use `@extschema:name@` and `no_relocate` for those they require.
@@ -215,6 +219,8 @@ behaviors! {
         RevisedExplain,
         /// COPY TO reads populated materialized views.
         CopyMaterializedViews,
+        /// `pgaudit` logs a statement without its semicolon, and SELECT FOR UPDATE as a read.
+        RevisedAuditEntries,
         /// `file_fdw` takes `on_error`, `log_verbosity` and `reject_limit`.
         FileFdwSkipsErrors,
         /// The end-of-copy marker must be alone on its line, and is data in CSV.

@@ -187,6 +187,22 @@ impl Relation {
         if block < end { Ok(()) } else { Err(self.no_such_block(block)) }
     }
 
+    /// The blocks that are among the sorted `pages`, each with its place there. It takes a step for each extent.
+    pub fn blocks_among(&self, pool: &BufferPool, pages: &[PageId]) -> PgResult<Vec<(usize, BlockNo)>> {
+        let (blocks, mut found) = (u64::from(self.first_block())..u64::from(self.nblocks()), Vec::new());
+        for index in (blocks.start + 1) / EXTENT_PAGES..=blocks.end / EXTENT_PAGES {
+            let Some(extent) = self.extent(pool, index)? else { continue };
+            let first = (extent & !FRESH) * EXTENT_PAGES;
+            let [start, end] =
+                [first, first + EXTENT_PAGES].map(|bound| pages.partition_point(|page| page.get() < bound));
+            found.extend((start..end).filter_map(|at| {
+                let block = (index * EXTENT_PAGES + pages[at].get() - first).checked_sub(1)?;
+                blocks.contains(&block).then_some((at, block as BlockNo))
+            }));
+        }
+        Ok(found)
+    }
+
     pub(super) fn known_page_of(&self, block: BlockNo) -> Option<PageId> {
         let position = u64::from(block) + 1;
         let extent = self.extents.get(position / EXTENT_PAGES) & !FRESH;

@@ -20,6 +20,7 @@ use redoubt_functions::{Attribute, Datum, Env, Oid, io, types};
 use redoubt_plan::node::Plan;
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::client::{Client, Format};
+use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -95,12 +96,13 @@ pub(super) fn copy_from(
         options.default.as_ref().map(|_| Defaults::new(&scope, &context, &target.relation, &target.columns));
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
+    let mut audit = tx.audit_plan(&plan, None, Bound::default())?;
     let feed = Feed::new(plan, target.columns.clone())?;
     if feed.takes_formed_rows() {
         rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
         rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
-    feed.run(&context, &mut rows).map_err(|error| rows.explain(error))
+    feed.run(&context, &mut rows).map_err(|error| rows.explain(error)).inspect(|count| audit.finish(*count))
 }
 
 fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> PgResult<Arc<Plan>> {

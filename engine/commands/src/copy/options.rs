@@ -100,6 +100,9 @@ impl Said {
                     "text" => CopyFormat::Text,
                     "csv" => CopyFormat::Csv,
                     "binary" => CopyFormat::Binary,
+                    "parquet" => {
+                        return Err(PgError::unsupported("COPY format \"parquet\"").at(Some(option.pos)));
+                    }
                     other => {
                         let message = format!("COPY format \"{other}\" not recognized");
                         if self.format.is_some() {

@@ -9,7 +9,7 @@ use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Encoding, Env, io};
 use redoubt_sql::tree::{self as ast, Copy, CopySource, DmlStatement};
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -75,6 +75,7 @@ fn copy_rows(
     let context = ExecContext { env: &env, storage: &storage };
     let mut execution = Execution::new(planned.plan.clone(), &[]);
     tx.begin_auto_explain(&mut execution);
+    let mut audit = tx.audit_plan(&planned.plan, None, Bound::default())?;
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
     let encoding = match encoder.options.format {
         CopyFormat::Binary => Encoding::UTF8,
@@ -98,6 +99,7 @@ fn copy_rows(
         out.clear();
     }
     scope.end_auto_explain(&mut execution, None);
+    audit.finish(rows);
     if encoder.options.format == CopyFormat::Binary {
         out.extend_from_slice(&(-1i16).to_be_bytes());
         sink.put(&out)?;

@@ -145,6 +145,7 @@ pub(super) fn fill_from(
     if !execution.is_measured() {
         tx.begin_auto_explain(execution);
     }
+    let mut audit = tx.audit_plan(&planned.plan, None, Bound::numbered(&planned.param_types, params))?;
     let mut rows = 0;
     redoubt_buffer::blocking(|| {
         while execution.next(&context)? {
@@ -154,6 +155,7 @@ pub(super) fn fill_from(
             rows += 1;
         }
         scope.end_auto_explain(execution, None);
+        audit.finish(rows);
         tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
         Ok(rows)
     })

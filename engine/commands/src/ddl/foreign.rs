@@ -230,7 +230,7 @@ fn create_imported(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema)
     Err(crate::remote::violation())
 }
 
-pub(super) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
+pub(crate) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
     let oid = row_named::<PgForeignServer>(scope, name)?.oid;
     check_may_use(scope, scope.facts().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
 }

@@ -17,6 +17,8 @@ use std::sync::Arc;
 pub struct Connections {
     all: RefCell<Vec<Connection>>,
     cursors: Cell<u64>,
+    /// Those of `dblink`, which follow no transaction.
+    pub links: crate::dblink::Links,
 }
 
 struct Connection {
@@ -235,11 +237,11 @@ fn begin(
     })?)
 }
 
-fn info_of(server: &PgForeignServer, mapping: &PgUserMapping) -> ConnectionInfo {
+pub(crate) fn info_of(server: &PgForeignServer, mapping: &PgUserMapping) -> ConnectionInfo {
     ConnectionInfo::of_options(server.srvoptions.iter().chain(&mapping.umoptions).flatten())
 }
 
-fn mapping_of(scope: &StatementScope<'_>, server: Oid, user: Oid) -> PgResult<PgUserMapping> {
+pub(crate) fn mapping_of(scope: &StatementScope<'_>, server: Oid, user: Oid) -> PgResult<PgUserMapping> {
     for role in [user, 0] {
         if let Some(mapping) =
             scope.catalog().probe(index::USER_MAPPING_USER, &[role, server].map(Datum::Oid))?.pop()

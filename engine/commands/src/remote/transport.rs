@@ -19,8 +19,21 @@ const LOOK: Duration = Duration::from_millis(100);
 const TLS_REQUEST: u32 = 80_877_103;
 const CANCEL_REQUEST: u32 = 80_877_102;
 
-pub(super) trait Stream: Read + Write + Send {}
-impl<T: Read + Write + Send> Stream for T {}
+pub(super) trait Stream: Read + Write + Send {
+    fn socket(&self) -> &Socket;
+}
+
+impl Stream for Socket {
+    fn socket(&self) -> &Socket {
+        self
+    }
+}
+
+impl Stream for rustls::StreamOwned<rustls::ClientConnection, Socket> {
+    fn socket(&self) -> &Socket {
+        &self.sock
+    }
+}
 
 #[derive(Clone)]
 pub(super) enum Address {

@@ -9,7 +9,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
+use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::nested::NestedMeter;
+use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
@@ -191,7 +193,7 @@ impl<'s> Machine<'s> {
         self.begin_statement()?;
         let (planned, columns) = expression.plan(self).map_err(|error| expression.blame(error))?;
         let values = expression.values(self);
-        self.run_plan(planned.plan, &values, columns, expression.origin.clone())
+        self.run_plan(planned, &values, columns, expression.origin.clone())
     }
 
     /// A statement sees what those before it have done.
@@ -219,7 +221,7 @@ impl<'s> Machine<'s> {
     /// Begins to run a plan.
     pub fn run_plan(
         &mut self,
-        plan: Arc<Plan>,
+        Planned { plan, param_types, .. }: Planned,
         values: &[Datum],
         columns: Columns,
         origin: Origin,
@@ -244,9 +246,15 @@ impl<'s> Machine<'s> {
                 let _unfit = value.conform(&scope.env());
             }
         }
+        let mut audit = AuditedPlan::default();
+        if self.caller.tx.is_audited() && is_statement(&origin, &plan) {
+            let text =
+                if matches!(origin.form, Form::Perform) { &statement_text(&origin) } else { &*origin.text };
+            audit = self.caller.tx.audit_plan(&plan, Some(text), Bound::numbered(&param_types, &values))?;
+        }
         let mut execution = Execution::new(plan, &values);
         self.caller.tx.begin_auto_explain(&mut execution);
-        Ok(Running { scope, execution, columns, origin, meter, fetched: 0, is_looped_over: false })
+        Ok(Running { scope, execution, columns, origin, meter, audit, fetched: 0, is_looped_over: false })
     }
 }
 
@@ -257,6 +265,7 @@ pub(super) struct Running<'s> {
     pub columns: Columns,
     pub origin: Origin,
     meter: NestedMeter,
+    audit: AuditedPlan<'s>,
     fetched: u64,
     /// A FOR loop reads it as it would a cursor: errors do not name the statement.
     pub is_looped_over: bool,
@@ -284,20 +293,29 @@ impl Running<'_> {
 
     /// What follows sees what it has done.
     pub fn finish(mut self, machine: &mut Machine<'_>) {
-        let (plan, Origin { text, form }) = (self.execution.plan(), &self.origin);
-        // An expression that reads no table is no statement.
-        if matches!(form, Form::Statement | Form::Perform) || !plan.ranges.is_empty() {
+        let (plan, origin) = (self.execution.plan(), &self.origin);
+        if is_statement(origin, plan) {
             let rows =
                 if plan.command == CommandType::Select { self.fetched } else { self.execution.processed() };
-            self.scope.end_auto_explain(&mut self.execution, Some(text));
-            self.meter.finish(machine.caller.tx, rows, || match form {
-                Form::Statement => text.to_string(),
-                Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
-                Form::Value | Form::Perform => format!("SELECT {}", text.trim_start()),
-            });
+            self.scope.end_auto_explain(&mut self.execution, Some(&origin.text));
+            self.audit.finish(rows);
+            self.meter.finish(machine.caller.tx, rows, || statement_text(origin));
         }
         machine.publish_statement(None);
         machine.forget_scope();
+    }
+}
+
+/// An expression that reads no table is no statement.
+fn is_statement(origin: &Origin, plan: &Plan) -> bool {
+    matches!(origin.form, Form::Statement | Form::Perform) || !plan.ranges.is_empty()
+}
+
+fn statement_text(Origin { text, form }: &Origin) -> String {
+    match form {
+        Form::Statement => text.to_string(),
+        Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
+        Form::Value | Form::Perform => format!("SELECT {}", text.trim_start()),
     }
 }
 

@@ -280,7 +280,7 @@ impl<'s> Machine<'s> {
                 kind => {
                     let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
                     let (planned, columns) = self.plan_dml(&dml, &params, &origin)?;
-                    Some(RowStream::Running(self.run_plan(planned.plan, &values, columns, origin.clone())?))
+                    Some(RowStream::Running(self.run_plan(planned, &values, columns, origin.clone())?))
                 }
             };
         }

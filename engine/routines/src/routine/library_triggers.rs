@@ -1,4 +1,4 @@
-//! Trigger functions that PostgreSQL has in libraries: `autoinc` and `moddatetime`, and those of its suite's `regress`.
+//! Trigger functions that PostgreSQL has in libraries: `autoinc`, `lo_manage` and `moddatetime`, and those of its suite's `regress`.
 
 use super::builtin_triggers::misuse;
 use crate::caller::Caller;
@@ -12,6 +12,7 @@ type Function = fn(&Fired<'_, '_>, RecordValue) -> PgResult<Datum>;
 
 const FUNCTIONS: &[(&str, Function)] = &[
     ("autoinc", number_row),
+    ("lo_manage", unlink_replaced),
     ("moddatetime", stamp_row),
     ("trigger_return_old", |fired, row| {
         Ok(if fired.occasion.old.is_null() { Datum::Record(row.into()) } else { fired.occasion.old.clone() })
@@ -33,7 +34,7 @@ pub(super) fn call(
     // An extension's symbols begin with its name.
     let (name, function) = FUNCTIONS.iter().find(|(name, _)| Some(*name) == symbol.split(':').next())?;
     Some(match (&occasion.new, &occasion.old) {
-        _ if occasion.trigger.timing() != redoubt_catalog::TriggerTiming::Before => {
+        _ if *name != "lo_manage" && occasion.trigger.timing() != redoubt_catalog::TriggerTiming::Before => {
             Err(misuse(format!("{name}: must be fired before event")))
         }
         (Datum::Record(row), _) | (_, Datum::Record(row)) => {
@@ -99,6 +100,30 @@ fn number_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
                 *value = fired.next_of(sequence)?;
             }
         }
+    }
+    Ok(Datum::Record(row.into()))
+}
+
+/// `lo_manage(column)`: a large object is unlinked when the column stops naming it.
+fn unlink_replaced(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
+    let Occasion { trigger, table, old, new, .. } = fired.occasion;
+    let wrong = |what: &str| PgError::internal(format!("{}: {what}", trigger.tgname));
+    let arguments = trigger.arguments();
+    let column =
+        arguments.first().ok_or_else(|| wrong("no column name provided in the trigger definition"))?;
+    let at =
+        table.desc.position(column).ok_or_else(|| wrong(&format!("column \"{column}\" does not exist")))?;
+    let env = fired.scope.env();
+    let object = |row: &Datum| match row {
+        Datum::Record(row) if !row.fields[at].is_null() => {
+            io::output_string(&row.fields[at], table.desc.attrs[at].type_oid, &env).map(Some)
+        }
+        _ => Ok(None),
+    };
+    if let Some(before) = object(old)?
+        && object(new)?.as_ref() != Some(&before)
+    {
+        fired.builtin("be_lo_unlink", io::input(types::OID, -1, &before, &env)?)?;
     }
     Ok(Datum::Record(row.into()))
 }

@@ -7,6 +7,7 @@ use redoubt_exec::Execution;
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 
 /// Runs a query that changes nothing under the caller's snapshot. Says whether the types of its columns fit; if they do
@@ -51,10 +52,13 @@ pub fn read_query(
             return Ok(false);
         }
         let mut execution = Execution::new(planned.plan.clone(), &[]);
+        let (mut audit, mut rows) = (tx.audit_plan(&planned.plan, Some(text), Bound::default())?, 0);
         look()?.with_executor(|context| {
             while execution.next(context)? {
+                rows += 1;
                 each(execution.row())?;
             }
+            audit.finish(rows);
             Ok(true)
         })
     })

@@ -484,11 +484,13 @@ fn run_statement(
     let storage = scope.storage();
     let context = ExecContext { env: &body_env, storage: &storage };
     // Statistics must not fail a call: what cannot be printed is counted under the function's name.
-    let printed = (statement.1.text.is_none() && tx.host.counts_nested()).then(|| {
+    let printed = (statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited())).then(|| {
         print_stored(&body_env, function, statement.1).unwrap_or_else(|| function.row.proname.to_string())
     });
     let mut execution = Execution::new(plan.clone(), args);
     tx.begin_auto_explain(&mut execution);
+    let text = printed.as_deref().or(statement.1.text.as_deref());
+    let mut audit = tx.audit_plan(plan, text, Bound::named(&function.params, args))?;
     let gives = is_last && !matches!(function.shape, Shape::Void);
     let mut wants_more = gives;
     let (mut meter, mut fetched) = (NestedMeter::new(tx, Some(plan)), 0);
@@ -506,6 +508,7 @@ fn run_statement(
     let rows = if plan.command == CommandType::Select { fetched } else { execution.processed() };
     scope
         .end_auto_explain(&mut execution, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)));
+    audit.finish(rows);
     meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())
 }

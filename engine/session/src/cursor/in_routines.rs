@@ -53,9 +53,12 @@ impl Session {
         &self,
         query: &CursorQuery,
         params: &[Datum],
+        text: &str,
     ) -> PgResult<(Option<Execution>, Arc<[OutputColumn]>)> {
         match query {
             CursorQuery::Planned(planned) => {
+                let bound = Bound::numbered(&planned.param_types, params);
+                self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), bound)?.finish(0);
                 let execution = match may_stop_early(&planned.plan) {
                     true => Execution::new(planned.plan.clone(), params),
                     false => Execution::at_once(planned.plan.clone(), params, &self.tx().work()),

@@ -225,7 +225,7 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
     super::declared_rows(env, context, rows)
 }
 
-fn serial_number(bytes: &[u8]) -> PgResult<Datum> {
+pub(super) fn serial_number(bytes: &[u8]) -> PgResult<Datum> {
     use redoubt_functions::numeric::Numeric;
     let append = |number: Numeric, byte: &u8| {
         number.times(&Numeric::from(256))?.plus(&Numeric::from(i32::from(*byte)))

@@ -1,10 +1,11 @@
-//! The symbols of `amcheck`, `pgstattuple` and `pg_prewarm`.
+//! The symbols of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`.
 
+use super::objects::results;
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_access::Damage;
 use redoubt_catalog::rows::PgProc;
-use redoubt_commands::inspect::{amcheck, pgstattuple, prewarm};
-use redoubt_error::PgResult;
+use redoubt_commands::inspect::{amcheck, buffercache, pgstattuple, prewarm, rowlocks};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, io, types};
 use redoubt_statement::env::StatementEnv as Env;
 use redoubt_statement::transaction::Transaction;
@@ -13,6 +14,10 @@ pub(super) const BUILTINS: Family = session_functions! {
     "amcheck:bt_index_check": |env, _, args| amcheck::check_index(env.tx, args, false);
     "amcheck:bt_index_parent_check": |env, _, args| amcheck::check_index(env.tx, args, true);
     "amcheck:gin_index_check": |env, _, args| amcheck::check_gin_index(env.tx, args[0].as_oid()?);
+    "pg_buffercache:evict": |env, call, args| Ok(row(&outputs(env, call)?, buffercache::evict(env.tx, args[0].as_int4()?)?));
+    "pg_buffercache:evict_all": |env, call, _| Ok(row(&outputs(env, call)?, buffercache::evict_all(env.tx)?));
+    "pg_buffercache:evict_relation": |env, call, args| statistics(env, call, args, buffercache::evict_relation);
+    "pg_buffercache:summary": |env, call, _| Ok(row(&outputs(env, call)?, buffercache::summary(env.tx)));
     "pg_prewarm:pg_prewarm": |env, _, args| prewarm::prewarm(env.tx, args);
     "pgstattuple:pg_relpages": |env, _, args| pgstattuple::pages(env.tx, relation(env, args)?);
     "pgstattuple:pgstattuple": |env, call, args| statistics(env, call, args, pgstattuple::tuples);
@@ -24,6 +29,10 @@ pub(super) const BUILTINS: Family = session_functions! {
 
 pub(super) const SETS: SetFamily = session_sets! {
     "amcheck:verify_heapam": verify_heap;
+    "pg_buffercache:numa_pages": |_, _, _| Err(PgError::unsupported("pg_buffercache_numa"));
+    "pg_buffercache:pages": buffer_pages;
+    "pg_buffercache:usage_counts": |env, call, _| results(env, call, buffercache::usage_counts(env.tx));
+    "pgrowlocks:pgrowlocks": |env, call, args| results(env, call, rowlocks::locked_rows(env.scope, relation(env, args)?)?);
 };
 
 fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Oid> {
@@ -58,4 +67,21 @@ fn verify_heap(env: &Env<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResul
         row(&desc, vec![Datum::Int8(block.into()), slot, column, Datum::text(message)])
     };
     Ok(all_rows(amcheck::verify_heap(env.tx, args)?.into_iter().map(one).collect()))
+}
+
+fn buffer_pages(env: &Env<'_>, call: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    use types::{BOOL, INT2, INT4, INT8, OID};
+    let fits = |desc: &&TupleDesc| {
+        desc.attrs
+            .iter()
+            .map(|column| column.type_oid)
+            .eq([INT4, OID, OID, OID, INT2, INT8, BOOL, INT2, INT4])
+    };
+    let message = "function return row and query-specified return row do not match";
+    let desc = call
+        .result_desc
+        .filter(fits)
+        .cloned()
+        .ok_or_else(|| PgError::new(code::DATATYPE_MISMATCH, message))?;
+    Ok(Box::new(buffercache::pages(env.scope)?.map(move |fields| Ok(row(&desc, fields)))))
 }

@@ -57,12 +57,16 @@ pub(super) fn outputs(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgRe
     ))
 }
 
-fn results(env: &StatementEnv<'_>, context: &CallContext<'_>, rows: Vec<Vec<Datum>>) -> PgResult<Rows> {
+pub(super) fn results(
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    rows: Vec<Vec<Datum>>,
+) -> PgResult<Rows> {
     let desc = outputs(env, context)?;
     Ok(all_rows(rows.into_iter().map(|fields| row(&desc, fields)).collect()))
 }
 
-fn texts(array: &Datum) -> PgResult<Vec<&str>> {
+pub(super) fn texts(array: &Datum) -> PgResult<Vec<&str>> {
     let null = || PgError::new(code::INVALID_PARAMETER_VALUE, "name or argument lists may not contain nulls");
     let Datum::Array(array) = array else { return Err(PgError::internal("a list of texts is an array")) };
     array.elems.iter().map(|text| if text.is_null() { Err(null()) } else { text.as_str() }).collect()

@@ -1,26 +1,55 @@
 //! From the change log to an output plugin.
 
 use redoubt_access::value::Values;
-use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Oid, types};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, memory, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
 use redoubt_statement::changes::format::{
-    Column, Description, Logged, Message, RowChange, Truncation, damaged, kind,
+    Column, ColumnDetails, DETAILED_PLUGIN, Description, Logged, Message, RowChange, Truncation, damaged,
+    kind,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{ChangeReader, HeldSlot, LoggedCommit};
 use rustc_hash::FxHashMap;
 
+const MAX_MESSAGE_BYTES: usize = 1 << 30;
+
+/// How a plugin's output for a transaction is sent.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Framing {
+    /// With a beginning and a commit, unless nothing lies between them.
+    UnlessEmpty,
+    /// With both in any case.
+    Always,
+    /// With neither.
+    Never,
+    /// With both, and all as one message.
+    OneMessage,
+}
+
+/// Where a change is from.
+pub(super) struct Position<'a> {
+    pub commit: &'a LoggedCommit,
+    pub lsn: Lsn,
+    /// A replication origin or a subscription; 0 for a local change.
+    pub origin: Oid,
+}
+
 /// The form in which a client gets changes. Nothing is sent for a call that leaves `out` empty.
 pub(super) trait Plugin {
     fn is_binary(&self) -> bool;
-    /// Whether changes that came from another database are left out.
-    fn is_only_local(&self) -> bool;
+    fn framing(&self) -> Framing {
+        Framing::UnlessEmpty
+    }
+    /// Announces the next change, and says whether the plugin wants it.
+    fn admit(&mut self, position: &Position<'_>, scope: &StatementScope<'_>) -> PgResult<bool>;
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8>;
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>>;
     /// A table is met for the first time, or has changed. `description.tables` is not empty.
     fn describe(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
+    /// Follows [`Plugin::describe`] if the log has details.
+    fn add_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
     /// The table has been described, and the rows have its columns.
     fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
@@ -43,8 +72,9 @@ pub(super) fn plugin_named(name: &str) -> PgResult<Start> {
     match name {
         "pgoutput" => Ok(super::pgoutput::start),
         "test_decoding" => Ok(super::test_decoding::start),
+        DETAILED_PLUGIN => Ok(super::wal2json::start),
         _ => Err(PgError::unsupported(format!("output plugin \"{name}\""))
-            .hint("The plugins are pgoutput and test_decoding.")),
+            .hint("The plugins are pgoutput, test_decoding and wal2json.")),
     }
 }
 
@@ -77,24 +107,34 @@ impl Decoder {
     ) -> PgResult<()> {
         let Decoder { reader, plugin, described } = self;
         let (is_transaction, mut has_begun, mut out) = (commit.xid.is_valid(), false, Vec::new());
+        let framing = if is_transaction { plugin.framing() } else { Framing::Never };
+        let mut whole = Concatenated(Vec::new());
         reader.read_changes(|change| {
             scope.facts().backend.check_for_interrupts()?;
             sink.attend()?;
             let (values, lsn) =
                 (&mut Values::new(change.bytes), if is_transaction { change.lsn } else { commit.end_lsn() });
-            let first = match u8::read(values)? {
-                kind::REPLAYED if plugin.is_only_local() => return Ok(()),
-                kind::REPLAYED => u8::read(values)?,
-                other => other,
+            let (origin, first) = match u8::read(values)? {
+                kind::ORIGIN => (Oid::read(values)?, u8::read(values)?),
+                kind::REPLAYED => (Oid::MAX, u8::read(values)?),
+                other => (0, other),
             };
+            if first != kind::DESCRIPTION && !plugin.admit(&Position { commit, lsn, origin }, scope)? {
+                return Ok(());
+            }
             match first {
                 kind::DESCRIPTION => {
                     let description = Description::read(values)?;
                     let table = description.tables.first().ok_or_else(damaged)?;
                     if described.get(&table.oid).is_none_or(|(known, _)| known != change.bytes) {
                         described.insert(table.oid, (change.bytes.to_vec(), table.columns.len()));
+                        let oid = table.oid;
                         plugin.describe(description, scope)?;
+                        if !values.is_empty() {
+                            plugin.add_details(oid, Vec::read(values)?);
+                        }
                     }
+                    return Ok(());
                 }
                 kind::ROW => {
                     let row = RowChange::read(values)?;
@@ -109,7 +149,9 @@ impl Decoder {
                 _ => return Err(damaged()),
             }
             let count = out.len();
-            if count > 0 && is_transaction && !std::mem::replace(&mut has_begun, true) {
+            let sink: &mut dyn Sink = if framing == Framing::OneMessage { &mut whole } else { &mut *sink };
+            let is_framed = framing != Framing::Never && (count > 0 || framing != Framing::UnlessEmpty);
+            if is_framed && !std::mem::replace(&mut has_begun, true) {
                 sink.send(lsn, true, commit, plugin.begin(commit))?;
             }
             (1..)
@@ -117,9 +159,28 @@ impl Decoder {
                 .try_for_each(|(number, data)| sink.send(lsn, number == count, commit, data))
         })?;
         if has_begun {
-            sink.send(commit.end_lsn(), true, commit, plugin.commit(commit, scope)?)
+            whole.0.extend(plugin.commit(commit, scope)?);
+            sink.send(commit.end_lsn(), true, commit, whole.0)
         } else {
             Ok(())
         }
+    }
+}
+
+/// The message of [`Framing::OneMessage`].
+struct Concatenated(Vec<u8>);
+
+impl Sink for Concatenated {
+    fn send(&mut self, _: Lsn, _: bool, _: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
+        if self.0.len() + data.len() >= MAX_MESSAGE_BYTES {
+            return Err(PgError::new(
+                code::PROGRAM_LIMIT_EXCEEDED,
+                "transaction is too large for one message",
+            )
+            .hint("Use the option write-in-chunks, or format-version 2."));
+        }
+        memory::keep(data.len())?;
+        self.0.extend(data);
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! The output plugin `pgoutput`: the changes of some publications, in the logical replication protocol.
 
-use super::decoding::{Plugin, logged_type};
+use super::decoding::{Plugin, Position, logged_type};
 use super::{boolean, check_distinct, invalid, refuse_two_phase};
 use bytes::BufMut;
 use redoubt_analyze::TableShape;
@@ -102,8 +102,8 @@ impl Plugin for PgOutput {
         true
     }
 
-    fn is_only_local(&self) -> bool {
-        self.is_only_local
+    fn admit(&mut self, position: &Position<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
+        Ok(position.origin == 0 || !self.is_only_local)
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {

@@ -1,6 +1,6 @@
 //! The output plugin `test_decoding`: a line of text for each change.
 
-use super::decoding::{Plugin, logged_type};
+use super::decoding::{Plugin, Position, logged_type};
 use super::{boolean, invalid};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, io, quote_identifier, types};
@@ -58,8 +58,8 @@ impl Plugin for TestDecoding {
         self.is_binary
     }
 
-    fn is_only_local(&self) -> bool {
-        self.is_only_local
+    fn admit(&mut self, position: &Position<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
+        Ok(position.origin == 0 || !self.is_only_local)
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {

@@ -49,7 +49,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
         return Ok(true);
     };
     session.registration.activity.lock().applies = true;
-    session.tx().set_has_origin(true);
+    session.tx().set_origin(row.oid);
     SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
     session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));

@@ -48,9 +48,13 @@ macro_rules! logged_structs {
     )*};
 }
 
+/// The output plugin that needs [`ColumnDetails`].
+pub const DETAILED_PLUGIN: &str = "wal2json";
+
 /// The first value of a change.
 pub mod kind {
-    /// A [`Description`](super::Description) follows.
+    /// A [`Description`](super::Description) follows. While the database has a slot of
+    /// [`DETAILED_PLUGIN`](super::DETAILED_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails) comes behind it.
     pub const DESCRIPTION: u8 = b'R';
     /// A [`RowChange`](super::RowChange).
     pub const ROW: u8 = b'W';
@@ -58,7 +62,9 @@ pub mod kind {
     pub const TRUNCATION: u8 = b'T';
     /// A [`Message`](super::Message).
     pub const MESSAGE: u8 = b'M';
-    /// A change with its own kind follows, which a subscription has made, or a session with a replication origin.
+    /// The OID of a replication origin or a subscription follows, then a change that it has made, with its own kind.
+    pub const ORIGIN: u8 = b'G';
+    /// The same without the OID, as formats up to 4 have written it.
     pub const REPLAYED: u8 = b'O';
 }
 
@@ -111,6 +117,36 @@ logged_structs! {
         schema: Arc<str>,
         /// That type's name.
         name: Arc<str>,
+    }
+
+    /// More about a column of the described table.
+    ColumnDetails {
+        /// `pg_attribute.attnum`.
+        position: i32,
+        /// Whether it may be NULL.
+        is_nullable: bool,
+        /// Whether it is part of the primary key.
+        is_primary: bool,
+        /// Its default, as SQL.
+        default: Option<Arc<str>>,
+        /// Its type.
+        own_type: TypeNames,
+        /// If that is a domain, the type directly under it.
+        base_type: Option<TypeNames>,
+    }
+
+    /// What a type was called.
+    TypeNames {
+        /// `pg_type.oid`.
+        oid: Oid,
+        /// `pg_type.typnamespace`.
+        namespace: Oid,
+        /// `pg_type.typname`.
+        name: Arc<str>,
+        /// With its modifier, for a search path that has its schema.
+        visible: Arc<str>,
+        /// The same for any other path.
+        qualified: Arc<str>,
     }
 
     /// How a publication has a table.

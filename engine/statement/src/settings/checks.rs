@@ -45,6 +45,9 @@ impl Settings {
             Parameter::SharedPreloadLibraries | Parameter::SessionPreloadLibraries => {
                 super::libraries::check(parameter, text)
             }
+            Parameter::PgauditLog if !crate::audit::is_class_list(text) => {
+                Err(invalid_value(definition, text))
+            }
             Parameter::SearchPath => match split_identifiers(text) {
                 Some(_) => Ok(Value::Text(text.to_string())),
                 None => Err(invalid_value(definition, text).detail("List syntax is invalid.")),

@@ -15,7 +15,7 @@ impl Settings {
 /// A list with plain names and commas.
 pub(super) fn check(list: Parameter, text: &str) -> PgResult<Value> {
     let known: &[&str] = match list {
-        Parameter::SharedPreloadLibraries => &["auto_explain", "pg_cron", "pg_stat_statements"],
+        Parameter::SharedPreloadLibraries => &["auto_explain", "pg_cron", "pg_stat_statements", "pgaudit"],
         _ => &["auto_explain"],
     };
     let plain =

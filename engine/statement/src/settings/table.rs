@@ -299,6 +299,17 @@ parameters! {
     PgTrgmSimilarityThreshold "pg_trgm.similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.3", User, [], "Customized Options", "Least similarity for the operator %.";
     PgTrgmStrictWordSimilarityThreshold "pg_trgm.strict_word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.5", User, [], "Customized Options", "Least similarity for the operator <<%.";
     PgTrgmWordSimilarityThreshold "pg_trgm.word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.6", User, [], "Customized Options", "Least similarity for the operator <%.";
+    PgauditLog "pgaudit.log" Kind::Text, "none", Superuser, [List], "Customized Options", "Classes of statements that are audited.";
+    PgauditLogCatalog "pgaudit.log_catalog" Kind::Bool, "on", Superuser, [], "Customized Options", "Whether uses of pg_catalog are audited.";
+    PgauditLogClient "pgaudit.log_client" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether the client gets audit entries too.";
+    PgauditLogLevel "pgaudit.log_level" Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "debug", "info", "notice", "warning", "log"]), "log", Superuser, [], "Customized Options", "Severity of audit entries under pgaudit.log_client.";
+    PgauditLogParameter "pgaudit.log_parameter" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether audit entries have the values of parameters.";
+    PgauditLogParameterMaxSize "pgaudit.log_parameter_max_size" Kind::Int(0, MAX_INT / 2, Unit::None), "0", Superuser, [], "Customized Options", "Most bytes of an audited parameter; 0 is no limit.";
+    PgauditLogRelation "pgaudit.log_relation" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether each relation of a statement gets an audit entry.";
+    PgauditLogRows "pgaudit.log_rows" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether audit entries have the number of rows.";
+    PgauditLogStatement "pgaudit.log_statement" Kind::Bool, "on", Superuser, [], "Customized Options", "Whether audit entries have the statement's text.";
+    PgauditLogStatementOnce "pgaudit.log_statement_once" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether only a statement's first audit entry has its text.";
+    PgauditRole "pgaudit.role" Kind::Text, "", Superuser, [], "Customized Options", "Role whose privileges say which objects are audited.";
     PlanCacheMode "plan_cache_mode" Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether prepared statements are planned for their parameters' values.";
     PlpgsqlCheckAsserts "plpgsql.check_asserts" Kind::Bool, "on", User, [], "Customized Options", "Whether ASSERT checks anything.";
     PlpgsqlExtraErrors "plpgsql.extra_errors" Kind::Text, "none", User, [], "Customized Options", "Doubtful code that is refused.";
@@ -398,7 +409,7 @@ parameters! {
     SharedMemorySize "shared_memory_size" Kind::Int(0, MAX_INT, Unit::MB), "0", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_SHARED_MEMORY;
     SharedMemorySizeInHugePages "shared_memory_size_in_huge_pages" Kind::Int(-1, MAX_INT, Unit::None), "-1", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_SHARED_MEMORY;
     SharedMemoryType "shared_memory_type" Kind::Enum(&["sysv", "mmap"]), "mmap", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
-    SharedPreloadLibraries "shared_preload_libraries" Kind::Text, "", Postmaster, [SuperuserOnly List], "Client Connection Defaults / Shared Library Preloading", "Libraries to load, of auto_explain, pg_cron and pg_stat_statements.";
+    SharedPreloadLibraries "shared_preload_libraries" Kind::Text, "", Postmaster, [SuperuserOnly List], "Client Connection Defaults / Shared Library Preloading", "Libraries to load, of auto_explain, pg_cron, pg_stat_statements and pgaudit.";
     Ssl "ssl" Kind::Bool, "off", Sighup, [], "Connections and Authentication / SSL", "Whether connections may be encrypted.";
     SslCaFile "ssl_ca_file" Kind::Text, "", Sighup, [], "Connections and Authentication / SSL", "Authorities of clients' certificates.";
     SslCertFile "ssl_cert_file" Kind::Text, "server.crt", Sighup, [], "Connections and Authentication / SSL", "The server's certificate and its chain, from the data directory if relative.";
@@ -545,50 +556,4 @@ parameters! {
     DefaultWithOids "default_with_oids" Kind::Bool, "off", User, [NoShowAll NotInSample], "Ungrouped", "Old dumps turn it off; it cannot be on.";
     Seed "seed" Kind::Real(-1.0, 1.0, Unit::None), "0", User, [NoResetAll NoShowAll NotInSample], "Ungrouped", "Seeds random(), as setseed() does.";
     SslRenegotiationLimit "ssl_renegotiation_limit" Kind::Int(0, 0, Unit::None), "0", User, [NoShowAll NotInSample], "Ungrouped", "Old drivers set it to 0.";
-}
-
-impl Parameter {
-    /// Its definition.
-    pub fn definition(self) -> &'static Definition {
-        self.definition_in(redoubt_version::PostgresVersion::current())
-    }
-
-    /// Whether it has a flag.
-    pub fn is(self, flag: Flag) -> bool {
-        self.definition().flags.contains(&flag)
-    }
-
-    /// Those that SHOW ALL and `pg_settings` list, in their order.
-    pub fn listed() -> Vec<Parameter> {
-        let mut listed: Vec<Parameter> = ALL
-            .iter()
-            .copied()
-            .filter(|parameter| parameter.exists() && !parameter.is(Flag::NoShowAll))
-            .collect();
-        listed.sort_by_cached_key(|parameter| parameter.definition().name.to_lowercase());
-        listed
-    }
-
-    /// Looks a parameter up by name, whatever the case; `TIME ZONE`-like spellings are the
-    /// statement layer's business.
-    pub fn by_name(name: &str) -> Option<Parameter> {
-        Parameter::named_in(redoubt_version::PostgresVersion::current(), name)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_manual_lists_what_is_restricted_or_without_effect() {
-        let page = include_str!("../../../../docs/settings.md");
-        let (_, lists) = page.split_once("## Restricted").expect("a heading");
-        let (restricted, inert) = lists.split_once("## Without effect").expect("a heading");
-        for Definition { name, kind, flags, .. } in DEFINITIONS {
-            let quoted = format!("`{name}`");
-            assert_eq!(restricted.contains(&quoted), matches!(kind, Kind::Only(..)), "{name}");
-            assert_eq!(inert.contains(&quoted), flags.contains(&Flag::Inert), "{name}");
-        }
-    }
 }

@@ -111,6 +111,15 @@ impl TxnManager {
         state.slots.values().any(|slot| slot.definition.database == database && !state.has_lost(slot))
     }
 
+    /// Whether a database has a slot with this output plugin.
+    pub fn has_plugin_in(&self, database: u32, plugin: &str) -> bool {
+        let state = self.inner.changes.state.lock();
+        state
+            .slots
+            .values()
+            .any(|slot| slot.definition.database == database && &*slot.definition.plugin == plugin)
+    }
+
     /// Takes a name for a new slot, of which there may be `limit`. The slot goes again unless it is given a start.
     ///
     /// # Errors

@@ -1,0 +1,54 @@
+//! Who has which rows of a table locked, for `pgrowlocks`.
+
+use redoubt_buffer::Access;
+use redoubt_error::PgResult;
+use redoubt_txn::{BackendId, RowLockMode, Snapshot, ViewCache, Xid, XidState};
+
+use crate::census::visit_blocks;
+use crate::heap::Heap;
+use crate::heap::page::tuple;
+use crate::tuple::{Tid, mask};
+
+/// A running transaction that has a row locked.
+#[derive(Clone, Copy)]
+pub struct Locker {
+    /// The transaction or subtransaction.
+    pub xid: Xid,
+    /// Whose it is.
+    pub backend: BackendId,
+    /// How strong the lock is.
+    pub mode: RowLockMode,
+    /// It has updated or deleted the row.
+    pub has_changed: bool,
+}
+
+impl Heap {
+    /// Visits the visible rows that are locked. Each transaction is named once, with its strongest lock.
+    pub fn visit_lockers(
+        &self,
+        snapshot: &Snapshot,
+        mut visit: impl FnMut(Tid, &[Locker]) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let mut cache = ViewCache::default();
+        visit_blocks(&self.space, &self.main, 0..self.nblocks(), Access::Once, |block, page| {
+            for (slot, row) in (1..=page.slot_count()).filter_map(|slot| Some((slot, tuple(page, slot)?))) {
+                let (tid, mut lockers) = (Tid::new(block, slot), Vec::<Locker>::new());
+                let mut locks = self.txns.row_locks().holders(self.row_key(tid));
+                let mode =
+                    if row.has(mask::KEYS_UPDATED) { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+                locks.extend(row.xmax().is_valid().then_some((row.xmax(), mode)));
+                for (xid, mode) in locks {
+                    let XidState::Running(backend) = self.txns.state_blocking(xid)? else { continue };
+                    match lockers.iter_mut().find(|known| known.xid == xid) {
+                        Some(known) => known.mode = known.mode.max(mode),
+                        None => lockers.push(Locker { xid, backend, mode, has_changed: xid == row.xmax() }),
+                    }
+                }
+                if !lockers.is_empty() && self.retry(|| snapshot.sees(&row.stamps(), &mut cache))? {
+                    visit(tid, &lockers)?;
+                }
+            }
+            Ok(())
+        })
+    }
+}

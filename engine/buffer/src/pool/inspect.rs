@@ -1,0 +1,50 @@
+//! What `pg_buffercache` asks of the pool.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use redoubt_page::PageId;
+
+use super::BufferPool;
+
+/// A page in memory.
+#[derive(Clone, Copy)]
+pub struct BufferState {
+    /// Which.
+    pub id: PageId,
+    /// How often the clock will pass it over.
+    pub usage: u8,
+    /// How many pins it has.
+    pub pins: usize,
+    /// It is being changed, or its last change is not durable yet.
+    pub is_dirty: bool,
+}
+
+impl BufferPool {
+    /// The pages in memory, in the order of their numbers.
+    pub fn buffers(&self) -> Vec<BufferState> {
+        let (vdl, mut all) = (self.vdl(), Vec::new());
+        for shard in &self.inner.shards {
+            all.extend(shard.table.read().slots.iter().map(|slot| BufferState {
+                id: slot.id,
+                usage: slot.usage.load(Ordering::Relaxed),
+                pins: Arc::strong_count(&slot.frame) - 1,
+                is_dirty: slot.frame.try_read().is_none_or(|page| page.lsn() > vdl),
+            }));
+        }
+        all.sort_unstable_by_key(|buffer| buffer.id);
+        all
+    }
+
+    /// Drops a page from memory; false if it is absent, pinned or dirty.
+    pub fn evict(&self, id: PageId) -> bool {
+        let mut table = self.shard(id).table.write();
+        let place = table.places.get(&id).copied();
+        let Some(place) = place.filter(|place| table.slots[*place].is_droppable(self.vdl())) else {
+            return false;
+        };
+        let leaving = Vec::from_iter(self.see_off(table.remove(place)));
+        self.write_to_file(table, leaving);
+        true
+    }
+}

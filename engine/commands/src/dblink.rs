@@ -1,0 +1,280 @@
+//! `dblink`: a user's own statements on another server. Its connections are independent of the local transaction.
+
+mod link;
+pub mod statements;
+
+pub use link::validate_options;
+
+use crate::postgres_fdw::Connections;
+use crate::remote::{Outcome, Remote};
+use link::{Link, is_lost};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Datum, TupleDesc, io};
+use redoubt_statement::env::StatementEnv;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+/// Each takes a file descriptor, which all sessions share.
+const MAX_LINKS: usize = 128;
+const MAX_NAME_BYTES: usize = 63;
+
+/// A session's connections, by name.
+#[derive(Default)]
+pub struct Links(RefCell<BTreeMap<Option<String>, Link>>);
+
+impl Links {
+    /// Whether none is open.
+    pub fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    /// `dblink_get_connections`.
+    pub fn names(&self) -> Vec<String> {
+        self.0.borrow().keys().flatten().cloned().collect()
+    }
+}
+
+/// A call of a function whose arguments are `[connection,] ... [, fail_on_error]`. Each public method is the function of its name.
+pub struct Call<'a> {
+    env: &'a StatementEnv<'a>,
+    links: &'a RefCell<BTreeMap<Option<String>, Link>>,
+    connection: Option<&'a str>,
+    args: &'a [Datum],
+    fails_on_error: bool,
+}
+
+/// An outcome, with the styles that its values are written in.
+pub struct Fetched {
+    outcome: Option<Outcome>,
+    styles: [(&'static str, String); 2],
+}
+
+impl<'a> Call<'a> {
+    /// `required` is the number of arguments between the optional ones.
+    pub fn new(env: &'a StatementEnv<'a>, args: &'a [Datum], required: usize) -> PgResult<Call<'a>> {
+        let (args, fails_on_error) = match args {
+            [rest @ .., Datum::Bool(fails)] => (rest, *fails),
+            all => (all, true),
+        };
+        let (connection, args) = args.split_at(args.len().saturating_sub(required));
+        let connection = connection.first().map(Datum::as_str).transpose()?;
+        // What is sent may tell of a commit that is not durable yet.
+        env.tx.txn().wait_for_observed()?;
+        Ok(Call { env, links: &Connections::of(env.tx).links.0, connection, args, fails_on_error })
+    }
+
+    /// Opens a connection. An unnamed one replaces the one before.
+    pub fn connect(&self) -> PgResult<Datum> {
+        let key = self.key();
+        if key.is_some() && self.links.borrow().contains_key(&key) {
+            return Err(PgError::new(code::DUPLICATE_OBJECT, "duplicate connection name"));
+        }
+        if key.is_some() && self.links.borrow().len() >= MAX_LINKS {
+            let message = format!("a session can have at most {MAX_LINKS} dblink connections");
+            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        let link = Link::open(self.env.scope, self.connection, self.args[0].as_str()?)?;
+        self.links.borrow_mut().insert(key, link);
+        Ok(status(true))
+    }
+
+    /// Closes one.
+    pub fn disconnect(&self) -> PgResult<Datum> {
+        self.links.borrow_mut().remove(&self.key()).map(|_| status(true)).ok_or_else(|| self.missing())
+    }
+
+    /// `dblink` itself.
+    pub fn query(&self) -> PgResult<Fetched> {
+        self.with_any_link(|link| {
+            Ok(Fetched::new(self.run(link, self.args[0].as_str()?, "executing query")?, link))
+        })
+    }
+
+    /// Gives the command tag.
+    pub fn exec(&self) -> PgResult<Datum> {
+        self.with_any_link(|link| match self.run(link, self.args[0].as_str()?, "executing command")? {
+            None => Ok(status(false)),
+            Some(Outcome::Command(tag)) => Ok(Datum::text(tag)),
+            Some(_) => Err(PgError::new(
+                code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED,
+                "statement returning results not allowed",
+            )),
+        })
+    }
+
+    /// Declares a cursor, in a new transaction if none is open. As in PostgreSQL, the cursor's name is SQL.
+    pub fn open(&self) -> PgResult<Datum> {
+        let (cursor, query) = (self.args[0].as_str()?, self.args[1].as_str()?);
+        let doing = format!("opening cursor \"{cursor}\"");
+        self.with_link(|link| {
+            if !link.remote.reported.is_in_transaction {
+                link.cursors = self.run(link, "BEGIN", &doing)?.map(|_| 0);
+            }
+            link.cursors = link.cursors.map(|open| open + 1);
+            Ok(status(self.run(link, &format!("DECLARE {cursor} CURSOR FOR {query}"), &doing)?.is_some()))
+        })
+    }
+
+    /// Reads from a cursor.
+    pub fn fetch(&self) -> PgResult<Fetched> {
+        let (cursor, count) = (self.args[0].as_str()?, self.args[1].as_int4()?);
+        let (sql, doing) =
+            (format!("FETCH {count} FROM {cursor}"), format!("fetching from cursor \"{cursor}\""));
+        self.with_link(|link| Ok(Fetched::new(self.run(link, &sql, &doing)?, link)))
+    }
+
+    /// Closes a cursor. With the last one, a transaction that [`Call::open`] has begun commits.
+    pub fn close(&self) -> PgResult<Datum> {
+        let cursor = self.args[0].as_str()?;
+        let doing = format!("closing cursor \"{cursor}\"");
+        self.with_link(|link| {
+            if self.run(link, &format!("CLOSE {cursor}"), &doing)?.is_none() {
+                return Ok(status(false));
+            }
+            link.cursors = link.cursors.map(|open| open.saturating_sub(1));
+            let is_last = link.cursors.take_if(|open| *open == 0).is_some();
+            Ok(status(!is_last || self.run(link, "COMMIT", &doing)?.is_some()))
+        })
+    }
+
+    /// Gives 1 if the query was sent.
+    pub fn send_query(&self) -> PgResult<Datum> {
+        self.with_link(|link| {
+            link.last_error = None;
+            let failure = link.attempt(|remote| remote.send_query(self.args[0].as_str()?).map(|()| None))?;
+            if let Some(Outcome::Failed(error)) = &failure {
+                self.env
+                    .tx
+                    .note(code::SUCCESSFUL_COMPLETION, format!("could not send query: {}", error.message()));
+            }
+            Ok(Datum::Int4(failure.is_none().into()))
+        })
+    }
+
+    /// Gives 1 if [`Call::get_result`] would wait.
+    pub fn is_busy(&self) -> PgResult<Datum> {
+        self.with_link(|link| Ok(Datum::Int4(poll(link)?.into())))
+    }
+
+    /// Waits for the next statement of the query that was sent.
+    pub fn get_result(&self) -> PgResult<Fetched> {
+        self.with_link(|link| {
+            let outcome = link.attempt(Remote::next_outcome)?;
+            Ok(Fetched::new(self.checked(link, outcome, "executing query")?, link))
+        })
+    }
+
+    /// Asks the other server to cancel.
+    pub fn cancel_query(&self) -> PgResult<Datum> {
+        self.with_link(|link| {
+            link.remote.cancel();
+            Ok(status(true))
+        })
+    }
+
+    /// The last query's error.
+    pub fn error_message(&self) -> PgResult<Datum> {
+        self.with_link(|link| Ok(link.last_error.as_deref().map_or(status(true), Datum::text)))
+    }
+
+    /// Takes the notifications that have arrived.
+    pub fn get_notify(&self) -> PgResult<Vec<Vec<Datum>>> {
+        self.with_link(|link| {
+            poll(link).map(|_| link.remote.reported.notifications.replace(Vec::new()).unwrap_or_default())
+        })
+    }
+
+    fn key(&self) -> Option<String> {
+        self.connection.map(|name| name[..name.floor_char_boundary(MAX_NAME_BYTES)].into())
+    }
+
+    fn missing(&self) -> PgError {
+        let name = self.connection.map(|name| format!(" \"{name}\"")).unwrap_or_default();
+        PgError::new(code::CONNECTION_DOES_NOT_EXIST, format!("connection{name} not available"))
+    }
+
+    fn with_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
+        work(self.links.borrow_mut().get_mut(&self.key()).ok_or_else(|| self.missing())?)
+    }
+
+    /// What names no connection says where to open one for this call.
+    fn with_any_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
+        match self.connection.filter(|_| !self.links.borrow().contains_key(&self.key())) {
+            Some(target) => work(&mut Link::open(self.env.scope, None, target)?),
+            None => self.with_link(work),
+        }
+    }
+
+    fn run(&self, link: &mut Link, sql: &str, doing: &str) -> PgResult<Option<Outcome>> {
+        let outcome = link.run(sql)?;
+        link.cursors = link.cursors.filter(|_| link.remote.reported.is_in_transaction);
+        self.checked(link, Some(outcome), doing)
+    }
+
+    /// A failure becomes an error, or a notice and no outcome.
+    fn checked(&self, link: &Link, outcome: Option<Outcome>, doing: &str) -> PgResult<Option<Outcome>> {
+        let Some(Outcome::Failed(error)) = outcome else { return Ok(outcome) };
+        let error = error.context(format!("while {doing} on {}", link.description));
+        if self.fails_on_error {
+            return Err(error);
+        }
+        self.env.tx.notice(error.with_severity(Severity::Notice));
+        Ok(None)
+    }
+}
+
+impl Fetched {
+    fn new(outcome: Option<Outcome>, link: &Link) -> Fetched {
+        let reported = &link.remote.reported;
+        Fetched {
+            outcome,
+            styles: [
+                ("datestyle", reported.date_style.clone()),
+                ("intervalstyle", reported.interval_style.clone()),
+            ],
+        }
+    }
+
+    /// Whether the statement has returned rows and not only a tag.
+    pub fn is_query(&self) -> bool {
+        matches!(self.outcome, Some(Outcome::Rows { .. }))
+    }
+
+    /// The rows, with the types of the call's column definitions. A command tag is a row too.
+    pub fn rows(self, env: &StatementEnv<'_>, desc: &TupleDesc) -> PgResult<Vec<Vec<Datum>>> {
+        let (columns, mut rows) = match self.outcome {
+            Some(Outcome::Rows { columns, rows }) => (columns, rows),
+            Some(Outcome::Command(tag)) => (1, vec![vec![Datum::text(tag)]]),
+            _ => return Ok(Vec::new()),
+        };
+        if columns != desc.len() {
+            let message = "remote query result rowtype does not match the specified FROM clause rowtype";
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
+        let styles = self.styles.iter().map(|(name, value)| (*name, &**value));
+        let differs = |(name, value): &(&str, &str)| {
+            !value.is_empty() && env.tx.settings.show(name).is_ok_and(|own| own != *value)
+        };
+        env.tx.settings.during(&Vec::from_iter(styles.filter(differs)), || {
+            for row in &mut rows {
+                env.facts.backend.check_for_interrupts()?;
+                for (value, column) in row.iter_mut().zip(desc.attrs.iter()) {
+                    *value = match &*value {
+                        Datum::Text(text) => io::input(column.type_oid, column.typmod, text, env)?,
+                        _ => io::null_input(column.type_oid, env)?,
+                    };
+                }
+            }
+            Ok(rows)
+        })
+    }
+}
+
+/// A lost connection is not busy: reading its result tells the error.
+fn poll(link: &mut Link) -> PgResult<bool> {
+    link.remote.poll().or_else(|error| if is_lost(&error) { Ok(false) } else { Err(error) })
+}
+
+fn status(is_ok: bool) -> Datum {
+    Datum::text(if is_ok { "OK" } else { "ERROR" })
+}

@@ -1,0 +1,144 @@
+//! One connection of `dblink`, and who may open it.
+
+use crate::ddl::foreign::usable_server;
+use crate::options::check_foreign_names;
+use crate::postgres_fdw::connections::{info_of, mapping_of};
+use crate::remote::{ConnectionInfo, KEYWORDS, Outcome, Remote};
+use redoubt_catalog::ddl::class;
+use redoubt_catalog::rows::PgForeignServer;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::Ident;
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::Behavior;
+
+pub(super) struct Link {
+    pub remote: Remote,
+    /// For the context of errors.
+    pub description: String,
+    /// How many cursors are open in a transaction that `dblink_open` has begun.
+    pub cursors: Option<usize>,
+    /// Of the last query, as libpq would print it.
+    pub last_error: Option<String>,
+}
+
+impl Link {
+    /// `target` is the name of a foreign server, or a connection string.
+    pub(super) fn open(scope: &StatementScope<'_>, name: Option<&str>, target: &str) -> PgResult<Link> {
+        let (info, is_superuser) = (connection_info(scope, target)?, scope.facts().superuser());
+        // Without a password, the other server would take the user for the account that this one runs as.
+        let revised = Behavior::RevisedDblinkErrors;
+        let message =
+            revised.choose("password or GSSAPI delegated credentials required", "password is required");
+        let refusal = PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, message);
+        if !is_superuser && info.get("password").is_none() {
+            let other = revised.choose(" or send delegated GSSAPI credentials", "");
+            return Err(refusal
+                .detail(format!("Non-superusers must provide a password in the connection string{other}.")));
+        }
+        if !is_superuser && info.get("sslcert").or(info.get("sslkey")).is_some() {
+            return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "sslcert and sslkey are superuser-only"));
+        }
+        let remote = Remote::connect_plainly(scope.tx, &info).map_err(|error| match error.code() {
+            code::CONNECTION_FAILURE => not_established(error.message()),
+            _ => error,
+        })?;
+        if !is_superuser && !remote.used_password {
+            return Err(refusal
+                .detail("Non-superuser cannot connect if the server does not request a password.")
+                .hint("Target server's authentication method must be changed."));
+        }
+        let description = name
+            .map_or("unnamed dblink connection".into(), |name| format!("dblink connection named \"{name}\""));
+        Ok(Link { remote, description, cursors: None, last_error: None })
+    }
+
+    /// Runs statements and gives the last outcome. What an earlier query has left unread is dropped.
+    pub(super) fn run(&mut self, sql: &str) -> PgResult<Outcome> {
+        let outcome = self.attempt(|remote| {
+            while remote.next_outcome()?.is_some() {}
+            remote.send_query(sql)?;
+            let mut last = None;
+            loop {
+                match remote.next_outcome() {
+                    Ok(None) => return Ok(last),
+                    // A server that ends the session has said why.
+                    Err(lost) if is_lost(&lost) && matches!(last, Some(Outcome::Failed(_))) => {
+                        return Ok(last);
+                    }
+                    next => last = next?,
+                }
+            }
+        })?;
+        Ok(outcome.unwrap_or_else(|| {
+            Outcome::Failed(PgError::new(
+                code::CONNECTION_FAILURE,
+                "could not obtain message string for remote error",
+            ))
+        }))
+    }
+
+    /// A lost connection is the remote statement's failure. After a local error that statement is cancelled.
+    pub(super) fn attempt(
+        &mut self,
+        work: impl FnOnce(&mut Remote) -> PgResult<Option<Outcome>>,
+    ) -> PgResult<Option<Outcome>> {
+        let outcome = match work(&mut self.remote) {
+            Err(lost) if is_lost(&lost) => {
+                self.last_error = Some(lost.message().into());
+                return Ok(Some(Outcome::Failed(lost)));
+            }
+            other => other.inspect_err(|_| self.remote.cancel())?,
+        };
+        match &outcome {
+            Some(Outcome::Failed(error)) => {
+                let fields = error.fields();
+                let parts =
+                    [("DETAIL", &fields.detail), ("HINT", &fields.hint), ("CONTEXT", &fields.context)];
+                let lines =
+                    parts.iter().filter_map(|(label, text)| Some(format!("\n{label}:  {}", text.as_ref()?)));
+                self.last_error = Some(format!("ERROR:  {}{}", fields.message, String::from_iter(lines)));
+            }
+            Some(_) => self.last_error = None,
+            None => {}
+        }
+        Ok(outcome)
+    }
+}
+
+/// `dblink_fdw_validator`.
+pub fn validate_options(options: &[&str], catalog: Oid) -> PgResult<()> {
+    let known = match catalog {
+        class::FOREIGN_SERVER => KEYWORDS,
+        class::USER_MAPPING => "user, password, sslpassword",
+        _ => "",
+    };
+    check_foreign_names(options, known, code::FDW_OPTION_NAME_NOT_FOUND).map_err(|error| {
+        if known.is_empty() || !Behavior::RevisedDblinkErrors.is_on() {
+            error
+        } else {
+            PgError::new(error.code(), error.message())
+        }
+    })
+}
+
+pub(super) fn is_lost(error: &PgError) -> bool {
+    error.code() == code::CONNECTION_FAILURE
+}
+
+fn connection_info(scope: &StatementScope<'_>, target: &str) -> PgResult<ConnectionInfo> {
+    let servers = scope.catalog().scan::<PgForeignServer>()?;
+    if let Some(server) = servers.iter().find(|row| *row.srvname == *target) {
+        let mapping = mapping_of(scope, server.oid, scope.facts().user_oid())?;
+        usable_server(scope, &Ident { name: target.into(), pos: 0 })?;
+        return Ok(info_of(server, &mapping));
+    }
+    ConnectionInfo::parse(target).map_err(|error| {
+        not_established(error.message().trim_start_matches("invalid connection string syntax: "))
+    })
+}
+
+fn not_established(why: &str) -> PgError {
+    PgError::new(code::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION, "could not establish connection")
+        .detail(why.trim_end())
+}

@@ -1,0 +1,170 @@
+//! `pg_buffercache`. The pool has no fixed places, so a `bufferid` is a page's place in the session's last listing.
+
+use super::{invalid, with_target};
+use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};
+use redoubt_catalog::database_relations;
+use redoubt_catalog::rows::{PgClass, PgDatabase};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use rustc_hash::FxHashMap;
+
+const DEFAULT_TABLESPACE: Oid = 1663;
+/// PostgreSQL's highest usage count.
+const MAX_USAGE: u8 = 5;
+
+/// Whose page a buffer has. All is 0 for a page of no visible relation.
+#[derive(Clone, Copy, Default)]
+struct BufferTag {
+    filenode: Oid,
+    tablespace: Oid,
+    database: Oid,
+    fork: i16,
+    block: u32,
+}
+
+/// The rows of the view, the unused buffers last.
+pub fn pages(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Datum>> + Send + use<>> {
+    let buffers = pool(scope.tx).buffers();
+    let ids = Vec::from_iter(buffers.iter().map(|buffer| buffer.id));
+    let tags = redoubt_buffer::blocking(|| tags(scope, &ids))?;
+    scope.tx.state.listed_buffers.replace(ids);
+    Ok((0..capacity(scope.tx).max(buffers.len())).map(move |at| {
+        let mut row = vec![count(at + 1)];
+        if let Some((buffer, tag)) = buffers.get(at).zip(tags.get(at)) {
+            row.extend([tag.filenode, tag.tablespace, tag.database].map(Datum::Oid));
+            row.extend([Datum::Int2(tag.fork), Datum::Int8(tag.block.into()), Datum::Bool(buffer.is_dirty)]);
+            row.extend([Datum::Int2(buffer.usage.into()), count(buffer.pins)]);
+        }
+        row.resize(9, Datum::Null);
+        row
+    }))
+}
+
+/// `pg_buffercache_summary`.
+pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
+    let buffers = pool(tx).buffers();
+    let [used, dirty, pinned] = totals(buffers.iter());
+    let usage: f64 = buffers.iter().map(|buffer| f64::from(buffer.usage)).sum();
+    let mut row = Vec::from([used, capacity(tx).saturating_sub(used), dirty, pinned].map(count));
+    row.push(if used == 0 { Datum::Null } else { Datum::Float8(usage / used as f64) });
+    row
+}
+
+/// `pg_buffercache_usage_counts`.
+pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
+    let buffers = pool(tx).buffers();
+    let row = |usage: u8| {
+        let [used, dirty, pinned] = totals(buffers.iter().filter(|buffer| buffer.usage == usage));
+        let unused = if usage == 0 { capacity(tx).saturating_sub(buffers.len()) } else { 0 };
+        [usage.into(), used + unused, dirty, pinned].map(count).into()
+    };
+    (0..=MAX_USAGE).map(row).collect()
+}
+
+/// `pg_buffercache_evict`. No page is ever flushed.
+pub fn evict(tx: Transaction<'_>, number: i32) -> PgResult<Vec<Datum>> {
+    check_superuser(tx, "pg_buffercache_evict")?;
+    let mut listed = tx.state.listed_buffers.borrow_mut();
+    if listed.is_empty() {
+        *listed = cached_pages(tx);
+    }
+    if number < 1 || number as usize > capacity(tx).max(listed.len()) {
+        return Err(PgError::internal(format!("bad buffer ID: {number}")));
+    }
+    let is_evicted = listed.get(number as usize - 1).is_some_and(|id| pool(tx).evict(*id));
+    Ok([is_evicted, false].map(Datum::Bool).into())
+}
+
+/// `pg_buffercache_evict_all`.
+pub fn evict_all(tx: Transaction<'_>) -> PgResult<Vec<Datum>> {
+    check_superuser(tx, "pg_buffercache_evict_all").map(|()| evict_pages(tx, &cached_pages(tx)))
+}
+
+/// `pg_buffercache_evict_relation`.
+pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    check_superuser(tx, "pg_buffercache_evict_relation")?;
+    with_target(tx, oid, |target| {
+        if target.relation.persistence == 't' {
+            return Err(invalid(
+                "relation uses local buffers, pg_buffercache_evict_relation() is intended to be used for shared buffers only",
+            ));
+        }
+        let (cached, mut own) = (cached_pages(tx), Vec::new());
+        let is_toast = target.relation.kind == 't';
+        let owner = if is_toast { &target.table } else { &target.relation };
+        for fork in
+            Fork::ALL.into_iter().filter(|fork| owner.has_storage() && (*fork == Fork::Overflow) == is_toast)
+        {
+            own.extend(
+                blocks(tx, RelKey { node: owner.node, fork }, &cached)?.iter().map(|(at, _)| cached[*at]),
+            );
+        }
+        Ok(evict_pages(tx, &own))
+    })
+}
+
+fn tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>> {
+    let mut tags = vec![BufferTag::default(); pages.len()];
+    let filenode = |class: &PgClass| if class.relfilenode == 0 { class.oid } else { class.relfilenode };
+    for database in scope.catalog().scan::<PgDatabase>()? {
+        let relations = database_relations(scope.store(), database.oid)?;
+        let filenodes = FxHashMap::from_iter(relations.iter().map(|(class, _)| (class.oid, filenode(class))));
+        for (class, node) in relations.iter().filter_map(|(class, node)| Some((class, (*node)?))) {
+            scope.facts().backend.check_for_interrupts()?;
+            let tablespace = if class.reltablespace == 0 { DEFAULT_TABLESPACE } else { class.reltablespace };
+            let database = if class.relisshared { 0 } else { database.oid };
+            for key in Fork::ALL.map(|fork| RelKey { node, fork }) {
+                let (filenode, fork) = match filenodes.get(&class.reltoastrelid) {
+                    Some(toast) if key.fork == Fork::Overflow => (*toast, 0),
+                    _ => (filenode(class), key.fork as i16),
+                };
+                for (at, block) in blocks(scope.tx, key, pages)? {
+                    tags[at] = BufferTag { filenode, tablespace, database, fork, block };
+                }
+            }
+        }
+    }
+    Ok(tags)
+}
+
+fn blocks(tx: Transaction<'_>, key: RelKey, pages: &[PageId]) -> PgResult<Vec<(usize, u32)>> {
+    let relation = tx.facts.shared.engine.space().relation(key)?;
+    relation.map_or(Ok(Vec::new()), |relation| relation.blocks_among(pool(tx), pages))
+}
+
+fn evict_pages(tx: Transaction<'_>, pages: &[PageId]) -> Vec<Datum> {
+    let evicted = pages.iter().filter(|id| pool(tx).evict(**id)).count();
+    [evicted, 0, pages.len() - evicted].map(count).into()
+}
+
+/// How many there are, how many are dirty, and how many pinned.
+fn totals<'a>(buffers: impl Iterator<Item = &'a BufferState>) -> [usize; 3] {
+    buffers.fold([0; 3], |[all, dirty, pinned], buffer| {
+        [all + 1, dirty + usize::from(buffer.is_dirty), pinned + usize::from(buffer.pins > 0)]
+    })
+}
+
+fn check_superuser(tx: Transaction<'_>, function: &str) -> PgResult<()> {
+    let refusal =
+        || PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to use {function}()"));
+    tx.facts.superuser().then_some(()).ok_or_else(refusal)
+}
+
+fn cached_pages(tx: Transaction<'_>) -> Vec<PageId> {
+    pool(tx).buffers().iter().map(|buffer| buffer.id).collect()
+}
+
+fn pool(tx: Transaction<'_>) -> &BufferPool {
+    tx.facts.shared.engine.pool()
+}
+
+fn capacity(tx: Transaction<'_>) -> usize {
+    tx.settings.int(Parameter::SharedBuffers) as usize
+}
+
+fn count(number: usize) -> Datum {
+    Datum::Int4(number as i32)
+}

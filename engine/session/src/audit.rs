@@ -1,0 +1,65 @@
+//! The session's part of `pgaudit`: the texts of clients' statements, and the extension's two event triggers.
+
+use crate::functions::{Family, session_functions};
+use crate::session::Session;
+use redoubt_commands::ddl::event_trigger::{DROP, END};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_sql::tree::UtilityStatement;
+use redoubt_statement::client::Client;
+use redoubt_statement::run::Bound;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+/// The symbol of both trigger functions.
+pub(crate) const EVENT_TRIGGER: &str = "pgaudit:log_objects";
+
+pub(crate) const BUILTINS: Family = session_functions! {
+    "pgaudit:log_objects": |_, _, _| Err(PgError::new(code::E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED, "not fired by event trigger manager"));
+};
+
+impl Session {
+    /// A client's statement as audit entries show it.
+    #[inline]
+    pub(crate) fn audited_text<'t>(&self, text: &'t str) -> &'t str {
+        if self.tx().is_audited() && Behavior::RevisedAuditEntries.is_on() {
+            text.trim().trim_end_matches(';').trim_end()
+        } else {
+            text
+        }
+    }
+
+    /// Runs a part of CREATE SCHEMA. A GRANT is audited apart, since it is of another class.
+    pub(crate) fn run_schema_element(
+        &self,
+        element: &UtilityStatement,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
+        let is_grant = matches!(element, UtilityStatement::Grant(_));
+        let frame = is_grant.then(|| self.tx().begin_utility_audit(element, "", Bound::default())).flatten();
+        let result = self.run_utility(element, "", client).map(drop);
+        self.tx().end_utility_audit(frame, &result);
+        result
+    }
+}
+
+/// Logs the rows of `pg_event_trigger_ddl_commands` or `pg_event_trigger_dropped_objects`.
+pub(crate) fn log_objects(tx: Transaction<'_>, tag: &str) {
+    fn text(value: &Datum) -> &str {
+        value.as_str().unwrap_or_default()
+    }
+    let Some((event, rows)) = &*tx.state.triggers.event.borrow() else { return };
+    for row in rows {
+        match (*event, &row[..]) {
+            (END, [_, _, _, tag, kind, _, identity, ..]) => {
+                tx.audit_object(text(tag), text(kind), text(identity))
+            }
+            (DROP, [.., kind, schema, _, identity, _, _])
+                if text(kind) != "type" && !matches!(text(schema), "" | "pg_toast") =>
+            {
+                tx.audit_object(tag, text(kind), text(identity));
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! The output plugin `wal2json`. Format 1 has a JSON object for each transaction, and format 2 one for each change.
+
+mod columns;
+mod json;
+mod options;
+
+use super::decoding::{Framing, Plugin, Position};
+use columns::{ColumnWriter, Part};
+use json::{Layout, Members, string};
+use options::JsonOptions;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, io, types};
+use redoubt_page::Lsn;
+use redoubt_sql::replication::Options;
+use redoubt_statement::changes::format::{
+    ColumnDetails, Description, Message, RowChange, Table, Truncation, damaged,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::LoggedCommit;
+use rustc_hash::FxHashMap;
+use std::cell::Cell;
+
+struct Wal2Json {
+    options: JsonOptions,
+    layout: Layout,
+    /// Those that the options let through.
+    tables: FxHashMap<Oid, (Table, Vec<ColumnDetails>)>,
+    /// The commit that is being decoded, and what the options want to know of it.
+    commit_lsn: Option<Lsn>,
+    transaction: Members,
+    change_lsn: Lsn,
+    /// Whether format 1 has written a change of that commit.
+    has_change: Cell<bool>,
+}
+
+pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
+    let options = JsonOptions::read(options)?;
+    Ok(Box::new(Wal2Json {
+        layout: if options.is_pretty && !options.is_version_2 { Layout::PRETTY } else { Layout::COMPACT },
+        options,
+        tables: FxHashMap::default(),
+        commit_lsn: None,
+        transaction: Members::default(),
+        change_lsn: Lsn::ZERO,
+        has_change: Cell::new(false),
+    }))
+}
+
+impl Plugin for Wal2Json {
+    fn is_binary(&self) -> bool {
+        false
+    }
+
+    fn framing(&self) -> Framing {
+        match self.options.is_version_2 {
+            true if !self.options.include.transaction => Framing::Never,
+            false if !self.options.writes_chunks => Framing::OneMessage,
+            _ => Framing::Always,
+        }
+    }
+
+    fn admit(&mut self, position: &Position<'_>, scope: &StatementScope<'_>) -> PgResult<bool> {
+        let (&Position { commit, lsn, origin }, include) = (position, &self.options.include);
+        if origin != 0 && self.options.filtered_origins.contains(&origin) {
+            return Ok(false);
+        }
+        self.change_lsn = lsn;
+        if self.commit_lsn.replace(commit.lsn) != Some(commit.lsn) {
+            let time =
+                io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env())?;
+            let mut members = Members::default();
+            members.add_if(include.xids, "xid", || commit.xid.low_bits());
+            members
+                .add_if(include.lsn && !self.options.is_version_2, "nextlsn", || lsn_text(commit.end_lsn()));
+            members.add_if(include.timestamp, "timestamp", || string(&time));
+            members.add_if(include.origin, "origin", || origin);
+            if !commit.xid.is_valid() {
+                members.0.iter_mut().for_each(|(_, value)| *value = "null".into());
+            }
+            self.transaction = members;
+            self.has_change.set(false);
+        }
+        Ok(true)
+    }
+
+    fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
+        if self.options.is_version_2 {
+            self.boundary(b'B', commit)
+        } else {
+            self.opening(self.transaction.clone())
+        }
+    }
+
+    fn commit(&self, commit: &LoggedCommit, _: &StatementScope<'_>) -> PgResult<Vec<u8>> {
+        Ok(if self.options.is_version_2 { self.boundary(b'C', commit) } else { self.closing() })
+    }
+
+    fn describe(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
+        let table = description.tables.into_iter().next().ok_or_else(damaged)?;
+        if self.options.wants_table(&table) {
+            self.tables.insert(table.oid, (table, Vec::new()));
+        } else {
+            self.tables.remove(&table.oid);
+        }
+        Ok(())
+    }
+
+    fn add_details(&mut self, table: Oid, details: Vec<ColumnDetails>) {
+        self.tables.entry(table).and_modify(|(_, known)| *known = details);
+    }
+
+    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let (RowChange { table, old, new, action }, options) = (change, &self.options);
+        let Some((table, details)) = self.tables.get(&table).filter(|_| options.actions.contains(&action))
+        else {
+            return Ok(());
+        };
+        if details.len() != table.columns.len() {
+            return Err(PgError::unsupported("wal2json over changes that were logged for another plugin")
+                .hint("Create a slot for wal2json instead of copying one."));
+        }
+        let has_identity = table.columns.iter().any(|column| column.is_key);
+        let Some(identity) = old.as_ref().or(new.as_ref()).filter(|_| action == b'I' || has_identity) else {
+            scope.tx.warn(code::WARNING, self.missing_identity(table, action));
+            return Ok(());
+        };
+        let (env, mut members) = (scope.env(), self.table_head(action, table));
+        let writer =
+            ColumnWriter { options, layout: self.layout, columns: &table.columns, details, env: &env };
+        new.iter().try_for_each(|row| writer.add(&mut members, Part::Row, row))?;
+        if options.include.pk && !options.is_version_2 && table.identity == b'd' && has_identity {
+            writer.add(&mut members, Part::PrimaryKey, identity)?;
+        }
+        if action != b'I' {
+            writer.add(&mut members, Part::Identity, identity)?;
+        }
+        if options.include.pk && options.is_version_2 {
+            writer.add(&mut members, Part::PrimaryKey, identity)?;
+        }
+        out.push(self.change(&members));
+        Ok(())
+    }
+
+    fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        if self.options.is_version_2 && self.options.actions.contains(&b'T') {
+            let tables = change.tables.iter().filter_map(|oid| self.tables.get(oid));
+            out.extend(tables.map(|(table, _)| self.change(&self.table_head(b'T', table))));
+        }
+        Ok(())
+    }
+
+    fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
+        if !self.options.wants_prefix(&message.prefix) {
+            return None;
+        }
+        let content = message.content.split(|byte| *byte == 0).next().unwrap_or_default();
+        let mut members = self.head(b'M', lsn);
+        members.add("transactional", is_transactional);
+        members.add("prefix", string(&message.prefix));
+        members.add("content", string(&String::from_utf8_lossy(content)));
+        let change = self.change(&members);
+        if is_transactional || self.options.is_version_2 {
+            return Some(change);
+        }
+        let between = if self.options.writes_chunks { self.layout.newline } else { "" };
+        Some([self.opening(Members::default()), change, self.closing()].join(between.as_bytes()))
+    }
+}
+
+impl Wal2Json {
+    /// The members that every change begins with.
+    fn head(&self, action: u8, lsn: Lsn) -> Members {
+        let mut members = Members::default();
+        if self.options.is_version_2 {
+            members.add("action", format_args!("\"{}\"", char::from(action)));
+            members.0.extend_from_slice(&self.transaction.0);
+            members.add_if(self.options.include.lsn, "lsn", || lsn_text(lsn));
+        } else {
+            members.add("kind", string(kind(action)));
+        }
+        members
+    }
+
+    fn table_head(&self, action: u8, table: &Table) -> Members {
+        let mut members = self.head(action, self.change_lsn);
+        members.add_if(self.options.include.schemas, "schema", || string(&table.schema));
+        members.add("table", string(&table.name));
+        members
+    }
+
+    fn change(&self, members: &Members) -> Vec<u8> {
+        let needs_comma = !self.options.is_version_2 && self.has_change.replace(true);
+        let (tab, comma) = (self.layout.tab, if needs_comma { "," } else { "" });
+        [self.line_break(), tab, tab, comma, &self.layout.object(2, members)].concat().into()
+    }
+
+    /// The beginning or the commit of a transaction in format 2.
+    fn boundary(&self, action: u8, commit: &LoggedCommit) -> Vec<u8> {
+        let mut members = self.head(action, commit.lsn);
+        members.add_if(self.options.include.lsn, "nextlsn", || lsn_text(commit.end_lsn()));
+        self.change(&members)
+    }
+
+    /// What comes before the changes in format 1.
+    fn opening(&self, mut members: Members) -> Vec<u8> {
+        members.add("change", "[");
+        self.layout.open_object(0, &members).into()
+    }
+
+    fn closing(&self) -> Vec<u8> {
+        [self.line_break(), self.layout.tab, "]", self.layout.newline, "}"].concat().into()
+    }
+
+    /// Clients put a line break between chunks themselves.
+    fn line_break(&self) -> &'static str {
+        if self.options.writes_chunks { "" } else { self.layout.newline }
+    }
+
+    fn missing_identity(&self, Table { schema, name, .. }: &Table, action: u8) -> String {
+        if self.options.is_version_2 {
+            format!(
+                "no tuple identifier for {} in table \"{schema}\".\"{name}\"",
+                kind(action).to_uppercase()
+            )
+        } else {
+            format!("table \"{name}\" without primary key or replica identity is nothing")
+        }
+    }
+}
+
+fn kind(action: u8) -> &'static str {
+    match action {
+        b'I' => "insert",
+        b'U' => "update",
+        b'D' => "delete",
+        _ => "message",
+    }
+}
+
+fn lsn_text(lsn: Lsn) -> String {
+    format!("\"{:X}/{:X}\"", lsn.get() >> 32, lsn.get() as u32)
+}

@@ -1,0 +1,67 @@
+//! JSON text, laid out as `wal2json` does.
+
+use serde_json::Value;
+
+/// The members of an object in their order: names, and values as JSON text.
+#[derive(Clone, Default)]
+pub(super) struct Members(pub Vec<(&'static str, String)>);
+
+impl Members {
+    pub(super) fn add(&mut self, name: &'static str, value: impl ToString) {
+        self.0.push((name, value.to_string()));
+    }
+
+    pub(super) fn add_if<T: ToString>(
+        &mut self,
+        is_wanted: bool,
+        name: &'static str,
+        value: impl FnOnce() -> T,
+    ) {
+        if is_wanted {
+            self.add(name, value());
+        }
+    }
+}
+
+/// The white space between tokens.
+#[derive(Clone, Copy)]
+pub(super) struct Layout {
+    pub newline: &'static str,
+    pub tab: &'static str,
+    space: &'static str,
+}
+
+impl Layout {
+    pub(super) const COMPACT: Layout = Layout { newline: "", tab: "", space: "" };
+    pub(super) const PRETTY: Layout = Layout { newline: "\n", tab: "\t", space: " " };
+
+    pub(super) fn object(self, depth: usize, members: &Members) -> String {
+        self.open_object(depth, members) + self.newline + &self.tab.repeat(depth) + "}"
+    }
+
+    /// Up to the end of the last value.
+    pub(super) fn open_object(self, depth: usize, members: &Members) -> String {
+        let (mut text, indent) = (String::from("{"), self.tab.repeat(depth + 1));
+        for (at, (name, value)) in members.0.iter().enumerate() {
+            text.extend([
+                if at > 0 { "," } else { "" },
+                self.newline,
+                &indent,
+                "\"",
+                name,
+                "\":",
+                self.space,
+                value,
+            ]);
+        }
+        text
+    }
+
+    pub(super) fn array(self, items: impl Iterator<Item = String>) -> String {
+        format!("[{}]", Vec::from_iter(items).join(&format!(",{}", self.space)))
+    }
+}
+
+pub(super) fn string(text: &str) -> String {
+    Value::from(text).to_string()
+}

@@ -1,0 +1,180 @@
+//! The options of `wal2json`.
+
+use crate::replication::{boolean, invalid};
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::Oid;
+use redoubt_sql::replication::Options;
+use redoubt_statement::changes::format::Table;
+
+const ACTIONS: [(&str, u8); 4] = [("insert", b'I'), ("update", b'U'), ("delete", b'D'), ("truncate", b'T')];
+
+/// The options that begin with `include-`.
+#[derive(Default)]
+pub(super) struct Include {
+    pub column_positions: bool,
+    pub default: bool,
+    pub domain_data_type: bool,
+    pub lsn: bool,
+    pub not_null: bool,
+    pub origin: bool,
+    pub pk: bool,
+    pub schemas: bool,
+    pub timestamp: bool,
+    pub transaction: bool,
+    pub type_oids: bool,
+    pub types: bool,
+    pub typmod: bool,
+    pub xids: bool,
+}
+
+#[derive(Default)]
+pub(super) struct JsonOptions {
+    pub include: Include,
+    pub is_version_2: bool,
+    pub is_pretty: bool,
+    pub writes_chunks: bool,
+    pub quotes_numbers: bool,
+    pub filtered_origins: Vec<Oid>,
+    /// Those of the letters I, U, D and T that are sent.
+    pub actions: Vec<u8>,
+    filtered_tables: Vec<TablePattern>,
+    added_tables: Vec<TablePattern>,
+    filtered_prefixes: Vec<String>,
+    added_prefixes: Vec<String>,
+}
+
+/// A schema and a table. Nothing stands for any.
+type TablePattern = [Option<String>; 2];
+
+impl JsonOptions {
+    pub(super) fn read(list: &Options) -> PgResult<JsonOptions> {
+        let mut options = JsonOptions {
+            include: Include {
+                schemas: true,
+                transaction: true,
+                types: true,
+                typmod: true,
+                ..Include::default()
+            },
+            actions: ACTIONS.map(|(_, letter)| letter).into(),
+            ..JsonOptions::default()
+        };
+        for (name, value) in list {
+            match options.switch(name) {
+                Some(switch) => *switch = boolean(name, value)?,
+                None => options.set(name, value.as_deref())?,
+            }
+        }
+        Ok(options)
+    }
+
+    pub(super) fn wants_table(&self, table: &Table) -> bool {
+        passes(&self.filtered_tables, &self.added_tables, |[schema, name]| {
+            schema.as_deref().is_none_or(|schema| *schema == *table.schema)
+                && name.as_deref().is_none_or(|name| *name == *table.name)
+        })
+    }
+
+    pub(super) fn wants_prefix(&self, prefix: &str) -> bool {
+        passes(&self.filtered_prefixes, &self.added_prefixes, |listed| listed == prefix)
+    }
+
+    fn switch(&mut self, name: &str) -> Option<&mut bool> {
+        Some(match name {
+            "include-column-positions" => &mut self.include.column_positions,
+            "include-default" => &mut self.include.default,
+            "include-domain-data-type" => &mut self.include.domain_data_type,
+            "include-lsn" => &mut self.include.lsn,
+            "include-not-null" => &mut self.include.not_null,
+            "include-origin" => &mut self.include.origin,
+            "include-pk" => &mut self.include.pk,
+            "include-schemas" => &mut self.include.schemas,
+            "include-timestamp" => &mut self.include.timestamp,
+            "include-transaction" => &mut self.include.transaction,
+            "include-type-oids" => &mut self.include.type_oids,
+            "include-types" => &mut self.include.types,
+            "include-typmod" => &mut self.include.typmod,
+            "include-xids" => &mut self.include.xids,
+            "numeric-data-types-as-string" => &mut self.quotes_numbers,
+            "pretty-print" => &mut self.is_pretty,
+            "write-in-chunks" => &mut self.writes_chunks,
+            _ => return None,
+        })
+    }
+
+    fn set(&mut self, name: &str, value: Option<&str>) -> PgResult<()> {
+        let text = value.unwrap_or_default();
+        let action = |item: &str| ACTIONS.iter().find(|(word, _)| *word == item).map(|(_, letter)| *letter);
+        match name {
+            "actions" | "format-version" if value.is_none() => {}
+            "actions" => self.actions = list(name, text, action)?,
+            "add-msg-prefixes" => self.added_prefixes = list(name, text, |item| Some(unescaped(item)))?,
+            "add-tables" => self.added_tables = list(name, text, table_pattern)?,
+            "filter-msg-prefixes" => self.filtered_prefixes = list(name, text, |item| Some(unescaped(item)))?,
+            "filter-origins" => self.filtered_origins = list(name, text, |item| item.parse().ok())?,
+            "filter-tables" => self.filtered_tables = list(name, text, table_pattern)?,
+            "format-version" => {
+                let version: i32 =
+                    text.trim().parse().map_err(|_| unreadable(code::INVALID_PARAMETER_VALUE, name, text))?;
+                if !(1..=2).contains(&version) {
+                    let limit = if version > 2 { "2 or lower" } else { "1 or higher" };
+                    let message =
+                        format!("client sent format_version={version} but we only support format {limit}");
+                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+                }
+                self.is_version_2 = version == 2;
+            }
+            "include-unchanged-toast" => {
+                return Err(PgError::new(code::INVALID_NAME, format!("parameter \"{name}\" was deprecated")));
+            }
+            _ => {
+                return Err(invalid(format!(
+                    "option \"{name}\" = \"{}\" is unknown",
+                    value.unwrap_or("(null)")
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn passes<T>(filtered: &[T], added: &[T], matches: impl Fn(&T) -> bool) -> bool {
+    !filtered.iter().any(&matches) && (added.is_empty() || added.iter().any(&matches))
+}
+
+fn unreadable(code: SqlState, name: &str, text: &str) -> PgError {
+    PgError::new(code, format!("could not parse value \"{text}\" for parameter \"{name}\""))
+}
+
+/// Items are separated by commas, and may have white space around them.
+fn list<T>(name: &str, text: &str, read: impl Fn(&str) -> Option<T>) -> PgResult<Vec<T>> {
+    if text.trim().is_empty() {
+        return Ok(Vec::new());
+    }
+    let item = |padded: &str| {
+        let mut words =
+            padded.split(unless_escaped(|c| c.is_ascii_whitespace())).filter(|word| !word.is_empty());
+        words.next().filter(|_| words.next().is_none()).and_then(&read)
+    };
+    let items: Option<_> = text.split(unless_escaped(|c| c == ',')).map(item).collect();
+    items.ok_or_else(|| unreadable(code::INVALID_NAME, name, text))
+}
+
+fn table_pattern(item: &str) -> Option<TablePattern> {
+    let (schema, table) = item.split_once(unless_escaped(|c| c == '.'))?;
+    Some([schema, table].map(|part| (part != "*").then(|| unescaped(part))))
+}
+
+/// A pattern for a search from left to right, which skips the character behind a backslash.
+fn unless_escaped(matches: fn(char) -> bool) -> impl FnMut(char) -> bool {
+    let mut is_escaped = false;
+    move |c| {
+        let was_escaped = is_escaped;
+        is_escaped = !was_escaped && c == '\\';
+        !was_escaped && matches(c)
+    }
+}
+
+fn unescaped(text: &str) -> String {
+    text.replace(unless_escaped(|c| c == '\\'), "")
+}

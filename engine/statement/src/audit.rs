@@ -1,0 +1,345 @@
+//! `pgaudit`: session and object audit logging (`docs/audit.md`).
+//!
+//! Each running statement has a frame on a stack. The stack as a whole gets a statement ID when it first logs something,
+//! and each frame a substatement ID. Unless the library is preloaded, every entry point tests one flag and returns.
+
+mod class;
+mod relations;
+
+pub(crate) use class::is_class_list;
+
+use crate::run::Bound;
+use crate::scope::{PG_CATALOG, StatementScope};
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use class::Class;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Oid, io, types};
+use redoubt_plan::Plan;
+use redoubt_sql::tree::{CopySource, UtilityStatement};
+use std::borrow::Cow;
+use std::cell::RefMut;
+use std::sync::Arc;
+
+/// A session's running statements and its counters.
+#[derive(Default)]
+pub(crate) struct AuditState {
+    stack: Vec<Frame>,
+    frames: u64,
+    statement_id: u64,
+    /// How many substatement IDs the stack has given out.
+    substatements: u64,
+}
+
+/// Names a running statement.
+#[derive(Clone, Copy, PartialEq)]
+#[must_use]
+pub struct FrameId(u64);
+
+struct Frame {
+    id: FrameId,
+    text: Arc<str>,
+    parameters: Cow<'static, str>,
+    substatement_id: Option<u64>,
+    /// The class of a utility statement.
+    class: Option<Class>,
+    /// What is logged at its end.
+    pending: Vec<Entry>,
+    /// The functions whose calls have been logged.
+    called: Vec<Oid>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// `pgaudit.role` asks for it, whatever its class.
+    is_object: bool,
+    class: Class,
+    command: String,
+    object_type: String,
+    object_name: String,
+}
+
+impl Entry {
+    fn new(class: Class, command: &str) -> Entry {
+        Entry {
+            is_object: false,
+            class,
+            command: command.into(),
+            object_type: String::new(),
+            object_name: String::new(),
+        }
+    }
+}
+
+/// A plan that runs. If it is dropped unfinished, entries that wait for the number of rows are logged with 0.
+#[derive(Default)]
+#[must_use]
+pub struct AuditedPlan<'s>(Option<Box<(Transaction<'s>, FrameId)>>);
+
+impl AuditedPlan<'_> {
+    /// The plan has returned or changed so many rows.
+    #[inline]
+    pub fn finish(&mut self, rows: u64) {
+        if let Some(running) = self.0.take() {
+            running.0.pop_frame(running.1, Some(rows));
+        }
+    }
+
+    /// The same by its command tag.
+    #[inline]
+    pub fn finish_with_tag(&mut self, tag: &str) {
+        if self.0.is_some() {
+            self.finish(tag.rsplit(' ').next().and_then(|rows| rows.parse().ok()).unwrap_or(0));
+        }
+    }
+}
+
+impl Drop for AuditedPlan<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.finish(0);
+    }
+}
+
+impl<'s> Transaction<'s> {
+    /// Whether `pgaudit` is preloaded.
+    #[inline]
+    pub fn is_audited(self) -> bool {
+        self.state.audit.is_some()
+    }
+
+    /// A plan is about to run. Without a text it is a part of the statement that runs.
+    #[inline]
+    pub fn audit_plan(self, plan: &Plan, text: Option<&str>, bound: Bound<'_>) -> PgResult<AuditedPlan<'s>> {
+        if self.is_audited() { self.begin_plan(plan, text, bound) } else { Ok(AuditedPlan(None)) }
+    }
+
+    /// A utility statement is about to run. [`Transaction::end_utility_audit`] must follow.
+    #[inline]
+    pub fn begin_utility_audit(
+        self,
+        utility: &UtilityStatement,
+        text: &str,
+        bound: Bound<'_>,
+    ) -> Option<FrameId> {
+        (self.is_audited() && self.block.status() != b'E').then(|| self.begin_utility(utility, text, bound))
+    }
+
+    /// Logs the statement if it has succeeded, unless it was logged with its objects.
+    #[inline]
+    pub fn end_utility_audit<T>(self, frame: Option<FrameId>, result: &PgResult<T>) {
+        if let Some(id) = frame {
+            self.pop_frame(id, result.is_ok().then_some(0));
+        }
+    }
+
+    /// The running utility statement has made, changed or dropped an object.
+    pub fn audit_object(self, command: &str, object_type: &str, object_name: &str) {
+        let Some(state) = &self.state.audit else { return };
+        let running = state.borrow_mut().stack.last_mut().and_then(|frame| {
+            let class = frame.class?;
+            frame.pending.clear();
+            Some((frame.id, class))
+        });
+        if let Some((id, class)) = running {
+            let (object_type, object_name) = (object_type.to_uppercase(), object_name.into());
+            self.write_entry(id, &Entry { object_type, object_name, ..Entry::new(class, command) }, 0);
+        }
+    }
+
+    /// A function is called. It is logged once for each statement that calls it.
+    #[inline]
+    pub fn audit_call(self, function: &PgProc) -> PgResult<()> {
+        if self.is_audited() { self.log_call(function) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn begin_plan(self, plan: &Plan, text: Option<&str>, bound: Bound<'_>) -> PgResult<AuditedPlan<'s>> {
+        let may_log = self.logs_class(Class::Read)
+            || self.logs_class(Class::Write)
+            || !self.settings.text(Parameter::PgauditRole).is_empty();
+        let entries =
+            if may_log { relations::entries(&StatementScope::latest(self)?, plan)? } else { Vec::new() };
+        let mut frame = self.new_frame(text, bound);
+        let id = frame.id;
+        frame.pending = entries;
+        self.audit().stack.push(frame);
+        if !self.settings.bool(Parameter::PgauditLogRows) {
+            self.write_pending(id, 0);
+        }
+        Ok(AuditedPlan(Some(Box::new((self, id)))))
+    }
+
+    #[cold]
+    fn begin_utility(self, utility: &UtilityStatement, text: &str, bound: Bound<'_>) -> FrameId {
+        let (class, tag) = (Class::of_utility(utility), utility.tag());
+        let text = without_password(&tag, text);
+        let mut frame = self.new_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
+        let id = frame.id;
+        frame.class = Some(class);
+        // COPY of a table is logged by its plan.
+        if !matches!(utility, UtilityStatement::Copy(copy) if matches!(copy.source, CopySource::Relation { .. }))
+        {
+            frame.pending.push(Entry::new(class, &tag));
+        }
+        self.audit().stack.push(frame);
+        if class == Class::Function {
+            self.write_pending(id, 0);
+        }
+        id
+    }
+
+    #[cold]
+    fn log_call(self, function: &PgProc) -> PgResult<()> {
+        let is_trigger = matches!(function.prorettype, types::TRIGGER | types::EVENT_TRIGGER);
+        if is_trigger || function.pronamespace == PG_CATALOG || !self.logs_class(Class::Function) {
+            return Ok(());
+        }
+        match self.audit().stack.last_mut() {
+            Some(caller) if caller.called.contains(&function.oid) => return Ok(()),
+            Some(caller) => caller.called.push(function.oid),
+            None => {}
+        }
+        let object_name = StatementScope::latest(self)?
+            .catalog()
+            .quote_in_schema(Some(function.pronamespace), &function.proname)?;
+        let mut frame = self.new_frame(None, Bound::default());
+        let id = frame.id;
+        frame.pending.push(Entry {
+            object_type: "FUNCTION".into(),
+            object_name,
+            ..Entry::new(Class::Function, "EXECUTE")
+        });
+        self.audit().stack.push(frame);
+        self.pop_frame(id, Some(0));
+        Ok(())
+    }
+
+    fn audit(self) -> RefMut<'s, AuditState> {
+        self.state.audit.as_ref().expect("the entry points have checked").borrow_mut()
+    }
+
+    fn logs_class(self, class: Class) -> bool {
+        class.is_in(&self.settings.text(Parameter::PgauditLog)) == Some(true)
+    }
+
+    fn new_frame(self, text: Option<&str>, bound: Bound<'_>) -> Frame {
+        let parameters = match bound.values {
+            [] => "<none>".into(),
+            _ if !self.settings.bool(Parameter::PgauditLogParameter) => NOT_LOGGED.into(),
+            // A value that cannot be printed is no reason to fail its statement.
+            _ => self.parameter_list(bound).map_or(NOT_LOGGED.into(), Cow::from),
+        };
+        let mut state = self.audit();
+        let text = text.map(Arc::from).or_else(|| Some(state.stack.last()?.text.clone()));
+        state.frames += 1;
+        Frame {
+            id: FrameId(state.frames),
+            text: text.unwrap_or_else(|| self.host.sent_text().into()),
+            parameters,
+            substatement_id: None,
+            class: None,
+            pending: Vec::new(),
+            called: Vec::new(),
+        }
+    }
+
+    fn parameter_list(self, bound: Bound<'_>) -> PgResult<String> {
+        self.ensure_transaction()?;
+        let (scope, max_bytes) = (
+            StatementScope::latest(self)?,
+            self.settings.int(Parameter::PgauditLogParameterMaxSize) as usize,
+        );
+        let mut fields = Vec::new();
+        for (value, type_oid) in bound.values.iter().zip(bound.types) {
+            let text = if value.is_null() {
+                String::new()
+            } else {
+                io::output_string(value, *type_oid, &scope.env())?
+            };
+            let is_long = max_bytes > 0 && text.len() > max_bytes;
+            fields.push(csv(if is_long { "<long param suppressed>" } else { &text }).into_owned());
+        }
+        Ok(fields.join(","))
+    }
+
+    /// Without a number of rows, the pending entries are dropped.
+    #[cold]
+    fn pop_frame(self, id: FrameId, rows: Option<u64>) {
+        rows.into_iter().for_each(|rows| self.write_pending(id, rows));
+        let mut state = self.audit();
+        if let Some(at) = state.stack.iter().rposition(|frame| frame.id == id) {
+            state.stack.remove(at);
+        }
+        if state.stack.is_empty() {
+            state.substatements = 0;
+        }
+    }
+
+    fn write_pending(self, id: FrameId, rows: u64) {
+        let pending = self
+            .audit()
+            .stack
+            .iter_mut()
+            .rfind(|frame| frame.id == id)
+            .map(|frame| std::mem::take(&mut frame.pending));
+        pending.iter().flatten().for_each(|entry| self.write_entry(id, entry, rows));
+    }
+
+    fn write_entry(self, id: FrameId, entry: &Entry, rows: u64) {
+        if !entry.is_object && !self.logs_class(entry.class) {
+            return;
+        }
+        let is_on = |parameter| self.settings.bool(parameter);
+        let AuditState { stack, statement_id, substatements, .. } = &mut *self.audit();
+        let Some(frame) = stack.iter_mut().rfind(|frame| frame.id == id) else { return };
+        let [text, parameters] = match frame.substatement_id {
+            _ if !is_on(Parameter::PgauditLogStatement) => [NOT_LOGGED; 2],
+            Some(_) if is_on(Parameter::PgauditLogStatementOnce) => ["<previously logged>"; 2],
+            _ if is_on(Parameter::PgauditLogParameter) => [&*frame.text, &*frame.parameters],
+            _ => [&*frame.text, NOT_LOGGED],
+        };
+        *statement_id += u64::from(*substatements == 0);
+        *substatements += u64::from(frame.substatement_id.is_none());
+        let substatement_id = frame.substatement_id.get_or_insert(*substatements);
+        let fields =
+            [entry.class.name(), &entry.command, &entry.object_type, &entry.object_name, text, parameters]
+                .map(csv)
+                .join(",");
+        let kind = if entry.is_object { "OBJECT" } else { "SESSION" };
+        let rows = if is_on(Parameter::PgauditLogRows) { format!(",{rows}") } else { String::new() };
+        let message = format!("AUDIT: {kind},{statement_id},{substatement_id},{fields}{rows}");
+        let report = PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message);
+        if is_on(Parameter::PgauditLogClient) {
+            self.host.notice(report.with_severity(self.log_level(Parameter::PgauditLogLevel)));
+        } else {
+            self.host.log(&report);
+        }
+    }
+}
+
+const NOT_LOGGED: &str = "<not logged>";
+
+/// A statement that can set a password ends at that word.
+fn without_password<'t>(tag: &str, text: &'t str) -> Cow<'t, str> {
+    const WORD: &str = "password";
+    let object = tag.strip_prefix("CREATE ").or(tag.strip_prefix("ALTER "));
+    let words: &[&str] = match object {
+        Some("ROLE" | "SERVER") => &[WORD],
+        Some("SUBSCRIPTION") => &["connection"],
+        Some("USER MAPPING") => &[WORD, "secret_access_key", "session_token"],
+        _ => return text.into(),
+    };
+    let lower = text.to_ascii_lowercase();
+    let end = words.iter().filter_map(|word| Some(lower.find(word)? + word.len())).min();
+    end.map_or(text.into(), |end| format!("{} <REDACTED>", &text[..end]).into())
+}
+
+fn csv(field: &str) -> Cow<'_, str> {
+    if field.contains([',', '"', '\n', '\r']) {
+        format!("\"{}\"", field.replace('"', "\"\"")).into()
+    } else {
+        field.into()
+    }
+}

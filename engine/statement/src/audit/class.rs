@@ -1,0 +1,89 @@
+//! The classes of statements that `pgaudit.log` lists.
+
+use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Class {
+    Ddl,
+    Function,
+    Misc,
+    MiscSet,
+    Read,
+    Role,
+    Write,
+}
+
+impl Class {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Class::Ddl => "DDL",
+            Class::Function => "FUNCTION",
+            Class::Misc | Class::MiscSet => "MISC",
+            Class::Read => "READ",
+            Class::Role => "ROLE",
+            Class::Write => "WRITE",
+        }
+    }
+
+    /// Whether a value of `pgaudit.log` includes it; nothing if the value is invalid. Later words override earlier ones.
+    pub(super) fn is_in(self, list: &str) -> Option<bool> {
+        const WORDS: [&str; 9] =
+            ["all", "ddl", "function", "misc", "misc_set", "none", "read", "role", "write"];
+        let mut is_included = false;
+        for item in list.trim().split_terminator(',').map(|item| item.trim().trim_matches('"')) {
+            let is = |word: &str| item.strip_prefix('-').unwrap_or(item).eq_ignore_ascii_case(word);
+            if is("all") || is(self.name()) || is("misc_set") && self == Class::MiscSet {
+                is_included = !item.starts_with('-');
+            } else if !WORDS.into_iter().any(is) {
+                return None;
+            }
+        }
+        Some(is_included)
+    }
+
+    pub(super) fn of_utility(utility: &UtilityStatement) -> Class {
+        use UtilityStatement as U;
+        match utility {
+            U::Copy(copy) if !copy.is_from => Class::Read,
+            U::Copy(_) | U::Truncate { .. } => Class::Write,
+            U::DeclareCursor(_) => Class::Read,
+            U::Prepare { statement, .. } => Class::of_statement(statement),
+            U::Do { .. } => Class::Function,
+            U::Set(_) => Class::MiscSet,
+            U::Grant(_) | U::GrantRole(_) | U::AlterDefaultPrivileges(_) => Class::Role,
+            U::Call(_)
+            | U::Checkpoint
+            | U::ClosePortal { .. }
+            | U::Deallocate { .. }
+            | U::Discard(_)
+            | U::Execute(_)
+            | U::Explain(_)
+            | U::Fetch(_)
+            | U::Listen { .. }
+            | U::Load { .. }
+            | U::Lock { .. }
+            | U::Notify { .. }
+            | U::SetConstraints { .. }
+            | U::Show { .. }
+            | U::Transaction(_)
+            | U::Unlisten { .. }
+            | U::Vacuum(_)
+            | U::WaitForLsn { .. } => Class::Misc,
+            _ if utility.tag().ends_with(" ROLE") => Class::Role,
+            _ => Class::Ddl,
+        }
+    }
+
+    fn of_statement(statement: &Statement) -> Class {
+        match &statement.kind {
+            StatementKind::Utility(utility) => Class::of_utility(utility),
+            StatementKind::Query(_) => Class::Read,
+            _ => Class::Write,
+        }
+    }
+}
+
+/// Whether `pgaudit.log` can have this value.
+pub(crate) fn is_class_list(list: &str) -> bool {
+    Class::Read.is_in(list).is_some()
+}

@@ -1,0 +1,99 @@
+//! The entries for a plan, from the privileges that it needs on relations.
+
+use super::{Class, Entry};
+use crate::scope::{PG_CATALOG, StatementScope};
+use crate::settings::Parameter;
+use redoubt_analyze::query::CommandType;
+use redoubt_catalog::Relation;
+use redoubt_catalog::acl::{Acl, Privileges};
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_plan::node::{Permission, Plan};
+use redoubt_version::Behavior;
+
+pub(super) fn entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Entry>> {
+    let (catalog, settings) = (scope.catalog(), scope.tx.settings);
+    let auditor = catalog.role_by_name(&settings.text(Parameter::PgauditRole))?;
+    let auditors = auditor.map(|role| catalog.roles_of(role.oid, true)).transpose()?;
+    let is_auditor = |role| auditors.as_ref().is_some_and(|roles| roles.contains(&role));
+    let by_relation = settings.bool(Parameter::PgauditLogRelation);
+    let (mut entries, mut has_relation) = (Vec::new(), false);
+    for used in plan.permissions.iter().filter(|used| used.perms.0 != 0) {
+        has_relation = true;
+        let Some(relation) = catalog.relation_by_oid(used.relid)? else { continue };
+        if relation.namespace == PG_CATALOG && !settings.bool(Parameter::PgauditLogCatalog) {
+            continue;
+        }
+        if entries.is_empty() && !by_relation {
+            entries.push(entry_for(plan.command));
+        }
+        let is_watched = is_granted(&relation, used, &is_auditor);
+        if is_watched || by_relation {
+            let entry = Entry {
+                object_type: object_type(relation.kind).into(),
+                object_name: catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
+                ..entry_for(command_on(used))
+            };
+            entries.extend(is_watched.then(|| Entry { is_object: true, ..entry.clone() }));
+            entries.extend(by_relation.then_some(entry));
+        }
+    }
+    entries.extend((!has_relation).then(|| entry_for(plan.command)));
+    for action in plan.others() {
+        entries.extend(self::entries(scope, action)?);
+    }
+    Ok(entries)
+}
+
+fn entry_for(command: CommandType) -> Entry {
+    match command {
+        CommandType::Select => Entry::new(Class::Read, "SELECT"),
+        CommandType::Insert => Entry::new(Class::Write, "INSERT"),
+        CommandType::Update => Entry::new(Class::Write, "UPDATE"),
+        CommandType::Delete => Entry::new(Class::Write, "DELETE"),
+        CommandType::Merge => Entry::new(Class::Write, "MERGE"),
+    }
+}
+
+fn command_on(used: &Permission) -> CommandType {
+    let only_locks = used.modified.is_empty() && Behavior::RevisedAuditEntries.is_on();
+    match Privileges(used.perms.0) {
+        needed if needed.contains(Privileges::INSERT) => CommandType::Insert,
+        needed if needed.contains(Privileges::UPDATE) && !only_locks => CommandType::Update,
+        needed if needed.contains(Privileges::DELETE) => CommandType::Delete,
+        _ => CommandType::Select,
+    }
+}
+
+/// Whether an auditor was granted some privilege that the plan uses. Grants to PUBLIC do not count.
+fn is_granted(relation: &Relation, used: &Permission, is_auditor: &dyn Fn(Oid) -> bool) -> bool {
+    let needed = Privileges(used.perms.0);
+    let grants = |acl: &Option<Acl>, privileges: Privileges| {
+        let mut items = acl.iter().flat_map(|acl| acl.0.iter());
+        items.any(|item| !item.privileges.intersection(privileges).is_empty() && is_auditor(item.grantee))
+    };
+    let updated = if needed.contains(Privileges::INSERT) { &used.also_updated } else { &used.modified };
+    let by_column = [
+        (Privileges::SELECT, &used.selected),
+        (Privileges::INSERT, &used.modified),
+        (Privileges::UPDATE, updated),
+    ];
+    grants(&relation.class.relacl, needed)
+        || by_column.into_iter().any(|(privilege, columns)| {
+            // Column 0 is the whole row.
+            let is_used = |attnum| columns.is_empty() || columns.contains(&0) || columns.contains(&attnum);
+            let mut live = relation.attributes.iter().filter(|row| !row.attisdropped);
+            live.any(|row| grants(&row.attacl, needed.intersection(privilege)) && is_used(row.attnum))
+        })
+}
+
+fn object_type(relkind: char) -> &'static str {
+    match relkind {
+        'S' => "SEQUENCE",
+        'f' => "FOREIGN TABLE",
+        'm' => "MATERIALIZED VIEW",
+        't' => "TOAST TABLE",
+        'v' => "VIEW",
+        _ => "TABLE",
+    }
+}
