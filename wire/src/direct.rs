@@ -52,13 +52,13 @@ impl Host {
                 return Err(crate::proof::invalid("invalid name of a role or a database".into()));
             }
             let rules = self.door.rules();
-            let method = rules.admit(&self.instance, visitor, user, database)?;
-            let credential = rules.check_proof(&self.instance, method, user, proof)?;
+            let rule = rules.admit(&self.instance, visitor, user, database)?;
+            let credential = rules.check_proof(&self.instance, rule, user, proof)?;
             let fixed =
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
-            let start = visitor.session_start(parameters.collect(), visitor.system_user(method, user));
+            let start = visitor.session_start(parameters.collect(), visitor.system_user(rule.method, user));
             let mut session = Session::start(&self.instance, start)?;
             session.fire_login_triggers()?;
             Ok(DirectSession { session, credential, instance: self.instance.clone() })

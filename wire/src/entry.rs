@@ -5,7 +5,7 @@ use crate::door::{Door, Rules};
 use crate::encode::{message, put_report};
 use crate::frame::violation;
 use crate::handover::Ticket;
-use crate::hba::{Method, Origin};
+use crate::hba::{Method, Origin, Rule};
 use crate::proof::{Proof, Visitor, invalid};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
 use crate::socket::Socket;
@@ -172,19 +172,21 @@ impl Threshold<'_> {
         if let Some(answer) = packet.negotiate() {
             stream.write_all(&answer).await.map_err(connection_lost)?;
         }
-        let method = self.method(&packet)?;
+        let rule = self.rule(&packet)?;
+        let method = rule.method;
         let user = packet.get("user").unwrap_or_default();
-        let system_user = self.visitor.system_user(method, user);
-        if matches!(method, Method::Token | Method::Password) {
+        let mut system_user = self.visitor.system_user(method, user);
+        if matches!(method, Method::Token | Method::Password | Method::Ldap) {
             send(stream, CLEARTEXT_PASSWORD, b"").await?;
             let said = read_response(stream, input).await?;
-            let token = String::from_utf8_lossy(&said);
-            self.rules.check_proof(
-                self.instance,
-                method,
-                user,
-                Proof::Password(token.trim_end_matches('\0')),
-            )?;
+            let said = String::from_utf8_lossy(&said);
+            let password = said.trim_end_matches('\0');
+            if let Some(directory) = &rule.directory {
+                let name = Box::pin(directory.authenticate(self.instance, user, password)).await?;
+                system_user = self.visitor.system_user(method, &name);
+            } else {
+                self.rules.check_proof(self.instance, rule, user, Proof::Password(password))?;
+            }
         } else if method.needs_secret() {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {
@@ -201,7 +203,7 @@ impl Threshold<'_> {
     }
 
     /// Applies `pg_hba.conf`.
-    fn method(&self, packet: &StartupPacket) -> PgResult<Method> {
+    fn rule(&self, packet: &StartupPacket) -> PgResult<&Rule> {
         let user = packet
             .get("user")
             .filter(|user| !user.is_empty())

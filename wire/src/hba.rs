@@ -4,6 +4,7 @@
 mod address;
 pub(crate) mod fields;
 
+use crate::ldap::Directory;
 use address::AddressMatch;
 use fields::{Field, Token};
 use redoubt_error::{PgError, PgResult, code};
@@ -68,9 +69,11 @@ pub enum Method {
     Password,
     /// The operating system's user at the other end of the Unix-domain socket.
     Peer,
+    /// A password in clear text, which a directory server checks.
+    Ldap,
 }
 
-pub(crate) const METHODS: [(&str, Method); 8] = [
+pub(crate) const METHODS: [(&str, Method); 9] = [
     ("trust", Method::Trust),
     ("reject", Method::Reject),
     ("scram-sha-256", Method::ScramSha256),
@@ -79,6 +82,7 @@ pub(crate) const METHODS: [(&str, Method); 8] = [
     ("token", Method::Token),
     ("password", Method::Password),
     ("peer", Method::Peer),
+    ("ldap", Method::Ldap),
 ];
 
 impl Method {
@@ -91,7 +95,7 @@ impl Method {
         match (word, kind) {
             ("peer" | "ident", Kind::Local) => Ok(Method::Peer),
             ("peer", _) => Err("peer authentication is only supported on local sockets".into()),
-            ("ident" | "gss" | "sspi" | "ldap" | "radius" | "pam" | "bsd", _) => {
+            ("ident" | "gss" | "sspi" | "radius" | "pam" | "bsd", _) => {
                 Err(format!("authentication method \"{word}\" is not supported yet"))
             }
             _ => named(&METHODS, word).ok_or_else(|| format!("invalid authentication method \"{word}\"")),
@@ -143,13 +147,15 @@ struct Name {
 
 /// One rule.
 #[derive(Clone, Debug)]
-struct Rule {
+pub(crate) struct Rule {
     kind: Kind,
     databases: Vec<Name>,
     users: Vec<Name>,
     address: AddressMatch,
-    method: Method,
-    certificate: CertificateRule,
+    pub method: Method,
+    pub certificate: CertificateRule,
+    /// For the method `ldap`.
+    pub directory: Option<Directory>,
     options: Vec<String>,
 }
 
@@ -211,12 +217,12 @@ impl HbaRules {
         read(text, directory).map(|(place, rule)| (place, rule.map(Rule::describe))).collect()
     }
 
-    /// What the first matching rule asks for. Without one, the connection is refused.
-    pub(crate) fn demands(&self, request: &Request<'_>) -> PgResult<Option<(Method, &CertificateRule)>> {
+    /// The first matching rule. Without one, the connection is refused.
+    pub(crate) fn demands(&self, request: &Request<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
         for rule in &self.rules {
             if rule.matches_names(request)? && rule.matches_origin(request.origin, &client_name)? {
-                return Ok(Some((rule.method, &rule.certificate)));
+                return Ok(Some(rule));
             }
         }
         Ok(None)
@@ -245,8 +251,18 @@ impl Rule {
         };
         let method = Method::parse(kind, &next_word(rest, "authentication method")?)?;
         let options: Vec<String> = rest.flatten().map(|option| option.text).collect();
-        let certificate = CertificateRule::parse(kind, method, &options)?;
-        Ok(Rule { kind, databases, users, address, method, certificate, options })
+        let (of_ldap, others): (Vec<_>, Vec<_>) =
+            options.iter().cloned().partition(|option| option.starts_with("ldap"));
+        if let Some(name) =
+            of_ldap.first().and_then(|option| option.split('=').next()).filter(|_| method != Method::Ldap)
+        {
+            return Err(format!(
+                "authentication option \"{name}\" is only valid for authentication methods ldap"
+            ));
+        }
+        let directory = (method == Method::Ldap).then(|| Directory::parse(&of_ldap)).transpose()?;
+        let certificate = CertificateRule::parse(kind, method, &others)?;
+        Ok(Rule { kind, databases, users, address, method, certificate, directory, options })
     }
 
     fn describe(self) -> AccessRule {
@@ -337,7 +353,7 @@ mod tests {
     impl HbaRules {
         fn method(&self, origin: Origin, user: &str, database: &str) -> Option<Method> {
             let request = Request { origin, user, database, is_member_of: &|_| Ok(false) };
-            self.demands(&request).expect("nothing is looked up").map(|(method, _)| method)
+            self.demands(&request).expect("nothing is looked up").map(|rule| rule.method)
         }
     }
 
@@ -376,8 +392,8 @@ mod tests {
         assert_eq!(rules.method(Origin::Local, "bob", "bob"), None);
         let error = |text: &str| parse(text).expect_err(text);
         assert_eq!(
-            error("\nhost all all all ldap"),
-            "line 2: authentication method \"ldap\" is not supported yet"
+            error("\nhost all all all radius"),
+            "line 2: authentication method \"radius\" is not supported yet"
         );
         assert_eq!(
             error("host all all 10.0.0.0/33 trust"),
@@ -389,7 +405,7 @@ mod tests {
 
     #[test]
     fn lines_are_described() {
-        let text = "# nothing\nlocal all all trust\nhost a,b c 10.0.0.0/9 reject\nhost all all all ldap\n\
+        let text = "# nothing\nlocal all all trust\nhost a,b c 10.0.0.0/9 reject\nhost all all all radius\n\
                     hostssl all all ::1/128 scram-sha-256\n";
         let shown: Vec<String> = HbaRules::describe(text, Path::new("."))
             .into_iter()
@@ -412,7 +428,7 @@ mod tests {
             [
                 r#"2 local ["all"] ["all"] None None trust"#,
                 r#"3 host ["a", "b"] ["c"] Some("10.0.0.0") Some("255.128.0.0") reject"#,
-                r#"4 authentication method "ldap" is not supported yet"#,
+                r#"4 authentication method "radius" is not supported yet"#,
                 r#"5 hostssl ["all"] ["all"] Some("::1") Some("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff") scram-sha-256"#,
             ]
         );

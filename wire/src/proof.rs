@@ -2,7 +2,7 @@
 
 use crate::certificate::{Name, names, serial};
 use crate::door::Rules;
-use crate::hba::{CertificateRule, METHODS, Method, Origin, Request};
+use crate::hba::{CertificateRule, METHODS, Method, Origin, Request, Rule};
 use crate::ident::Claimed;
 use crate::tls::version_and_cipher;
 use crate::token;
@@ -93,7 +93,9 @@ impl Visitor {
             Method::Trust | Method::Reject => return None,
             Method::Peer => self.peer_name()?,
             Method::Cert => self.subject.as_ref()?.with_commas(),
-            Method::ScramSha256 | Method::Md5 | Method::Token | Method::Password => user.into(),
+            Method::ScramSha256 | Method::Md5 | Method::Token | Method::Password | Method::Ldap => {
+                user.into()
+            }
         };
         METHODS.iter().find(|(_, known)| *known == method).map(|(name, _)| format!("{name}:{identity}"))
     }
@@ -119,30 +121,31 @@ impl Visitor {
 }
 
 impl Rules {
-    /// Applies `pg_hba.conf`, checks the certificate, and says what is left to prove.
+    /// Applies `pg_hba.conf`, checks the certificate, and gives the rule that says what is left to prove.
     pub(crate) fn admit(
         &self,
         instance: &Instance,
         visitor: &Visitor,
         user: &str,
         database: &str,
-    ) -> PgResult<Method> {
+    ) -> PgResult<&Rule> {
         let host = visitor.origin.peer().map_or("[local]".into(), |(address, _)| address.to_string());
         let encryption = if visitor.is_encrypted() { "SSL encryption" } else { "no encryption" };
         let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
         let is_member_of = &|role: &str| instance.is_member_of(user, role);
         let claimed = &Claimed { name: user, is_member_of };
-        match self.hba.demands(&Request { origin: visitor.origin, user, database, is_member_of })? {
-            None => Err(invalid(format!("no pg_hba.conf entry for {whom}"))),
-            Some((Method::Reject, _)) => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
-            Some((Method::Token, _)) if !visitor.origin.is_private() => {
+        let rule = self.hba.demands(&Request { origin: visitor.origin, user, database, is_member_of })?;
+        let rule = rule.ok_or_else(|| invalid(format!("no pg_hba.conf entry for {whom}")))?;
+        match rule.method {
+            Method::Reject => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
+            Method::Token if !visitor.origin.is_private() => {
                 Err(invalid(format!("token authentication requires SSL for {whom}")))
             }
-            Some((Method::Peer, rule)) => self.check_peer(visitor, rule, claimed).map(|()| Method::Peer),
-            Some((method, rule)) if rule.is_required => {
-                self.check_certificate(visitor, rule, claimed).map(|()| method)
+            Method::Peer => self.check_peer(visitor, &rule.certificate, claimed).map(|()| rule),
+            _ if rule.certificate.is_required => {
+                self.check_certificate(visitor, &rule.certificate, claimed).map(|()| rule)
             }
-            Some((method, _)) => Ok(method),
+            _ => Ok(rule),
         }
     }
 
@@ -185,27 +188,30 @@ impl Rules {
         Err(invalid(format!("certificate authentication failed for user \"{user}\"")))
     }
 
-    /// VALID UNTIL ends tokens and keys as it ends the password that they stand in for.
+    /// VALID UNTIL ends tokens and keys as it ends the password that they stand in for. A directory has its own rules.
+    ///
+    /// Asking a directory blocks the thread, so a connection's task does that by itself.
     pub(crate) fn check_proof(
         &self,
         instance: &Instance,
-        method: Method,
+        Rule { method, directory, .. }: &Rule,
         user: &str,
         proof: Proof<'_>,
     ) -> PgResult<Credential> {
         let method = match proof {
-            Proof::Passed(passed) if passed.method == method || !method.needs_secret() => passed.method,
+            Proof::Passed(passed) if passed.method == *method || !method.needs_secret() => passed.method,
             Proof::Passed(_) => {
                 return Err(invalid(
                     "pg_hba.conf asks for another authentication method than that of the login".into(),
                 ));
             }
-            _ => method,
+            _ => *method,
         };
         let found = instance.login_secret(user)?;
         let token_secret = if method == Method::Token { self.look_up_token_secret() } else { None };
         let secret = match method {
             _ if !method.needs_secret() => &[][..],
+            Method::Ldap => directory.as_ref().map_or(&[][..], |directory| &directory.digest),
             Method::Token => token_secret.as_deref().unwrap_or_default().as_bytes(),
             _ => found.md5.as_ref().map_or(&found.verifier.stored_key[..], String::as_bytes),
         };
@@ -228,9 +234,16 @@ impl Rules {
                 token::check(token_secret.as_deref(), user, given)
                     .map_err(|cause| refusal("token authentication", cause))?;
             }
-            Proof::Password(given) => check_password(&found, method, user, given)?,
+            Proof::Password(given) => match directory {
+                Some(directory) => {
+                    let runtime = tokio::runtime::Handle::try_current()
+                        .map_err(|error| PgError::internal(error.to_string()))?;
+                    runtime.block_on(directory.authenticate(instance, user, given))?;
+                }
+                None => check_password(&found, method, user, given)?,
+            },
         }
-        if found.has_expired {
+        if found.has_expired && (method != Method::Ldap || matches!(proof, Proof::Signature)) {
             Err(refusal("authentication", "the role's VALID UNTIL has passed"))
         } else {
             Ok(credential)

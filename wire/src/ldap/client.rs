@@ -1,0 +1,156 @@
+//! One connection to a directory server. `ldap3_proto` writes and reads the messages, and bounds their size and depth.
+
+use super::Encryption;
+use futures_util::StreamExt;
+use ldap3_proto::LdapCodec;
+use ldap3_proto::proto::{
+    LdapBindCred, LdapBindRequest, LdapDerefAliases, LdapExtendedRequest, LdapFilter, LdapMsg, LdapOp,
+    LdapResult, LdapResultCode, LdapSearchRequest, LdapSearchScope,
+};
+use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
+use std::io::{Error, ErrorKind, Result};
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_util::codec::{Encoder, FramedRead};
+
+const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
+const NO_ATTRIBUTES: &str = "1.1";
+/// OpenLDAP's variable, by which PostgreSQL is told too.
+const AUTHORITIES_VARIABLE: &str = "LDAPTLS_CACERT";
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub(super) struct Client {
+    stream: FramedRead<Box<dyn Stream>, LdapCodec>,
+    last_id: i32,
+}
+
+impl Client {
+    pub(super) async fn connect(host: &str, port: u16, encryption: Encryption) -> Result<Client> {
+        // A firewall's refusal must not pass for the server's.
+        let socket = TcpStream::connect((host, port)).await.map_err(Error::other)?;
+        socket.set_nodelay(true)?;
+        let mut plain = Client::over(socket);
+        match encryption {
+            Encryption::None => return Ok(plain),
+            Encryption::Ldaps => {}
+            Encryption::StartTls => {
+                plain
+                    .send(LdapOp::ExtendedRequest(LdapExtendedRequest {
+                        name: START_TLS.into(),
+                        value: None,
+                    }))
+                    .await?;
+                let LdapOp::ExtendedResponse(response) = plain.receive().await? else {
+                    return Err(unexpected());
+                };
+                succeeded(&response.res, "could not start TLS").map_err(Error::other)?;
+            }
+        }
+        let connector = tokio::task::spawn_blocking(connector).await??;
+        let name = ServerName::try_from(host.to_owned()).map_err(Error::other)?;
+        // What has arrived before the handshake is dropped with the buffer.
+        connector.connect(name, plain.stream.into_inner()).await.map(Client::over)
+    }
+
+    pub(super) async fn bind(&mut self, name: &str, password: &str) -> Result<()> {
+        let request =
+            LdapBindRequest { version: 3, dn: name.into(), cred: LdapBindCred::Simple(password.into()) };
+        self.send(LdapOp::BindRequest(request)).await?;
+        let LdapOp::BindResponse(response) = self.receive().await? else { return Err(unexpected()) };
+        succeeded(&response.res, &format!("could not bind as \"{name}\""))
+    }
+
+    /// The name of the only entry that matches. References to other servers are not followed.
+    pub(super) async fn find_one(
+        &mut self,
+        base: &str,
+        scope: LdapSearchScope,
+        filter: LdapFilter,
+    ) -> Result<String> {
+        let request = LdapSearchRequest {
+            base: base.into(),
+            scope,
+            aliases: LdapDerefAliases::Never,
+            sizelimit: 2,
+            timelimit: 0,
+            typesonly: false,
+            filter,
+            attrs: vec![NO_ATTRIBUTES.into()],
+        };
+        self.send(LdapOp::SearchRequest(request)).await?;
+        let mut found = None;
+        loop {
+            match self.receive().await? {
+                LdapOp::SearchResultEntry(entry) if found.is_none() => found = Some(entry.dn),
+                LdapOp::SearchResultEntry(_) => return Err(denied("the user is not unique")),
+                LdapOp::SearchResultReference(_) => {}
+                LdapOp::SearchResultDone(result) => {
+                    succeeded(&result, "could not search")?;
+                    return found
+                        .filter(|name| !name.is_empty())
+                        .ok_or_else(|| denied("the user does not exist"));
+                }
+                _ => return Err(unexpected()),
+            }
+        }
+    }
+
+    pub(super) async fn unbind(mut self) {
+        let _may_be_gone = self.send(LdapOp::UnbindRequest).await;
+    }
+
+    fn over(stream: impl Stream + 'static) -> Client {
+        Client { stream: FramedRead::new(Box::new(stream), LdapCodec::default()), last_id: 0 }
+    }
+
+    async fn send(&mut self, op: LdapOp) -> Result<()> {
+        self.last_id += 1;
+        let mut bytes = bytes::BytesMut::new();
+        self.stream
+            .decoder_mut()
+            .encode(LdapMsg { msgid: self.last_id, op, ctrl: Vec::new() }, &mut bytes)?;
+        self.stream.get_mut().write_all(&bytes).await?;
+        self.stream.get_mut().flush().await
+    }
+
+    async fn receive(&mut self) -> Result<LdapOp> {
+        let message = self.stream.next().await.ok_or(ErrorKind::UnexpectedEof)??;
+        if message.msgid == self.last_id { Ok(message.op) } else { Err(unexpected()) }
+    }
+}
+
+/// The authorities are read for each connection, so that renewed ones count at once.
+fn connector() -> Result<tokio_rustls::TlsConnector> {
+    let authorities: Vec<_> = match std::env::var_os(AUTHORITIES_VARIABLE) {
+        Some(path) => CertificateDer::pem_file_iter(path)
+            .and_then(Iterator::collect)
+            .map_err(|error| Error::other(format!("{AUTHORITIES_VARIABLE}: {error}")))?,
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(authorities);
+    let builder =
+        rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().map_err(Error::other)?;
+    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
+}
+
+fn succeeded(result: &LdapResult, failure: &str) -> Result<()> {
+    let reason = || format!("{failure}: {:?} {}", result.code, result.message);
+    match result.code {
+        LdapResultCode::Success => Ok(()),
+        LdapResultCode::Busy | LdapResultCode::Unavailable => Err(Error::other(reason())),
+        _ => Err(denied(&reason())),
+    }
+}
+
+fn denied(reason: &str) -> Error {
+    Error::new(ErrorKind::PermissionDenied, reason)
+}
+
+fn unexpected() -> Error {
+    Error::other("the server has sent an unexpected message")
+}
