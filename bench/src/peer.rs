@@ -78,8 +78,10 @@ impl Peer {
     /// Makes its data below `home` and starts it, with `more` settings that overrule the usual ones.
     pub fn start(name: PeerName, suite: &Suite, home: &Path, more: &[String]) -> Result<Peer, String> {
         let server = match name {
-            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, 0, more)?),
-            PeerName::PgQuorum => Server::Postgres(Postgres::start(suite, home, 5, more)?),
+            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, &[], more)?),
+            PeerName::PgQuorum => {
+                Server::Postgres(Postgres::start(suite, home, &[std::net::Ipv4Addr::LOCALHOST; 5], more)?)
+            }
             PeerName::Embedded => Server::Redoubt(Redoubt::start(home, false, more)?),
             PeerName::Processes => Server::Redoubt(Redoubt::start(home, true, more)?),
         };

@@ -54,7 +54,7 @@ pub fn connection(peer: &Peer) -> Vec<String> {
 
 /// The latencies in a directory's logs, in microseconds: the third field of every line. Transactions that failed have
 /// a word there.
-fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
+pub fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
     let mut latencies = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(|error| error.to_string())? {
         let path = entry.map_err(|error| error.to_string())?.path();

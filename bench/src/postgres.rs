@@ -3,13 +3,12 @@
 use crate::peer::output_of;
 use crate::processes::{Owned, ending_with_us};
 use redoubt_conformance::{Suite, shown, unused_port};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Nobody: the user that PostgreSQL, which refuses root, runs as when we are root.
 const UNPRIVILEGED: &str = "65534";
-/// How many of the standbys must have written what is acknowledged: with the primary, four of six.
-const STANDBYS_WAITED_FOR: u32 = 3;
 
 /// A primary and its standbys.
 pub struct Postgres {
@@ -22,8 +21,14 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Initialises and starts a cluster with so many standbys below `home`.
-    pub fn start(suite: &Suite, home: &Path, standbys: u32, more: &[String]) -> Result<Postgres, String> {
+    /// Initialises and starts a cluster below `home`, with a standby for each address by which one reaches the primary. A
+    /// commit waits for a majority of all copies: four of six, or two of three.
+    pub fn start(
+        suite: &Suite,
+        home: &Path,
+        standbys: &[Ipv4Addr],
+        more: &[String],
+    ) -> Result<Postgres, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         if is_root() {
             output_of(Command::new("chown").args([UNPRIVILEGED, &shown(home)]))?;
@@ -44,14 +49,17 @@ impl Postgres {
         let data = shown(&home.join("primary"));
         let initialise = ["-D", &data, "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", "-E", "UTF8"];
         output_of(server.program("initdb").args(initialise))?;
+        let rules = "local all all trust\nhost all,replication all samehost trust\n";
+        std::fs::write(home.join("primary/pg_hba.conf"), rules).map_err(|error| error.to_string())?;
         server.start_primary()?;
-        for number in 1..=standbys {
-            let standby = server.start_standby(number)?;
+        for (number, host) in (1..).zip(standbys) {
+            let standby = server.start_standby(number, *host)?;
             server.standbys.push(standby);
         }
-        if standbys > 0 {
-            let names: Vec<String> = (1..=standbys).map(|number| format!("s{number}")).collect();
-            let quorum = format!("synchronous_standby_names=ANY {STANDBYS_WAITED_FOR} ({})", names.join(","));
+        if !standbys.is_empty() {
+            let names: Vec<String> = (1..=standbys.len()).map(|number| format!("s{number}")).collect();
+            let quorum =
+                format!("synchronous_standby_names=ANY {} ({})", names.len().div_ceil(2), names.join(","));
             server.settings.push(quorum);
             server.primary.take();
             server.start_primary()?;
@@ -91,7 +99,7 @@ impl Postgres {
         self.wait(self.port)
     }
 
-    fn start_standby(&self, number: u32) -> Result<Owned, String> {
+    fn start_standby(&self, number: u32, host: Ipv4Addr) -> Result<Owned, String> {
         let name = format!("s{number}");
         let data = shown(&self.home.join(&name));
         let primary = self.port.to_string();
@@ -101,10 +109,8 @@ impl Postgres {
                 .args(["-U", "postgres", "-X", "stream", "-c", "fast", "-R"]),
         )?;
         let port = unused_port();
-        let from = format!(
-            "primary_conninfo=host=127.0.0.1 port={} user=postgres application_name={name}",
-            self.port
-        );
+        let from =
+            format!("primary_conninfo=host={host} port={} user=postgres application_name={name}", self.port);
         let log = self.home.join(format!("{name}.log"));
         let standby = Owned::start(self.postmaster(&name, port, &[&from]), &log)?;
         self.wait(port)?;

@@ -9,6 +9,7 @@ mod pair;
 mod readers;
 mod serverless;
 mod storage;
+mod zones;
 
 use crate::figures::percentile;
 use crate::peer::{Peer, PeerName, output_of};
@@ -22,7 +23,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 8] = [
+pub const SCENARIOS: [Scenario; 9] = [
     archive::SCENARIO,
     bulk::SCENARIO,
     costs::SCENARIO,
@@ -31,6 +32,7 @@ pub const SCENARIOS: [Scenario; 8] = [
     readers::SCENARIO,
     serverless::SCENARIO,
     storage::SCENARIO,
+    zones::SCENARIO,
 ];
 
 const TPCB: &str = "--builtin=tpcb-like";

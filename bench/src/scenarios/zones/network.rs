@@ -1,0 +1,112 @@
+//! A network namespace without a link to anything else, in which all packets between hosts pass a relay that delays them.
+
+use crate::peer::output_of;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::collections::VecDeque;
+use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::net::Ipv4Addr;
+use std::num::NonZero;
+use std::os::fd::AsFd;
+use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use tappers::{Interface, Tun};
+
+/// Hosts 1 to 6 are the nodes', two to a zone. This one shares the zone of the first two.
+const WRITER: u8 = 7;
+/// Half a round trip inside a zone, and between zones.
+const DELAYS: [Duration; 2] = [Duration::from_micros(100), Duration::from_micros(500)];
+const MTU: usize = 1500;
+
+pub fn host(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 51, 100, number)
+}
+
+fn zone_of(number: u8) -> u8 {
+    number.wrapping_sub(1) / 2 % 3
+}
+
+/// What is asked of the relay, and what it counts.
+#[derive(Default)]
+pub struct Network {
+    pub loss_percent: AtomicU64,
+    /// Bytes inside zones, and between them.
+    bytes: [AtomicU64; 2],
+}
+
+impl Network {
+    /// Runs `work`, and every process that it starts, in the namespace. Needs root.
+    pub fn around<T: Send>(work: impl FnOnce(&Network) -> Result<T, String> + Send) -> Result<T, String> {
+        let network = Network::default();
+        let inside = || {
+            let tun = enter_namespace().map_err(|error| format!("no network namespace: {error}"))?;
+            std::thread::scope(|scope| {
+                let worker = scope.spawn(|| work(&network));
+                network.relay(&tun, || worker.is_finished()).map_err(|error| format!("relay: {error}"))?;
+                worker.join().expect("no panic")
+            })
+        };
+        std::thread::scope(|scope| scope.spawn(inside).join().expect("no panic"))
+    }
+
+    pub fn bytes(&self) -> [u64; 2] {
+        self.bytes.each_ref().map(|bytes| bytes.load(Ordering::Relaxed))
+    }
+
+    fn relay(&self, tun: &Tun, is_done: impl Fn() -> bool) -> io::Result<()> {
+        rustix::thread::set_current_timer_slack(NonZero::new(1))?;
+        // A network does not wait for a processor.
+        rustix::process::nice(-20)?;
+        let (mut queues, dice) = (<[VecDeque<(Instant, Vec<u8>)>; 2]>::default(), RandomState::new());
+        let mut packet = [0; MTU];
+        while !is_done() {
+            while let Ok(length) = tun.recv(&mut packet) {
+                // The last bytes of an IPv4 header's two addresses.
+                let path = usize::from(zone_of(packet[15]) != zone_of(packet[19]));
+                let position = self.bytes[path].fetch_add(length as u64, Ordering::Relaxed);
+                if dice.hash_one(position) % 100 >= self.loss_percent.load(Ordering::Relaxed) {
+                    queues[path].push_back((Instant::now() + DELAYS[path], packet[..length].to_vec()));
+                }
+            }
+            for queue in &mut queues {
+                while let Some((_, packet)) = queue.front().filter(|(due, _)| *due <= Instant::now()) {
+                    tun.send(packet)?;
+                    queue.pop_front();
+                }
+            }
+            let due = queues.iter().filter_map(|queue| Some(queue.front()?.0)).min();
+            let wait = due.map_or(Duration::from_millis(100), |due| due - Instant::now());
+            let wait = Timespec { tv_sec: 0, tv_nsec: wait.subsec_nanos().into() };
+            rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(tun, PollFlags::IN)], Some(&wait)))?;
+        }
+        Ok(())
+    }
+}
+
+/// All hosts' addresses are local. A rule before the local routes sends what processes say to them out through the relay.
+fn enter_namespace() -> io::Result<Tun> {
+    let ip = |words: &str| output_of(Command::new("ip").args(words.split(' '))).map_err(io::Error::other);
+    let name = format!("redoubt-zones-{}", std::process::id());
+    ip(&format!("netns add {name}"))?;
+    let namespace = File::open(format!("/run/netns/{name}"));
+    // Without a name it ends with its last process.
+    ip(&format!("netns delete {name}"))?;
+    rustix::thread::move_into_link_name_space(namespace?.as_fd(), None)?;
+    let mut tun = Tun::new_named(Interface::new("zones")?)?;
+    tun.set_nonblocking(true)?;
+    for (setting, value) in [("all/rp_filter", "0"), ("zones/rp_filter", "0"), ("zones/accept_local", "1")] {
+        std::fs::write(format!("/proc/sys/net/ipv4/conf/{setting}"), value)?;
+    }
+    ip("link set lo up")?;
+    ip(&format!("link set zones up mtu {MTU} txqueuelen 20000"))?;
+    for number in 1..=WRITER {
+        ip(&format!("address add {} dev lo", host(number)))?;
+    }
+    ip(&format!("route add {}/24 dev zones src {} table 1", host(0), host(WRITER)))?;
+    for rule in ["add priority 1 iif lo table 1", "add priority 2 table local", "delete priority 0"] {
+        ip(&format!("rule {rule}"))?;
+    }
+    Ok(tun)
+}
