@@ -226,6 +226,11 @@ impl Space {
         self.directory.read().find(key)?.relation.clone()
     }
 
+    /// The transaction whose failure would undo a relation fork's creation; 0 when that is settled.
+    pub fn creator(&self, key: RelKey) -> u64 {
+        self.directory.read().find(key).map_or(0, |entry| entry.creator)
+    }
+
     /// Opens a relation fork that must be there.
     ///
     /// # Errors

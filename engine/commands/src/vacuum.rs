@@ -348,7 +348,15 @@ fn note_sizes(
     let known = f64::from(relation.class.reltuples.max(0.0));
     let skipped = f64::from(stats.pages - stats.pages_scanned);
     let old_pages = f64::from(relation.class.relpages.max(0));
-    let before = if old_pages > 0.0 { known / old_pages * skipped } else { 0.0 };
+    let before = if old_pages > 0.0 {
+        known / old_pages * skipped
+    } else if skipped > 0.0 {
+        // COPY FREEZE has filled them, and nobody has counted them yet.
+        const SAMPLE_BLOCKS: usize = 100;
+        tx.sample(&scope, relation, SAMPLE_BLOCKS)?.table_rows / f64::from(stats.pages) * skipped
+    } else {
+        0.0
+    };
     let rows = (before + stats.rows_left as f64 - stats.rows_recently_dead as f64).max(0.0);
     tx.count_vacuum(
         (relation.database, relation.oid),

@@ -108,7 +108,7 @@ impl Heap {
         let shortened = self.shorten(txn, tuple, None, options.long_values)?;
         let stored = shortened.row.as_deref().unwrap_or(tuple);
         check_size(stored)?;
-        let mut roomy = self.page_with_room(txn, stored.len(), options, 1)?;
+        let mut roomy = self.page_with_room(txn, stored.len(), options, 1, false)?;
         let tid = roomy.put(stored);
         roomy.commit();
         Ok(tid)
@@ -125,7 +125,35 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        let (xid, command) = (txn.xid()?, txn.command_for_write());
+        self.insert_all(txn, txn.xid()?, tuples, options, tids)
+    }
+
+    /// The same for COPY FREEZE: every snapshot sees the rows, and vacuum need not visit the pages that they fill. They are
+    /// ordinary rows unless the storage is new in this subtransaction, so that it goes if that fails.
+    ///
+    /// # Errors
+    /// As [`Heap::multi_insert`].
+    pub fn multi_insert_frozen(
+        &self,
+        txn: &Txn,
+        tuples: &mut [Vec<u8>],
+        options: InsertOptions,
+        tids: &mut Vec<Tid>,
+    ) -> PgResult<()> {
+        let xid = txn.xid()?;
+        let is_new = self.space.creator(self.main.key()) == xid.get();
+        self.insert_all(txn, if is_new { Xid::FROZEN } else { xid }, tuples, options, tids)
+    }
+
+    fn insert_all(
+        &self,
+        txn: &Txn,
+        xid: Xid,
+        tuples: &mut [Vec<u8>],
+        options: InsertOptions,
+        tids: &mut Vec<Tid>,
+    ) -> PgResult<()> {
+        let (command, is_frozen) = (txn.command_for_write(), xid == Xid::FROZEN);
         let mut whole = Vec::new();
         for (at, tuple) in tuples.iter_mut().enumerate() {
             stamp_new(tuple, xid, command, 0);
@@ -136,7 +164,8 @@ impl Heap {
         }
         let mut rest = &*tuples;
         while let Some(first) = rest.first() {
-            let mut roomy = self.page_with_room(txn, first.len(), options, rest.len())?;
+            let mut roomy = self.page_with_room(txn, first.len(), options, rest.len(), is_frozen)?;
+            let was_empty = roomy.mtr.page(roomy.page).slot_count() == 0;
             let mut bytes_left = MULTI_INSERT_BYTES;
             while let Some((tuple, behind)) = rest.split_first() {
                 let page = roomy.mtr.page(roomy.page);
@@ -149,7 +178,14 @@ impl Heap {
                 tids.push(roomy.put(tuple));
                 rest = behind;
             }
-            roomy.commit();
+            if is_frozen {
+                if let Some(map) = roomy.target.map.as_ref().filter(|_| was_empty) {
+                    self.mark_all_visible(&mut roomy.mtr, roomy.page, map, roomy.block);
+                }
+                roomy.mtr.commit();
+            } else {
+                roomy.commit();
+            }
             self.note_write(txn, Write::NewRow)?;
         }
         // The caller may read the rows again, which it could not with references in them.
@@ -164,12 +200,16 @@ impl Heap {
         len: usize,
         options: InsertOptions,
         rows: usize,
+        needs_map: bool,
     ) -> PgResult<Roomy<'_>> {
         let reserve = options.reserve_bytes(len);
         let mut tried = None;
         loop {
             let block = self.candidate(txn, len, options, tried)?;
-            let target = self.pin_for_change(block)?;
+            let mut target = self.pin_for_change(block)?;
+            if needs_map {
+                target.map = Some(self.pin_map(block)?);
+            }
             let mut mtr = self.pool().begin_mtr(2, budget_bytes(len, rows))?;
             let page = match target.latch(&mut mtr) {
                 Ok(page) => page,

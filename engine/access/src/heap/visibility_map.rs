@@ -1,6 +1,6 @@
 //! Which blocks everybody sees all of: one bit per block, in a fork of the table, and a flag on the block.
 //!
-//! Vacuum sets both in one mini-transaction; whoever changes a row on the block clears both in his. So the map never
+//! Vacuum or COPY FREEZE sets both in one mini-transaction; whoever changes a row on the block clears both in his. So the map never
 //! says more than is true, which is what index-only scans rely on.
 
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub(super) fn is_all_visible(page: &Page) -> bool {
 pub(super) struct ChangeTarget {
     pub(super) pin: PinnedPage,
     block: BlockNo,
-    map: Option<PinnedPage>,
+    pub(super) map: Option<PinnedPage>,
 }
 
 impl ChangeTarget {

@@ -40,6 +40,7 @@ pub(super) struct CopyOptions {
     pub header: Header,
     pub quote: u8,
     pub escape: u8,
+    pub freeze: bool,
     pub force_quote: Columns,
     pub force_not_null: Columns,
     pub force_null: Columns,
@@ -55,7 +56,6 @@ pub(super) struct CopyOptions {
 #[derive(Default)]
 struct Said {
     format: Option<CopyFormat>,
-    /// Rows are never frozen: transaction numbers have 64 bits. What it asks for holds anyway.
     freeze: Option<bool>,
     delimiter: Option<String>,
     null: Option<String>,
@@ -220,6 +220,7 @@ impl Said {
             header,
             quote,
             escape,
+            freeze: self.freeze == Some(true),
             force_quote: self.force_quote.unwrap_or(Columns::None),
             force_not_null: self.force_not_null.unwrap_or(Columns::None),
             force_null: self.force_null.unwrap_or(Columns::None),

@@ -14,7 +14,7 @@ use crate::node::PlanState;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
-use redoubt_access::{Lookups, Tid, TupleRef, form_tuple};
+use redoubt_access::{Heap, Lookups, Tid, TupleRef, form_tuple};
 use redoubt_buffer::{ReadAhead, RelNode};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
@@ -61,6 +61,7 @@ pub trait RowSource {
 pub struct Feed {
     plan: Arc<Plan>,
     columns: Vec<usize>,
+    freezes: bool,
 }
 
 impl Feed {
@@ -71,10 +72,15 @@ impl Feed {
     pub fn new(plan: Arc<Plan>, columns: Vec<usize>) -> PgResult<Feed> {
         match &plan.nodes[plan.root.index()].kind {
             NodeKind::ModifyTable(node) if node.conflict.is_none() && !node.shows_rows() => {
-                Ok(Feed { plan, columns })
+                Ok(Feed { plan, columns, freezes: false })
             }
             _ => Err(PgError::internal("only a plain INSERT can be fed")),
         }
+    }
+
+    /// COPY FREEZE. Nothing that the session has begun may still read the table.
+    pub fn freezing(self, freezes: bool) -> Feed {
+        Feed { freezes, ..self }
     }
 
     /// Whether rows go into one table as they come: nothing changes them or leaves some out.
@@ -104,7 +110,10 @@ impl Feed {
             return run_singly(&mut x, node, &mut child, source);
         }
         let mut target = Target::open(&x, node)?;
-        let mut batch = Batch::default();
+        // A trigger's queries tell rows apart by their commands, and a foreign key's check by their transaction.
+        let freezes = self.freezes
+            && node.rules.relation.triggers.iter().all(|trigger| !trigger.is_for(TriggerEvent::Insert));
+        let mut batch = Batch { freezes, ..Batch::default() };
         let mut params = Vec::new();
         let formed = FormedRows::new(node, &self.columns);
         loop {
@@ -156,6 +165,7 @@ struct Batch {
     keys: Vec<Option<Key>>,
     tids: Vec<Tid>,
     ahead: ReadAhead,
+    freezes: bool,
 }
 
 /// An index's key of a row: where it and what is stored along are, and whether one of its columns is NULL.
@@ -259,7 +269,8 @@ impl Batch {
         let heap = target.table.table.heap.clone();
         self.tids.clear();
         let rows = &mut self.tuples[..self.rows];
-        heap.multi_insert(x.ctx.storage.txn, rows, target.insert_options(), &mut self.tids)?;
+        let insert = if self.freezes { Heap::multi_insert_frozen } else { Heap::multi_insert };
+        insert(&heap, x.ctx.storage.txn, rows, target.insert_options(), &mut self.tids)?;
         x.count_changes(&heap, Changes::inserted(self.rows as u64));
         // Per index: the first row that has no entry yet.
         let mut next = vec![0; node.indexes.len()];
