@@ -132,3 +132,9 @@ select count(distinct plan_of(format('select * from %s where state like %L', sou
 reset role;
 drop owned by rows_read_user;
 drop role rows_read_user;
+-- Two lists are not searched for every combination.
+create index on sales (seller, buyer);
+drop index sales_seller_idx, sales_buyer_idx;
+set enable_seqscan = off;
+select (plan->>'Shared Hit Blocks')::int + (plan->>'Shared Read Blocks')::int < 1000, (plan->>'Actual Rows')::float
+  from plan_of(format('select from sales where seller = any (%L) and buyer = any (%1$L)', array(select generate_series(1, 400, 3)))) plan;

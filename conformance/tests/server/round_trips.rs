@@ -74,7 +74,7 @@ fn cold_pages_are_fetched_together() {
     server.psql("VACUUM ANALYZE people");
     server.psql(&format!("COPY (SELECT 20000 + id, md5('c' || id) FROM scattered) TO '{rows}'"));
     assert_eq!(server.stop(), Some(0));
-    let mut over = Vec::new();
+    let mut over: Vec<&str> = Vec::new();
     for (job, ceiling) in JOBS {
         let (server, port) = start(&dir);
         let counts = || {
@@ -91,7 +91,7 @@ fn cold_pages_are_fetched_together() {
         let after = counts();
         let [trips, pages] = [0, 1].map(|at| after[at] - before[at]);
         println!("{trips:4} round trips for {pages:4} pages: {job}");
-        over.extend((trips > f64::from(*ceiling)).then_some(job));
+        over.extend((trips > f64::from(*ceiling)).then_some(*job));
         assert_eq!(server.stop(), Some(0));
     }
     assert!(over.is_empty(), "too many round trips: {over:#?}");

@@ -18,6 +18,7 @@ mod index_key;
 mod instrument;
 mod interpret;
 mod keys;
+mod late_values;
 mod look_ahead;
 mod node;
 mod nodes;

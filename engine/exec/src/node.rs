@@ -6,6 +6,7 @@ use crate::recheck::CandidateScan;
 use crate::table::TableRow;
 use redoubt_error::PgResult;
 use redoubt_plan::modify::Recheck;
+use redoubt_plan::node::MergeAppend;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The state of one node. Rows are not passed: a node that answers true has written its row's
@@ -56,7 +57,7 @@ impl PlanState {
         PlanState {
             id,
             filtered: node.filter.is_some(),
-            projected: !node.project.steps.is_empty(),
+            projected: !node.project.steps.is_empty() || !node.completes.is_empty(),
             node: state,
         }
     }
@@ -102,7 +103,11 @@ impl PlanState {
                 }
             }
             if self.projected {
-                x.run(&x.plan.nodes[self.id.index()].project)?;
+                let node = &x.plan.nodes[self.id.index()];
+                if !node.completes.is_empty() {
+                    x.complete(&node.completes)?;
+                }
+                x.run(&node.project)?;
             }
             return Ok(true);
         }
@@ -167,11 +172,13 @@ fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> B
             Box::new(nodes::unique::UniqueState::new(id, child(*inner)))
         }
         NodeKind::Aggregate(node) => nodes::aggregate::build(plan, id, node, child(node.child)),
-        NodeKind::MergeAppend(node) => Box::new(nodes::merge_append::MergeAppendState::new(
-            id,
-            node.children.iter().map(|id| child(*id)).collect(),
-        )),
-        NodeKind::Append { children, .. } => {
+        NodeKind::MergeAppend(node) if !node.is_disjoint => {
+            Box::new(nodes::merge_append::MergeAppendState::new(
+                id,
+                node.children.iter().map(|id| child(*id)).collect(),
+            ))
+        }
+        NodeKind::Append { children, .. } | NodeKind::MergeAppend(MergeAppend { children, .. }) => {
             Box::new(nodes::append::AppendState::new(id, children.iter().map(|id| child(*id)).collect()))
         }
         NodeKind::SetOp(node) => {

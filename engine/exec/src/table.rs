@@ -2,7 +2,7 @@
 
 use crate::context::OpenTable;
 use crate::exec::Exec;
-use redoubt_access::{Tid, TupleRef};
+use redoubt_access::{Heap, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
@@ -46,11 +46,18 @@ impl TableReader {
     ) -> PgResult<()> {
         self.last.set(Some((scan.relid, tid)));
         let is_wanted = |column: usize| {
-            scan.whole_row.is_some() || scan.columns.iter().any(|(attno, _)| *attno as usize == column + 1)
+            scan.whole_row.is_some()
+                || scan
+                    .columns
+                    .iter()
+                    .any(|(attno, slot)| *attno as usize == column + 1 && !scan.late.contains(*slot))
         };
         let mut scratch = Vec::new();
         let tuple = self.table.heap.with_long_values(tuple, is_wanted, &mut scratch)?;
-        deform_into(tuple, &self.desc, &scan.columns, frame)?;
+        match Heap::has_references(tuple) && !scan.late.is_empty() {
+            true => crate::late_values::deliver_with_places(self, scan, tid, tuple, frame)?,
+            false => deform_into(tuple, &self.desc, &scan.columns, frame)?,
+        }
         for &(attno, slot) in &scan.system {
             let locker = (attno == XMAX && !tuple.xmax().is_valid()).then(|| self.table.heap.locker_of(tid));
             frame[slot.index()] = match locker.flatten() {

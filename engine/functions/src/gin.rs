@@ -1,6 +1,6 @@
 //! Operator classes of GIN indexes: the keys of a value, and the keys that a value needs to satisfy a condition.
 //!
-//! Whoever reads an index tests its conditions again on the rows, so a query may let too much through, but never
+//! Rows are tested again unless a query is exact, so it may let too much through, but never
 //! too little. Keys are stored: what a class makes of a value is part of the format.
 
 mod array;
@@ -26,6 +26,11 @@ pub trait GinClass: Debug + Send + Sync {
     /// # Errors
     /// `XX000` for a value of another type or a strategy that the class lacks.
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery>;
+
+    /// Whether every row that satisfies the query for this value satisfies the operator too.
+    fn is_exact(&self, _value: &Datum) -> bool {
+        false
+    }
 }
 
 /// A condition on the keys of a row.

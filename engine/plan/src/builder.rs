@@ -334,6 +334,7 @@ impl<'a> Builder<'a> {
         self.nodes.push(PlanNode {
             kind,
             filter: None,
+            completes: Vec::new(),
             project: Default::default(),
             dependents: Default::default(),
             live: Box::default(),

@@ -132,6 +132,8 @@ pub struct PlanNode {
     pub kind: NodeKind,
     /// Rows that do not satisfy it are skipped.
     pub filter: Option<Filter>,
+    /// Late slots of the scans below, whose long values are read between its filter and its projection.
+    pub completes: Vec<Slot>,
     /// Computed for every row that is delivered.
     pub project: Program,
     /// What a nested loop resets for each outer row, and a recursive union for each round.
@@ -337,6 +339,18 @@ pub enum NodeKind {
     },
 }
 
+impl NodeKind {
+    /// The columns of a scan that may deliver many rows of a table.
+    pub(crate) fn table_scan_mut(&mut self) -> Option<&mut crate::scan::ScanColumns> {
+        match self {
+            NodeKind::SeqScan(SeqScan { scan, .. })
+            | NodeKind::IndexScan(IndexScan { scan, .. })
+            | NodeKind::BitmapHeapScan(BitmapHeapScan { scan, .. }) => Some(scan),
+            _ => None,
+        }
+    }
+}
+
 /// Sorted inputs merged. They write the same columns: one row of each is kept back.
 #[derive(Debug)]
 pub struct MergeAppend {
@@ -348,6 +362,8 @@ pub struct MergeAppend {
     pub keys: Vec<SortKey>,
     /// Where each input has its keys.
     pub slots: Vec<Box<[Slot]>>,
+    /// All rows of an input come before those of the next, so it runs and is shown as an Append.
+    pub is_disjoint: bool,
     /// As that of an Append.
     pub pruning: Option<Box<Pruning>>,
 }
@@ -437,4 +453,42 @@ pub struct RecursiveUnion {
     pub columns: Vec<Slot>,
     /// UNION: what makes two rows equal; `None` for UNION ALL.
     pub distinct: Option<Vec<GroupKey>>,
+}
+
+/// A node's inputs, outer before inner.
+pub fn children(kind: &NodeKind) -> Vec<NodeId> {
+    match kind {
+        NodeKind::Result { child, .. } => child.iter().copied().collect(),
+        NodeKind::ProjectSet(node) => vec![node.child],
+        NodeKind::BitmapHeapScan(node) => vec![node.bitmap],
+        NodeKind::BitmapAnd(children)
+        | NodeKind::BitmapOr(children)
+        | NodeKind::Append { children, .. }
+        | NodeKind::MergeAppend(MergeAppend { children, .. }) => children.clone(),
+        NodeKind::NestedLoop(node) => vec![node.outer, node.inner],
+        NodeKind::MergeJoin(node) => vec![node.outer, node.inner],
+        NodeKind::HashJoin(node) => vec![node.outer, node.inner],
+        NodeKind::Hash(child) | NodeKind::Material(child) => vec![*child],
+        NodeKind::SubqueryScan { child, .. }
+        | NodeKind::Sort { child, .. }
+        | NodeKind::Unique { child, .. }
+        | NodeKind::Memoize { child, .. }
+        | NodeKind::Group { child, .. }
+        | NodeKind::Offload { child, .. } => vec![*child],
+        NodeKind::Limit(node) => vec![node.child],
+        NodeKind::Aggregate(node) => vec![node.child],
+        NodeKind::Window(node) => vec![node.child],
+        NodeKind::SetOp(node) => vec![node.child],
+        NodeKind::RecursiveUnion(node) => vec![node.start, node.step],
+        NodeKind::LockRows(node) => vec![node.child],
+        NodeKind::ModifyTable(node) => vec![node.child],
+        NodeKind::SeqScan(_)
+        | NodeKind::IndexScan(_)
+        | NodeKind::BitmapIndexScan(_)
+        | NodeKind::TidScan(_)
+        | NodeKind::FunctionScan(_)
+        | NodeKind::ValuesScan(_)
+        | NodeKind::CteScan(_)
+        | NodeKind::WorkTableScan(_) => Vec::new(),
+    }
 }

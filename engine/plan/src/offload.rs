@@ -11,6 +11,11 @@ use crate::program::Program;
 impl Plan {
     /// Hands the subtree under `child` to the named executor. The new node delivers what `child` did.
     pub fn offload(&mut self, child: NodeId, executor: &'static str) {
+        // The other executor takes rows from scans, and does the work of the nodes that would complete them.
+        self.nodes
+            .iter_mut()
+            .filter_map(|node| node.kind.table_scan_mut())
+            .for_each(|scan| scan.late = Default::default());
         self.put_above(child, NodeKind::Offload { child, executor });
     }
 
@@ -24,6 +29,7 @@ impl Plan {
         let node = PlanNode {
             kind,
             filter: None,
+            completes: Vec::new(),
             project: Program::default(),
             dependents: Default::default(),
             live: top.live.clone(),

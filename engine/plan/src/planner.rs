@@ -242,9 +242,9 @@ impl<'a> Builder<'a> {
     }
 }
 
+pub use crate::node::children;
 pub use constraint_proof::is_implied;
 pub(crate) use inheritance::over_columns;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
-pub use liveness::children;
 pub(crate) use order::DISABLE_COST;

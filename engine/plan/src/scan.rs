@@ -16,6 +16,8 @@ pub struct ScanColumns {
     pub relid: Oid,
     /// User columns: attribute number (1-based) and slot, ascending by number.
     pub columns: Box<[(i16, Slot)]>,
+    /// Those of their slots that get the place of a long value, not the value. A node above `completes` them.
+    pub late: crate::slot::SlotSet,
     /// System columns: attribute number (negative) and slot.
     pub system: Box<[(i16, Slot)]>,
     /// The whole row as a composite.

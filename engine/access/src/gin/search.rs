@@ -19,6 +19,8 @@ const MAX_SCANS: usize = 256;
 pub struct GinSearch {
     rows: Rows,
     from: Tid,
+    /// No part of the queries was left out, and no key cut short.
+    pub is_complete: bool,
 }
 
 impl GinSearch {
@@ -32,10 +34,15 @@ impl GinSearch {
         queries: &[(usize, GinQuery)],
         memory_bytes: usize,
     ) -> PgResult<Option<Self>> {
-        let mut opener = Opener { tree, scans_left: MAX_SCANS, places_left: memory_bytes / size_of::<Tid>() };
+        let mut opener = Opener {
+            tree,
+            scans_left: MAX_SCANS,
+            places_left: memory_bytes / size_of::<Tid>(),
+            is_complete: true,
+        };
         let rows =
             opener.at_least(queries.len(), &mut queries.iter().map(|(column, query)| (*column, query)))?;
-        Ok(rows.map(|rows| GinSearch { rows, from: Tid::new(0, 0) }))
+        Ok(rows.map(|rows| GinSearch { rows, from: Tid::new(0, 0), is_complete: opener.is_complete }))
     }
 
     /// The next row.
@@ -148,10 +155,15 @@ struct Opener {
     tree: Arc<BTree>,
     scans_left: usize,
     places_left: usize,
+    is_complete: bool,
 }
 
 impl Opener {
     fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<Rows>> {
+        self.is_complete &= match query {
+            GinQuery::Key(key) | GinQuery::Prefix(key) => key.len() < super::MAX_KEY_BYTES,
+            other => matches!(other, GinQuery::AtLeast(..)),
+        };
         match query {
             GinQuery::All => Ok(None),
             GinQuery::Key(key) if self.scans_left > 0 => {
@@ -180,7 +192,7 @@ impl Opener {
             interrupts::check()?;
             match self.open(column, query)? {
                 Some(part) => parts.push(part),
-                None => needed -= 1,
+                None => (needed, self.is_complete) = (needed - 1, false),
             }
         }
         Ok(match (needed, parts.len()) {

@@ -206,6 +206,20 @@ impl Heap {
         Ok(TupleRef::new(scratch).expect("resolving leaves the header"))
     }
 
+    /// Whether some long values of a row have not been read.
+    #[inline]
+    pub fn has_references(row: TupleRef<'_>) -> bool {
+        row.has(mask::EXTERNAL)
+    }
+
+    /// Their columns, counted from 0.
+    ///
+    /// # Errors
+    /// `XX001` for a damaged row.
+    pub fn referenced_columns(row: TupleRef<'_>) -> PgResult<Vec<usize>> {
+        Ok(references(row.bytes())?.into_iter().map(|(column, _)| column).collect())
+    }
+
     /// How many bytes are stored for the references that a row still has.
     ///
     /// # Errors
@@ -234,7 +248,7 @@ impl Heap {
         if buf.tuple().has(mask::EXTERNAL) {
             *buf.bytes_mut() = self.resolve(buf.bytes(), &is_wanted)?;
         }
-        Ok(Some(references(buf.bytes())?.into_iter().map(|(column, _)| column).collect()))
+        Heap::referenced_columns(buf.tuple()).map(Some)
     }
 
     /// Puts the references that `old` has kept into the row that is to replace it.

@@ -7,6 +7,7 @@ use crate::table::TableRow;
 use redoubt_access::Lookups;
 use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
+use redoubt_plan::node::MergeAppend;
 use redoubt_plan::prune::Pruning;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
@@ -82,7 +83,9 @@ impl AppendState {
 impl Node for AppendState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.current.is_none() {
-            let NodeKind::Append { pruning, .. } = &x.plan.nodes[self.id.index()].kind else {
+            let (NodeKind::Append { pruning, .. } | NodeKind::MergeAppend(MergeAppend { pruning, .. })) =
+                &x.plan.nodes[self.id.index()].kind
+            else {
                 unreachable!()
             };
             self.members.choose(x, pruning.as_deref())?;

@@ -25,6 +25,8 @@ pub(crate) struct BitmapScanState {
     tally: ScanTally,
     table: Option<TableReader>,
     bitmap: Option<Bitmap>,
+    /// Only the rows of lossy pages need the recheck.
+    is_exact: bool,
     /// The slots that the bitmap has of the current page, and their rows.
     slots: Vec<u16>,
     rows: BlockRows,
@@ -41,6 +43,7 @@ impl BitmapScanState {
             tally: ScanTally::default(),
             table: None,
             bitmap: None,
+            is_exact: false,
             slots: Vec::new(),
             rows: BlockRows::default(),
             whole: None,
@@ -102,8 +105,8 @@ impl BitmapScanState {
     }
 }
 
-/// Makes the bitmap of a node.
-fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
+/// Makes the bitmap of a node. Sets `is_exact` if the rows that it names one by one surely satisfy its conditions.
+fn make<'a>(x: &mut Exec<'a>, id: NodeId, is_exact: &mut bool) -> PgResult<Bitmap> {
     let plan = x.plan;
     let started = x.meter.as_ref().map(|meter| meter.start());
     let bitmap = match &plan.nodes[id.index()].kind {
@@ -120,9 +123,9 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
                 IndexForm::Searched(columns) => {
                     search_each(x, node, |x, element| search_gist(x, node, columns, element, &mut bitmap))?
                 }
-                IndexForm::Inverted(classes) => {
-                    search_each(x, node, |x, element| search_gin(x, node, classes, element, &mut bitmap))?
-                }
+                IndexForm::Inverted(classes) => search_each(x, node, |x, element| {
+                    search_gin(x, node, classes, element, &mut bitmap, is_exact)
+                })?,
                 IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
                 IndexForm::Summarized(layout) => {
                     search_each(x, node, |x, element| search_brin(x, node, layout, element, &mut bitmap))?
@@ -138,10 +141,10 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
             let mut all: Option<Bitmap> = None;
             for child in children {
                 match &mut all {
-                    None => all = Some(make(x, *child)?),
+                    None => all = Some(make(x, *child, &mut false)?),
                     // Nothing can be added any more.
                     Some(all) if all.is_empty() => break,
-                    Some(all) => all.intersect(&make(x, *child)?),
+                    Some(all) => all.intersect(&make(x, *child, &mut false)?),
                 }
             }
             all.unwrap_or_default()
@@ -149,7 +152,7 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
         NodeKind::BitmapOr(children) => {
             let mut all = Bitmap::new(x.ctx.storage.work.sort_bytes);
             for child in children {
-                all.unite(make(x, *child)?);
+                all.unite(make(x, *child, &mut false)?);
             }
             all
         }
@@ -252,14 +255,16 @@ fn search_gin<'a>(
     classes: &[&dyn GinClass],
     element: Element<'_>,
     bitmap: &mut Bitmap,
+    is_exact: &mut bool,
 ) -> PgResult<u64> {
-    let (env, storage) = (x.ctx.env, x.ctx.storage);
+    let (env, storage, mut exact_conditions) = (x.ctx.env, x.ctx.storage, 0);
     let mut queries = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
         let Some((strategy, value)) = compared(x, condition, element)? else { continue };
         if value.is_null() {
             return Ok(0);
         }
+        exact_conditions += usize::from(classes[condition.column].is_exact(&value));
         queries.push((condition.column, classes[condition.column].query(&value, strategy.into(), env)?));
     }
     let locks = storage.index_locks(node.relid, &node.index)?;
@@ -270,6 +275,7 @@ fn search_gin<'a>(
         bitmap.insert_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
         return Ok(0);
     };
+    *is_exact = search.is_complete && element.is_none() && exact_conditions == node.conditions.len();
     let mut found = 0;
     while let Some(tid) = search.next_tid()? {
         bitmap.insert(tid);
@@ -330,13 +336,16 @@ impl Node for BitmapScanState {
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
         }
         if self.bitmap.is_none() {
-            self.bitmap = Some(make(x, node.bitmap)?);
+            self.is_exact = false;
+            self.bitmap = Some(make(x, node.bitmap, &mut self.is_exact)?);
+            self.is_exact = self.is_exact
+                && matches!(&x.plan.nodes[node.bitmap.index()].kind, NodeKind::BitmapIndexScan(scan) if scan.exprs.len() == node.recheck.exprs.len());
         }
         loop {
             while self.next_on_page(x)? {
                 self.tally.fetched += 1;
                 x.ctx.check_for_interrupts()?;
-                if x.run(&node.recheck.program)? {
+                if self.is_exact && self.whole.is_none() || x.run(&node.recheck.program)? {
                     return Ok(true);
                 }
                 x.note(self.id, |stats| stats.recheck_filtered += 1);

@@ -207,6 +207,9 @@ impl Node for IndexScanState {
     }
 }
 
+/// Lists with more combinations are not searched for each. The scan skips among the later lists' values.
+const MAX_COMBINATIONS: usize = 256;
+
 /// One end of a range on one column.
 #[derive(Clone)]
 struct End {
@@ -247,6 +250,12 @@ pub(crate) fn ranges<'a>(
             return Ok(Vec::new());
         }
         match range.points.take() {
+            Some(points)
+                if prefixes.len().min(points.len()) > 1
+                    && prefixes.len() * points.len() > MAX_COMBINATIONS =>
+            {
+                break;
+            }
             Some(points) => {
                 let mut next = Vec::with_capacity(prefixes.len() * points.len());
                 for prefix in &prefixes {

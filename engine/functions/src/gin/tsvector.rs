@@ -20,6 +20,10 @@ impl GinClass for TsVectorOps {
         let Datum::TsQuery(query) = value else { return Err(value.mismatch("tsquery")) };
         Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| needed(node, 0)))
     }
+
+    fn is_exact(&self, value: &Datum) -> bool {
+        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| asks_only_for_lexemes(node, 0)))
+    }
 }
 
 fn needed(node: &Node, depth: usize) -> GinQuery {
@@ -41,5 +45,15 @@ fn needed(node: &Node, depth: usize) -> GinQuery {
             if is_or { GinQuery::or(parts) } else { GinQuery::and(parts) }
         }
         Node::Join(..) | Node::Not(_) => GinQuery::All,
+    }
+}
+
+fn asks_only_for_lexemes(node: &Node, depth: usize) -> bool {
+    match node {
+        Node::Word(word) => word.weights == 0,
+        Node::Join(Join::And | Join::Or, left, right) if depth < MAX_DEPTH => {
+            asks_only_for_lexemes(left, depth + 1) && asks_only_for_lexemes(right, depth + 1)
+        }
+        Node::Join(..) | Node::Not(_) => false,
     }
 }

@@ -274,7 +274,7 @@ impl<'a> Explainer<'a> {
             NodeKind::Aggregate(aggregation) => aggregate_title(aggregation),
             NodeKind::Window(_) => plain("WindowAgg"),
             NodeKind::Append { .. } => plain("Append"),
-            NodeKind::MergeAppend(_) => plain("Merge Append"),
+            NodeKind::MergeAppend(node) => plain(if node.is_disjoint { "Append" } else { "Merge Append" }),
             NodeKind::SetOp(operation) => set_operation_title(operation),
             NodeKind::RecursiveUnion(_) => plain("Recursive Union"),
             NodeKind::Offload { executor, .. } => {

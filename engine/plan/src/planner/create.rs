@@ -98,8 +98,8 @@ impl Builder<'_> {
                 self.create_limit(level, sub, (offset, count), with_ties.then_some(ties))
             }
             PathKind::Append { children, item, tested } => self.create_append(level, children, *item, tested),
-            PathKind::MergeAppend { children, item, keys } => {
-                self.create_merge_append(level, children, *item, keys)
+            PathKind::MergeAppend { children, item, keys, is_disjoint } => {
+                self.create_merge_append(level, children, *item, keys, *is_disjoint)
             }
             PathKind::SetOp { .. }
             | PathKind::SetLeaf { .. }

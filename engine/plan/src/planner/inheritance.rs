@@ -242,10 +242,60 @@ impl LevelPlanner<'_, '_> {
                     };
                     children.push(child);
                 }
-                self.add(paths, self.merged(range, children, order.clone())?);
+                let path = match self.are_disjoint_by(range, live, &order[0])? {
+                    true => self.appended_in_order(range, children, order.clone())?,
+                    false => self.merged(range, children, order.clone())?,
+                };
+                self.add(paths, path);
             }
         }
         Ok(())
+    }
+
+    /// Whether the tables are range partitions by this key alone. They are listed in the order of their bounds.
+    fn are_disjoint_by(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
+        let (RangeKind::Relation { relid, relkind: 'p', desc }, 2..) =
+            (&self.builder.ranges[range].kind, live.len())
+        else {
+            return Ok(false);
+        };
+        let facts = self.builder.ctx.catalog.partition_facts(*relid)?;
+        let ([column], crate::partition::PartitionStrategy::Range) =
+            (&facts.key.columns[..], facts.key.strategy)
+        else {
+            return Ok(false);
+        };
+        let mut expr = column.expr.clone();
+        over_columns(&mut expr, &facts.desc, desc);
+        let (expr, class) =
+            (super::index_paths::over_range(&expr, range), &self.classes[self.canonical_class(key.class)]);
+        let is_key = |member: &Member| member.expr == *super::equivalence::strip_relabel(&expr);
+        // The default partition and the parts of a partition have no place of their own among the bounds.
+        let mut bounded =
+            facts.table.in_order().iter().filter(|at| Some(**at) != facts.table.default_partition());
+        let is_next = |member: &usize| {
+            bounded.any(|at| matches!(self.bases[member].kind, BaseKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
+        };
+        Ok((key.family, class.collation) == (column.family, column.collation)
+            && class.members.iter().any(is_key)
+            && live.iter().all(is_next))
+    }
+
+    /// Sorted paths of such partitions, one after the other.
+    fn appended_in_order(
+        &self,
+        range: usize,
+        mut children: Vec<Rc<Path>>,
+        order: Vec<PathKey>,
+    ) -> PgResult<Path> {
+        if order[0].descending {
+            children.reverse();
+        }
+        // Any of them may have to start before the first row is found.
+        let startup = children.iter().map(|child| child.startup).sum();
+        let keys = self.sort_items(&order, &RelSet::single(range))?;
+        let kind = PathKind::MergeAppend { children: children.clone(), item: range, keys, is_disjoint: true };
+        Ok(Path { kind, startup, ..self.appended(range, children, RelSet::new(), order, Vec::new()) })
     }
 
     /// Scans driven by other relations' rows, where an index of some table can use them.
@@ -399,7 +449,7 @@ impl LevelPlanner<'_, '_> {
             total: startup + run + children.iter().map(|child| child.total).sum::<f64>(),
             width: self.bases.get(&range).map_or(children[0].width, |base| base.width),
             order,
-            kind: PathKind::MergeAppend { children, item: range, keys },
+            kind: PathKind::MergeAppend { children, item: range, keys, is_disjoint: false },
         })
     }
 }

@@ -5,6 +5,7 @@
 //! wanted above every node: that is what sorts, hash tables and stores keep.
 
 mod dependents;
+mod late_values;
 mod verify;
 
 use crate::aggregate::{AggCall, Aggregation};
@@ -24,6 +25,8 @@ struct Effect {
     reads: SlotSet,
     writes: SlotSet,
     calls: Vec<SubPlanId>,
+    /// Of a node with a filter: what it reads before its projection.
+    tested: Option<SlotSet>,
 }
 
 /// Fills in `live` and `external` of every node and subplan.
@@ -88,6 +91,7 @@ impl Pass<'_> {
             self.down(root, &wanted);
         }
         dependents::annotate(self.plan, &self.effects);
+        self.postpone_long_values();
     }
 
     /// What a subplan reads from outside, the left sides of its comparisons included.
@@ -300,6 +304,7 @@ impl Pass<'_> {
         }
         self.kind_effect(&kind, &mut effect);
         self.filter(&filter, &mut effect);
+        effect.tested = filter.as_ref().map(|_| effect.reads.clone());
         self.program(&project, &mut effect);
         let slot = &mut self.plan.nodes[node.index()];
         (slot.kind, slot.filter, slot.project) = (kind, filter, project);
@@ -556,42 +561,4 @@ impl Pass<'_> {
 fn scan_writes(scan: &ScanColumns, effect: &mut Effect) {
     effect.writes.extend(scan.columns.iter().chain(&scan.system).map(|(_, slot)| *slot));
     effect.writes.extend(scan.whole_row);
-}
-
-/// A node's inputs, outer before inner.
-pub fn children(kind: &NodeKind) -> Vec<NodeId> {
-    match kind {
-        NodeKind::Result { child, .. } => child.iter().copied().collect(),
-        NodeKind::ProjectSet(node) => vec![node.child],
-        NodeKind::BitmapHeapScan(node) => vec![node.bitmap],
-        NodeKind::BitmapAnd(children)
-        | NodeKind::BitmapOr(children)
-        | NodeKind::Append { children, .. }
-        | NodeKind::MergeAppend(MergeAppend { children, .. }) => children.clone(),
-        NodeKind::NestedLoop(node) => vec![node.outer, node.inner],
-        NodeKind::MergeJoin(node) => vec![node.outer, node.inner],
-        NodeKind::HashJoin(node) => vec![node.outer, node.inner],
-        NodeKind::Hash(child) | NodeKind::Material(child) => vec![*child],
-        NodeKind::SubqueryScan { child, .. }
-        | NodeKind::Sort { child, .. }
-        | NodeKind::Unique { child, .. }
-        | NodeKind::Memoize { child, .. }
-        | NodeKind::Group { child, .. }
-        | NodeKind::Offload { child, .. } => vec![*child],
-        NodeKind::Limit(node) => vec![node.child],
-        NodeKind::Aggregate(node) => vec![node.child],
-        NodeKind::Window(node) => vec![node.child],
-        NodeKind::SetOp(node) => vec![node.child],
-        NodeKind::RecursiveUnion(node) => vec![node.start, node.step],
-        NodeKind::LockRows(node) => vec![node.child],
-        NodeKind::ModifyTable(node) => vec![node.child],
-        NodeKind::SeqScan(_)
-        | NodeKind::IndexScan(_)
-        | NodeKind::BitmapIndexScan(_)
-        | NodeKind::TidScan(_)
-        | NodeKind::FunctionScan(_)
-        | NodeKind::ValuesScan(_)
-        | NodeKind::CteScan(_)
-        | NodeKind::WorkTableScan(_) => Vec::new(),
-    }
 }

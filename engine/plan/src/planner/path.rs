@@ -218,6 +218,7 @@ pub(crate) enum PathKind {
         children: Vec<Rc<Path>>,
         item: usize,
         keys: Vec<SortItem>,
+        is_disjoint: bool,
     },
     SetOp {
         sub: Rc<Path>,

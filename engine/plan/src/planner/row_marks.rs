@@ -1,8 +1,8 @@
 //! Row marks: what identifies the rows that a joined row was made of, so that it can be checked again.
 
+use super::children;
 use super::inspect::is_volatile;
 use super::level::Level;
-use super::liveness::children;
 use super::modify_tree::TABLEOID;
 use crate::builder::Builder;
 use crate::modify::{MarkedRow, Recheck, SourceMark};

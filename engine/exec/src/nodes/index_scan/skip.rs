@@ -24,7 +24,8 @@ pub(in crate::nodes) fn skip_filter<'a>(
     };
     let last = conditions.iter().map(|condition| condition.column).max().unwrap_or(0);
     let mut filter = Vec::new();
-    if !index.is_ordered() || (0..last).all(|at| of(at).any(is_equality)) {
+    let lists = conditions.iter().filter(|condition| matches!(condition.test, IndexTest::AnyOf { .. }));
+    if !index.is_ordered() || lists.count() < 2 && (0..last).all(|at| of(at).any(is_equality)) {
         return Ok(filter);
     }
     for (at, column) in index.columns[..=last].iter().enumerate() {

@@ -103,7 +103,8 @@ impl Explainer<'_> {
                 list.push(("Group Key", self.group_key_list(keys, *child)?));
                 self.filter(&mut list, node, Prefix::ByPlan, stats)?;
             }
-            NodeKind::Sort { keys, .. } | NodeKind::MergeAppend(MergeAppend { keys, .. }) => {
+            NodeKind::Sort { keys, .. }
+            | NodeKind::MergeAppend(MergeAppend { keys, is_disjoint: false, .. }) => {
                 self.sort_properties(&mut list, keys)?
             }
             NodeKind::Window(window) => self.window_properties(&mut list, node, window, stats)?,

@@ -59,6 +59,7 @@ impl Builder<'_> {
         children: &[Rc<Path>],
         item: usize,
         keys: &[SortItem],
+        is_disjoint: bool,
     ) -> PgResult<NodeId> {
         let (inputs, pruning) = self.create_members(level, children, item, &[])?;
         let (mut slots, mut order) = (Vec::new(), Vec::new());
@@ -82,6 +83,7 @@ impl Builder<'_> {
             key.expr = item.expr.clone();
         }
         Ok(self.node(NodeKind::MergeAppend(MergeAppend {
+            is_disjoint,
             children: inputs,
             range: item,
             keys: order,

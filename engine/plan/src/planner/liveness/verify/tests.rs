@@ -23,6 +23,7 @@ fn verdict(above: Vec<NodeKind>) -> String {
     let node = |kind| PlanNode {
         kind,
         filter: None,
+        completes: Vec::new(),
         project: Default::default(),
         dependents: Default::default(),
         live: Box::default(),

@@ -1,0 +1,56 @@
+//! Long values are read only for the rows that a scan's filter and a LIMIT leave. Until then a slot says where its value is.
+
+use super::Pass;
+use crate::node::{NodeId, NodeKind, Plan, children};
+use crate::slot::{Slot, SlotSet};
+
+impl Pass<'_> {
+    /// Fills in `late` of scans and `completes` of nodes.
+    pub(super) fn postpone_long_values(&mut self) {
+        // A row that is checked again after a concurrent update does not come from its scan.
+        if !self.plan.read_only {
+            return;
+        }
+        for at in 0..self.plan.nodes.len() {
+            if let NodeKind::Limit(limit) = &self.plan.nodes[at].kind
+                && let (child, None) = (limit.child, &limit.ties)
+                && let (Some(below), None) = (&self.subtree[child.index()], &self.plan.nodes[at].filter)
+            {
+                self.plan.nodes[at].completes = postpone(self.plan, child, &below.reads);
+            }
+        }
+        for (at, effect) in self.effects.iter().enumerate() {
+            if let Some(tested) = effect.as_ref().and_then(|effect| effect.tested.as_ref())
+                && self.plan.nodes[at].kind.table_scan_mut().is_some()
+            {
+                self.plan.nodes[at].completes = postpone(self.plan, NodeId(at as u32), tested);
+            }
+        }
+    }
+}
+
+/// Makes the columns late that a subtree only carries, and that are not late yet. Returns their slots.
+fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet) -> Vec<Slot> {
+    let kind = &mut plan.nodes[id.index()].kind;
+    if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row.is_none()) {
+        let slots = scan.columns.iter().map(|(_, slot)| *slot);
+        let late = Vec::from_iter(slots.filter(|slot| !read.contains(*slot) && !scan.late.contains(*slot)));
+        scan.late.extend(late.iter().copied());
+        return late;
+    }
+    let inputs = match kind {
+        NodeKind::Sort { .. }
+        | NodeKind::NestedLoop(_)
+        | NodeKind::HashJoin(_)
+        | NodeKind::Hash(_)
+        | NodeKind::MergeJoin(_)
+        | NodeKind::Material(_)
+        | NodeKind::Append { .. }
+        | NodeKind::MergeAppend(_)
+        | NodeKind::Result { .. }
+        | NodeKind::SubqueryScan { .. } => children(kind),
+        _ => Vec::new(),
+    };
+    // Partitions share their slots.
+    inputs.into_iter().flat_map(|input| postpone(plan, input, read)).collect::<SlotSet>().iter().collect()
+}
