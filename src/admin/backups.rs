@@ -148,7 +148,7 @@ pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
 
 pub(crate) fn verify(place: &str) -> Result<Verified> {
     let check = |archive: &Archive| {
-        progress::show("verifying", |progress| archive.examine(&std::env::temp_dir(), progress))
+        progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
     };
     let archive = archiving::open(place, CatalogSource::Store)?;
     let (mut found, snapshots) = (check(&archive)?, archive.snapshots()?);

@@ -60,6 +60,7 @@ fn carry_out(place: &str, request: Request) -> Result<Value> {
             return Err("the clone's directory must be an absolute path".into());
         }
         Request::Clone { directory } => {
+            backups::check_current(place)?;
             let at = cloning::run(
                 place,
                 &RecoveryTarget::Log(Target::Latest),

@@ -6,7 +6,7 @@ use std::fs;
 #[test]
 fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
     let home = Home::new("incremental");
-    let server = start(&home.0, &["autovacuum=off"]);
+    let server = start(&home.0, &["autovacuum=off", "redoubt.archive_scrub_rate=0"]);
     server.psql(
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT n, 0 v, string_agg(sha512((n * 99 + m)::text::bytea), '')
          FROM generate_series(1, 3000) n, generate_series(1, 25) m GROUP BY n",

@@ -37,6 +37,26 @@ fn what_the_volume_still_has_is_replaced_in_the_archive_and_its_snapshots() {
     assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "SELECT count(*) FROM t"), "5000");
 }
 
+/// Nodes keep their log while writes go on. If they have dropped it all the same, the next object is tried.
+#[test]
+fn log_is_fetched_from_the_nodes_again() {
+    let (home, port) = (Home::new("refetched"), unused_port());
+    let server = start_unscrubbed(&home, port);
+    server.psql("CREATE TABLE t (); CREATE TABLE busy ()");
+    set(&server, "redoubt.archive_scrub_rate", "8MB");
+    let damaged = || metrics(port, ["redoubt_archive_damaged_total"]).expect("metrics")[0];
+    wait_until("a deleted object is back", || {
+        let (before, path) = (damaged(), archive_commit(&server, "INSERT INTO t DEFAULT VALUES"));
+        fs::remove_file(&path).expect("removed");
+        wait_until("it is missed", || {
+            server.psql("INSERT INTO busy DEFAULT VALUES").is_empty() && damaged() > before
+        });
+        server.psql("SELECT pg_switch_wal()");
+        path.exists()
+    });
+    redoubt(&["ctl", "backup", "drill"], &home.0).expect("proven");
+}
+
 #[test]
 fn other_damage_is_followed_by_a_base_backup() {
     let (home, port) = (Home::new("rotten"), unused_port());

@@ -186,7 +186,16 @@ fn a_drill_has_only_the_current_key_and_passes_soon_after_a_rotation() {
         server.psql("SELECT pg_switch_wal()");
     }
     home.check("ctl backup drill", Ok("proven"));
+    server.psql("ALTER SYSTEM SET redoubt.archive_retention = '1s'");
+    server.psql("SELECT pg_reload_conf()");
+    let mut status = Command::new(redoubt_binary());
+    status.args(["ctl", "key", "status", "-D"]).arg(&home.dir);
+    while String::from_utf8_lossy(&status.output().expect("the binary starts").stdout).contains("also needs")
+    {
+        assert!(begun.elapsed().as_secs() < 240, "the old key stays in use");
+    }
     server.stop();
+    home.with(&[&new]).check("ctl backup verify", Ok("sound"));
     let restored = Home::new(&[&new]);
     restored.check(&format!("restore --copies 1 --from {}", home.dir.display()), Ok("restored"));
     assert_eq!(restored.start("").psql("TABLE t"), "7");

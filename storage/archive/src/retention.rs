@@ -63,7 +63,10 @@ impl Limits {
         let goes = |name: &&Name| match name.kind {
             Kind::Base => name == oldest,
             Kind::Point => name.upto < next.upto,
-            Kind::Log | Kind::Times | Kind::Gap => name.upto < next.after,
+            // The files are archived anew after a rotation, and on an idle volume only they tell what has the old key.
+            Kind::Log | Kind::Times | Kind::Gap => {
+                name.upto < next.after || files.is_some_and(|files| name.sequence() < files.sequence())
+            }
             Kind::Files => files.is_some_and(|files| *name < files),
             Kind::Images | Kind::Changes | Kind::Index | Kind::Hold | Kind::Clone | Kind::Listing => false,
         };

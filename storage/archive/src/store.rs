@@ -23,6 +23,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 use parking_lot::Mutex;
 use redoubt_crypto::{KeyId, MasterKeys};
 use redoubt_page::Lsn;
+use rustix::io::Errno;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
@@ -370,6 +371,10 @@ impl Store {
         };
         read.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => damaged(name, "it is missing"),
+            // A bad sector, or a file system's own checksum.
+            _ if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN)) => {
+                damaged(name, error)
+            }
             _ => self.location.failed(format!("{name}: {error}")),
         })
     }

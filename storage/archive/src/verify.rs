@@ -48,19 +48,11 @@ pub(crate) fn describe_hole((after, upto): (Lsn, Lsn)) -> String {
 }
 
 impl Archive {
-    /// All findings of [`Archive::examine`].
-    ///
-    /// # Errors
-    /// The same.
-    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<BTreeSet<String>> {
-        self.examine(scratch, progress).map(|found| &found.damaged | &found.unverified)
-    }
-
     /// Checks every object, and restores each base backup into nothing with the log up to the next one.
     ///
     /// # Errors
     /// When there is nothing to restore, or the store or the temporary file in `scratch` fails.
-    pub fn examine(&self, scratch: &Path, progress: Progress<'_>) -> Result<Findings> {
+    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<Findings> {
         let catalog = &self.catalog;
         let bases: Vec<_> = catalog.of(Kind::Base).copied().collect();
         if bases.is_empty() {
