@@ -38,7 +38,7 @@ help:
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
-	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless or storage measures that feature)"
+	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless, storage or zones measures that feature)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make groups         a volume of 13,000 small protection groups grows, commits, fails over and repairs a node  (GROUPS=)"
@@ -164,7 +164,7 @@ sqlsmith: build
 bench: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
 	@ulimit -n "$$(ulimit -Hn)"; REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
-	    $(if $(ONLY),--only $(ONLY),$(if $(QUICK),--tpch 0.01,--sustained 120 --io-methods 60 --kill-after-seconds 10,60,300 --tpch 0.1,1 --readers --repair 2048)) $(BENCH)
+	    $(if $(ONLY),--only $(ONLY),$(if $(QUICK),--tpch 0.01,--sustained 120 --io-methods 60 --kill-after-seconds 10,60,300 --tpch 0.1,1 --tpcds 0.1 --readers --repair 2048)) $(BENCH)
 
 MINUTES ?= 30
 soak:

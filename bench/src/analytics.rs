@@ -28,9 +28,9 @@ pub struct Workload {
     /// Makes the tables.
     pub schema: String,
     /// Each is loaded from a CSV file of its name.
-    pub tables: &'static [&'static str],
+    pub tables: Vec<String>,
     /// Run after the load.
-    pub indexes: &'static str,
+    pub indexes: String,
     /// Writes the files into a directory.
     pub generate: Box<Generator>,
     /// What is timed.
@@ -237,7 +237,7 @@ impl Passes<'_> {
 
 fn load(suite: &Suite, peer: &Peer, workload: &Workload, dir: &Path) -> Result<(), String> {
     peer.sql(suite, &format!("DROP TABLE IF EXISTS {}; {}", workload.tables.join(", "), workload.schema))?;
-    for table in workload.tables {
+    for table in &workload.tables {
         let (mut psql, copy) =
             (suite.program("psql"), format!("\\copy {table} FROM {table}.csv (FORMAT csv)"));
         let time = output_of(
@@ -245,6 +245,6 @@ fn load(suite: &Suite, peer: &Peer, workload: &Workload, dir: &Path) -> Result<(
         )?;
         eprintln!("{}: {} has loaded {table}. {time}", workload.name, peer.name);
     }
-    peer.sql(suite, workload.indexes)?;
+    peer.sql(suite, &workload.indexes)?;
     peer.sql(suite, "VACUUM ANALYZE").map(drop)
 }

@@ -24,8 +24,8 @@ pub fn workload(checkout: &Path) -> Result<Workload, String> {
     Ok(Workload {
         name: "ClickBench".into(),
         schema,
-        tables: &["hits"],
-        indexes: "",
+        tables: vec!["hits".into()],
+        indexes: String::new(),
         generate: Box::new(move |dir| generate(&dir.join("hits.csv"), &columns)),
         queries: read("queries.sql")?.lines().map(query).collect(),
         writes: WRITES.into(),

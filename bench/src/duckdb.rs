@@ -8,7 +8,7 @@ use std::process::Command;
 const PACKAGE: &str = "duckdb==2.0.1";
 const PROGRAM: &str = "
 import duckdb, json, sys, time
-schema, tables, queries, rounds = json.loads(sys.argv[1])
+schema, tables, queries, rounds = json.load(open(sys.argv[1]))
 db = duckdb.connect()
 db.execute('SET enable_progress_bar = false;' + schema)
 for table in tables:
@@ -25,9 +25,14 @@ print(json.dumps([[seconds(query) for _ in range(rounds)] for query in queries])
 pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f64>>, String> {
     let Workload { schema, tables, queries, .. } = workload;
     let queries: Vec<&str> = queries.iter().map(|query| &*query.text).collect();
-    let python = |arguments: &[&str]| output_of(Command::new("python3").args(arguments).current_dir(dir));
-    python(&["-m", "pip", "install", "--quiet", "--target", ".", PACKAGE])?;
-    let seconds =
-        python(&["-c", PROGRAM, &serde_json::json!([schema, tables, queries, rounds]).to_string()])?;
+    let job = serde_json::json!([schema, tables, queries, rounds]).to_string();
+    std::fs::write(dir.join("job.json"), job).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let seconds = run_python(dir, &[PACKAGE], PROGRAM, "job.json")?;
     serde_json::from_str(&seconds).map_err(|error| format!("DuckDB's times: {error}"))
+}
+
+/// Installs packages into a directory, and returns what a program prints there.
+pub fn run_python(dir: &Path, packages: &[&str], program: &str, argument: &str) -> Result<String, String> {
+    output_of(Command::new("python3").args(["-m", "pip", "install", "--quiet", "--target"]).arg(dir).args(packages))?;
+    output_of(Command::new("python3").args(["-c", program, argument]).current_dir(dir))
 }

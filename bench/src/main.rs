@@ -27,6 +27,7 @@ mod scenarios;
 mod scripted;
 mod sustained;
 mod sysbench;
+mod tpcds;
 mod tpch;
 mod tpch_queries;
 
@@ -73,6 +74,9 @@ struct Arguments {
     /// Scale factors at which the 22 queries of TPC-H are run.
     #[arg(long, value_delimiter = ',')]
     tpch: Vec<f64>,
+    /// The same for the 99 queries of TPC-DS.
+    #[arg(long, value_delimiter = ',')]
+    tpcds: Vec<f64>,
     /// A checkout of ClickBench, whose queries are run over a million generated rows.
     #[arg(long, value_name = "DIRECTORY")]
     clickbench: Option<PathBuf>,
@@ -120,6 +124,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     let mut cells: Vec<Cell> = plan.cells(&arguments.only);
     let workloads = arguments.tpch.iter().map(|scale_factor| tpch::workload(*scale_factor));
     let workloads: Vec<_> = workloads
+        .chain(arguments.tpcds.iter().copied().map(tpcds::workload))
         .chain(arguments.clickbench.as_deref().map(clickbench::workload))
         .collect::<Result<_, _>>()?;
     let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && workloads.is_empty());

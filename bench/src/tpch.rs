@@ -56,8 +56,8 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
     Ok(Workload {
         name: format!("TPC-H at scale factor {scale_factor}"),
         schema: SCHEMA.into(),
-        tables: &TABLES,
-        indexes: INDEXES,
+        tables: TABLES.map(String::from).into(),
+        indexes: INDEXES.into(),
         generate: Box::new(move |dir| generate(dir, scale_factor)),
         queries: (1..=QUERIES).map(query).collect::<Result<_, _>>()?,
         writes: WRITES.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),

@@ -275,6 +275,15 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     Ok(ShardOptions { log_bytes, lazy_chunks, scrub_nudges, ..defaults })
 }
 
+/// Lets the shards of a node that has a machine's address keep a 32nd of the memory: half in pages, half in blocks of the log.
+pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
+    /// A block of records with its share of the index.
+    const BLOCK_BYTES: usize = 32 << 10;
+    let half_bytes = available_memory_bytes() as usize / 64 / shards.max(1);
+    options.cached_pages = options.cached_pages.max(half_bytes / redoubt_page::PAGE_BYTES);
+    options.cached_blocks = options.cached_blocks.max(half_bytes / BLOCK_BYTES);
+}
+
 /// How an embedded cluster is made and run.
 pub(crate) fn embedded_options(
     segment_pages: Option<u64>,

@@ -38,6 +38,9 @@ pub(crate) fn start(
     // Nodes that are reached over the loopback interface are all on this machine.
     let is_alone = !listen.ip().is_loopback();
     let executors = settings::shards(settings, if is_alone { 1 } else { cluster.nodes.len() });
+    if is_alone {
+        settings::size_node_caches(&mut options, executors);
+    }
     let storage =
         DiskStorage::open(&home.join("data"), device.device, PortableOptions::for_shards(executors))
             .context(&name)?;

@@ -35,7 +35,7 @@ pub use page::{
 };
 pub use record::{
     MAX_MTR_BYTES, MAX_MTR_PAGES, MAX_OPS_BYTES, MAX_RECORD_BYTES, MAX_RECORD_HEADER_BYTES, RecordFlags,
-    RecordHeader, RecordRef, Records, decode_record, decode_record_prefix, encode_record, encoded_len,
-    records,
+    RecordHeader, RecordOutline, RecordRef, Records, decode_record, decode_record_prefix, encode_record,
+    encoded_len, outlines, records,
 };
 pub use varint::DecodeError;

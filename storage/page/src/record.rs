@@ -185,6 +185,35 @@ pub fn decode_record(bytes: &[u8]) -> Result<RecordRef<'_>, DecodeError> {
 /// # Errors
 /// What is wrong with the bytes.
 pub fn decode_record_prefix(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
+    let (record, rest) = delimit_record(bytes)?;
+    Ops::checked(record.ops)?;
+    Ok((record, rest))
+}
+
+/// What an index of records needs of one.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordOutline {
+    /// Its header.
+    pub header: RecordHeader,
+    /// Its encoded length.
+    pub len_bytes: usize,
+    /// As [`RecordRef::is_discard`].
+    pub is_discard: bool,
+}
+
+/// The outlines of concatenated records, up to the first that cannot be delimited. Their operations are not checked.
+pub fn outlines(mut bytes: &[u8]) -> impl Iterator<Item = RecordOutline> {
+    core::iter::from_fn(move || {
+        let record;
+        (record, bytes) = delimit_record(bytes).ok()?;
+        let is_discard = record.ops.len() == 1 && Ops::checked(record.ops).is_ok() && record.is_discard();
+        Some(RecordOutline { header: record.header, len_bytes: record.bytes.len(), is_discard })
+    })
+}
+
+/// The operations of the result are not checked yet.
+#[inline]
+fn delimit_record(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     let mut outer = Reader::new(bytes);
     let body = outer.slice("record length", MAX_RECORD_BYTES)?;
     let record_bytes = bytes.len() - outer.rest().len();
@@ -197,7 +226,6 @@ pub fn decode_record_prefix(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), Deco
     if ops.is_empty() {
         return Err(DecodeError::NoOps);
     }
-    Ops::checked(ops)?;
     Ok((RecordRef { header, ops, bytes: &bytes[..record_bytes] }, outer.rest()))
 }
 

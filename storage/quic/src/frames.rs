@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Message, SharedBytes, body_length};
 
+use crate::compression::{compress, expand};
 use crate::error::LinkError;
 use crate::packing::unpack;
 
@@ -24,6 +25,8 @@ pub(crate) struct FrameWriter {
     waiting_bytes: usize,
     /// The stream did not take all chunks.
     pub(crate) is_blocked: bool,
+    /// The other end reads compressed frames.
+    pub(crate) compresses: bool,
 }
 
 impl FrameWriter {
@@ -32,7 +35,8 @@ impl FrameWriter {
             return;
         }
         let before = self.last.len();
-        let rest = message.encode(&mut self.last);
+        let is_written = self.compresses && compress(message, &mut self.last);
+        let rest = if is_written { None } else { message.encode(&mut self.last) };
         self.waiting_bytes += self.last.len() - before + rest.as_ref().map_or(0, |rest| rest.len());
         match rest {
             None => {}
@@ -74,7 +78,8 @@ impl FrameReader {
             let body_bytes = self.frame.first_chunk().map(body_length).transpose()?;
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
             if missing == 0 {
-                messages.push(unpack(Message::decode(&SharedBytes::from(std::mem::take(&mut self.frame)))?)?);
+                let frame = expand(std::mem::take(&mut self.frame))?;
+                messages.push(unpack(Message::decode(&SharedBytes::from(frame))?)?);
             } else if bytes.is_empty() {
                 return Ok(());
             } else {
@@ -135,6 +140,22 @@ mod tests {
             reader.push(&bytes[..cut_at], &mut messages).expect("good so far");
             reader.push(&bytes[cut_at..], &mut messages).expect("good to the end");
             assert_eq!(messages, sent(), "cut at {cut_at}");
+        }
+    }
+
+    #[test]
+    fn pages_are_compressed_for_who_reads_that() {
+        let (mut writer, mut messages) =
+            (FrameWriter { compresses: true, ..FrameWriter::default() }, Vec::new());
+        sent().iter().for_each(|message| writer.push(message));
+        let good = writer.chunks().make_contiguous().concat();
+        assert!(good.len() < 200, "{} bytes", good.len());
+        FrameReader::default().push(&good, &mut messages).expect("good");
+        assert_eq!(messages, sent());
+        for bit in 0..8 * good.len() {
+            let mut bad = good.clone();
+            bad[bit / 8] ^= 1 << (bit % 8);
+            let _survived = FrameReader::default().push(&bad, &mut messages);
         }
     }
 

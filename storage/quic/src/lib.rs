@@ -7,6 +7,7 @@
 
 mod addresses;
 mod admission;
+mod compression;
 mod config;
 mod congestion;
 mod dialler;

@@ -20,7 +20,7 @@ use redoubt_protocol::Message;
 use crate::admission::Admitted;
 use crate::error::LinkError;
 use crate::frames::{FrameReader, FrameWriter};
-use crate::tls::{MemberName, names, peer_chain};
+use crate::tls::{MemberName, has_compression, names, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
 const GREETING_BYTES: usize = 32;
@@ -192,6 +192,8 @@ impl Link {
                 .set_priority(priority)
                 .map_err(|_| LinkError::Closed)?;
         }
+        let compresses = has_compression(&self.connection);
+        self.streams.iter_mut().for_each(|stream| stream.writer.compresses = compresses);
         self.stage = Stage::Open;
         self.news.push_back(News::Opened(other));
         Ok(())

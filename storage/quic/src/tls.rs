@@ -29,8 +29,8 @@ use sha2::{Digest, Sha256};
 use crate::admission::{Admitted, fingerprint};
 use crate::error::QuicError;
 
-/// What is spoken; agreed upon while connecting. Members of different versions do not connect.
-const ALPN: &[u8] = b"redoubt-storage/3";
+/// The versions of a connection, newest first. Two members use the first that both have. 3 is release 0.3.0's.
+const ALPN: [&[u8]; 2] = [b"redoubt-storage/4", b"redoubt-storage/3"];
 const AUTHORITY: &str = "ca";
 const SEPARATOR: &str = "\x0c";
 
@@ -251,7 +251,7 @@ impl Identity {
             .with_root_certificates(self.roots()?)
             .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificates)?;
-        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
         Ok(config)
     }
 
@@ -271,7 +271,7 @@ impl Identity {
             .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificates)?;
-        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
         // Nothing is sent before the handshake is complete: an append that is replayed would be one too many.
         config.max_early_data_size = 0;
         Ok(config)
@@ -282,6 +282,14 @@ impl Identity {
 pub(crate) fn peer_chain(connection: &quinn_proto::Connection) -> Vec<CertificateDer<'static>> {
     let identity = connection.crypto_session().peer_identity();
     identity.and_then(|identity| identity.downcast().ok()).map_or_else(Vec::new, |chain| *chain)
+}
+
+/// Whether both ends of a connection have version 4, which brought compressed frames.
+pub(crate) fn has_compression(connection: &quinn_proto::Connection) -> bool {
+    let agreed = connection.crypto_session().handshake_data();
+    let agreed =
+        agreed.and_then(|agreed| agreed.downcast::<quinn_proto::crypto::rustls::HandshakeData>().ok());
+    agreed.is_some_and(|agreed| agreed.protocol.as_deref() == Some(ALPN[0]))
 }
 
 /// Whether a chain that has been verified is that of this member.

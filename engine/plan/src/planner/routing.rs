@@ -41,6 +41,7 @@ impl Builder<'_> {
             Some(at) => (&facts.partitions[at..=at], facts.table.of_one()),
             None => (&facts.partitions[..], facts.table.clone()),
         };
+        self.ctx.catalog.open_ahead(&Vec::from_iter(partitions.iter().map(|table| table.relid)))?;
         let mut program = Program::default();
         let mut keys = Vec::with_capacity(key.columns.len());
         for column in &key.columns {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use redoubt_page::{Lsn, PageId, PgId, RecordRef};
+use redoubt_page::{Lsn, PageId, PgId, RecordOutline};
 
 use super::entry::IndexEntry;
 use super::page_hash::PageHash;
@@ -36,9 +36,9 @@ impl ActiveIndex {
     }
 
     /// Remembers a durable record if it is a discard.
-    pub fn note_discard(&mut self, record: &RecordRef<'_>) {
-        if record.is_discard() {
-            self.discards.push((record.header().pg, record.page_id(), record.lsn()));
+    pub fn note_discard(&mut self, record: &RecordOutline) {
+        if record.is_discard {
+            self.discards.push((record.header.pg, record.header.page_id, record.header.lsn));
         }
     }
 

@@ -100,10 +100,10 @@ impl Placed<'_> {
         records: &[u8],
         mut record_at: usize,
     ) {
-        for record in redoubt_page::records(records).map_while(Result::ok) {
+        for record in redoubt_page::outlines(records) {
             let entry = IndexEntry {
-                page: record.page_id(),
-                lsn: record.lsn(),
+                page: record.header.page_id,
+                lsn: record.header.lsn,
                 copies,
                 first_sector: self.first_sector(),
                 stride_sectors: (self.stride / SECTOR_BYTES) as u32,
@@ -111,8 +111,8 @@ impl Placed<'_> {
                 record_at: record_at as u32,
             };
             index.note_discard(&record);
-            index.add(record.header().pg, entry);
-            record_at += record.bytes().len();
+            index.add(record.header.pg, entry);
+            record_at += record.len_bytes;
         }
     }
 }

@@ -118,8 +118,7 @@ fn split(batch: &RecordBatch) -> Vec<(SharedBytes, u32)> {
     }
     let mut parts = Vec::new();
     let (mut start, mut end, mut count) = (0, 0, 0);
-    for record in redoubt_page::records(bytes) {
-        let record_bytes = record.expect("a batch was decoded when it came in").bytes().len();
+    for record_bytes in redoubt_page::outlines(bytes).map(|record| record.len_bytes) {
         if count > 0 && end - start + record_bytes > BLOCK_PAYLOAD_BYTES {
             parts.push((bytes.slice(start..end), count));
             (start, count) = (end, 0);

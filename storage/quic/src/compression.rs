@@ -1,0 +1,43 @@
+//! Frames with pages travel compressed (`docs/protocol.md`). Most pages then fit a packet or two instead of six.
+
+use redoubt_protocol::{FRAME_HEADER_BYTES, Message, PROTOCOL_VERSION};
+
+use crate::error::LinkError;
+
+/// In a frame's header, where a message has its kind.
+const COMPRESSED: u8 = 0xff;
+/// The header, and the length of the frame inside.
+const HEAD_BYTES: usize = FRAME_HEADER_BYTES + 4;
+/// A longer frame travels as it is.
+const MAX_PLAIN_BYTES: usize = 4 << 20;
+
+/// Appends the frame of a message with pages, if it gets shorter by an eighth. Says whether it has.
+pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
+    if !matches!(message, Message::PageReply(_) | Message::RangeReply(_) | Message::Images(_)) {
+        return false;
+    }
+    let plain = message.to_bytes();
+    let packed = (plain.len() <= MAX_PLAIN_BYTES).then(|| lz4_flex::compress(&plain));
+    let Some(packed) = packed.filter(|packed| HEAD_BYTES + packed.len() < plain.len() / 8 * 7) else {
+        return false;
+    };
+    out.extend([PROTOCOL_VERSION, COMPRESSED, 0, 0]);
+    for length in [HEAD_BYTES - FRAME_HEADER_BYTES + packed.len(), plain.len()] {
+        out.extend((length as u32).to_le_bytes());
+    }
+    out.extend_from_slice(&packed);
+    true
+}
+
+/// The frame inside a compressed one; any other as it is.
+pub(crate) fn expand(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
+    let Some((&[_, COMPRESSED, .., a, b, c, d], packed)) = frame.split_first_chunk::<HEAD_BYTES>() else {
+        return Ok(frame);
+    };
+    let plain_bytes = u32::from_le_bytes([a, b, c, d]) as usize;
+    let mut plain = vec![0; plain_bytes.min(MAX_PLAIN_BYTES)];
+    match lz4_flex::decompress_into(packed, &mut plain) {
+        Ok(bytes) if bytes == plain_bytes => Ok(plain),
+        _ => Err(LinkError::Rules("a compressed frame is damaged")),
+    }
+}
