@@ -150,8 +150,7 @@ impl Analyzer<'_> {
     }
 
     fn operator(&mut self, op: &ast::Op) -> PgResult<Expr> {
-        let comparison =
-            op.name.schema.is_empty() && matches!(&*op.name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
+        let comparison = matches!(&*op.name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
         if let (Some(ast::Expr::Row { fields: left, .. }), ast::Expr::Row { fields: right, .. }) =
             (&op.left, &op.right)
             && comparison

@@ -85,8 +85,9 @@ impl Analyzer<'_> {
             other => return Err(not_a_row_comparison(other).at(Some(position))),
         };
         let mut equalities = Vec::with_capacity(pairs.len());
+        let equality = ast::OpName { schema: name.schema.clone(), symbol: "=".into() };
         for (left, right, positions) in pairs {
-            equalities.push(self.boolean_call(&ast::OpName::bare("="), left, right, position, positions)?);
+            equalities.push(self.boolean_call(&equality, left, right, position, positions)?);
         }
         Ok(Expr::RowCompare { calls, equalities, op })
     }
