@@ -243,7 +243,7 @@ impl<'a> Import<'a> {
         self.reread_journal()
     }
 
-    /// Runs statements of the dump under a savepoint.
+    /// Runs statements under a savepoint and the database's settings.
     fn try_to_load(&mut self, sql: &str) -> Result<Result<()>> {
         self.target.savepoint(|target| self.environment.load(target, |target| target.run(sql)))
     }

@@ -34,7 +34,7 @@ pub(super) enum Phase {
 }
 
 /// Digests by kind and name. Overloaded operators share a name.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Journal(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
 /// The statement that adds a row.
@@ -88,6 +88,11 @@ impl Journal {
             rows.concat()
         ))?;
         Journal::read(target)
+    }
+
+    /// Here only, for a rehearsal.
+    pub(super) fn forget(&mut self, kind: Record, name: &str) {
+        self.0.entry(format!("{kind:?}")).or_default().remove(name);
     }
 
     pub(super) fn names(&self, kind: Record) -> impl Iterator<Item = &String> {

@@ -43,10 +43,12 @@ impl Rehearsal<'_, '_> {
         let mut report = self.import.new_report(schema);
         // The notes on the contents have named what is left out.
         report.lines.clear();
+        let mut assuming = self.import.journal.clone();
+        options.assume.iter().for_each(|name| assuming.forget(Record::Created, name));
         let outcomes = [
             self.import.rehearse_publishing(),
             if options.keeps_way_back { self.import.rehearse_way_back() } else { Ok(()) },
-            schema.check_unchanged(&self.import.journal),
+            schema.check_unchanged(&assuming),
             cutover::sequence_names(&mut self.import.source, schema)
                 .and_then(|names| cutover::read_sequences(&mut self.import.source, &names).map(drop)),
         ];
@@ -123,7 +125,7 @@ impl Rehearsal<'_, '_> {
                 Finding::Note(format!("{name} is being written, and was not compared"))
             } else {
                 Finding::Problem(format!(
-                    "{name} differs ({} rows on the source, {} on the target); the cutover needs --recopy",
+                    "{name} differs ({} rows on the source, {} on the target); --cutover --recopy mends that, unless the target computes values differently",
                     source.rows, target.rows
                 ))
             });
@@ -172,10 +174,12 @@ impl Rehearsal<'_, '_> {
         let [here] = self.import.target.row("SELECT current_database()")?;
         let [planned, here] = [database::name(options), &here].map(schema::database_phrase);
         for entry in entries.into_iter().filter(|entry| !options.assume.contains(&entry.name)) {
+            let (Import { target, environment, .. }, sql) =
+                (&mut *self.import, entry.sql.replace(&planned, &here));
             if entry.depends_on(&self.failed) {
                 self.failed.insert(entry.id);
                 self.untried += 1;
-            } else if let Err(error) = self.import.try_to_load(&entry.sql.replace(&planned, &here))? {
+            } else if let Err(error) = target.savepoint(|target| entry.load(&sql, target, environment))? {
                 self.failed.insert(entry.id);
                 self.failure(&entry.name, &error);
             }

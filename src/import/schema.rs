@@ -293,7 +293,20 @@ impl Entry {
     }
 
     pub(super) fn run(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        environment.load(target, |target| target.run(&self.sql)).map_err(|error| self.refusal(error))
+        self.load(&self.sql, target, environment).map_err(|error| self.refusal(error))
+    }
+
+    /// A dump is written for an empty search path; under another, a name may find a later overload. So only what reads
+    /// rows, or fails otherwise, gets the database's settings.
+    pub(super) fn load(&self, sql: &str, target: &mut Connection, environment: &Environment) -> Result<()> {
+        let reads_rows = matches!(
+            &*self.kind,
+            "INDEX" | "CONSTRAINT" | "CHECK CONSTRAINT" | "FK CONSTRAINT" | "TABLE ATTACH"
+        );
+        if !reads_rows && target.attempt(sql)?.is_none() {
+            return Ok(());
+        }
+        environment.load(target, |target| target.run(sql))
     }
 
     pub(super) fn refusal(&self, error: Error) -> Error {
