@@ -12,6 +12,7 @@ use crate::side_by_side::{SideBySide, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
 
 pub use migrations::replay;
+pub use schemas::SchemaHistory;
 
 /// Every generator.
 pub const ALL: &[Generator] = &[

@@ -5,6 +5,7 @@
 mod chart;
 mod compare;
 mod contrib;
+mod daemon;
 mod dice;
 mod difference;
 pub mod disk;
@@ -37,6 +38,7 @@ mod todo;
 pub use chart::draw;
 pub use compare::{Compared, Expected, compare};
 pub use contrib::Contrib;
+pub use daemon::Daemon;
 pub use dice::Dice;
 pub use difference::Difference;
 pub use executors::{BothExecutors, Disagreement, ExecutorTally};

@@ -8,8 +8,6 @@ use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "schemas", cases: 12, run };
 
-const STEPS: usize = 30;
-
 const CLEAR: &str =
     "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
 
@@ -158,40 +156,94 @@ const PRINTED: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut history = History {
         both: SideBySide::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
-        dice: Dice::new(seed),
         tally: Tally::default(),
-        renamed_at: Vec::new(),
-        uses: Vec::new(),
         script: String::new(),
     };
+    let mut ddl = SchemaHistory::new(seed);
     for _ in 0..cases {
-        history.case(servers)?;
+        history.case(servers, &mut ddl)?;
     }
     Ok(history.tally)
 }
 
-struct History {
-    both: SideBySide,
+/// The statements of random histories, for a database that has `citext`.
+pub struct SchemaHistory {
     dice: Dice,
-    tally: Tally,
     /// For each of [`RENAMINGS`], the step that gave the object its name.
     renamed_at: Vec<usize>,
     /// What uses each definition, and the step that made it.
     uses: Vec<(&'static str, usize)>,
+}
+
+impl SchemaHistory {
+    /// The length of a history. Early steps mostly define objects, and late ones change what those name.
+    pub const STEPS: usize = 30;
+
+    /// The histories of a seed.
+    pub fn new(seed: u64) -> Self {
+        SchemaHistory { dice: Dice::new(seed), renamed_at: Vec::new(), uses: Vec::new() }
+    }
+
+    /// The statements that begin a new one.
+    pub fn begin(&mut self) -> String {
+        (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
+        self.filled(START, 0)
+    }
+
+    /// Gives the next statements to `run`, which says whether they succeeded. True for a change, false for a definition.
+    pub fn step(
+        &mut self,
+        step: usize,
+        run: impl FnOnce(&str) -> Result<bool, String>,
+    ) -> Result<bool, String> {
+        if self.dice.roll(Self::STEPS) >= step {
+            let [innermost, definition, used] = *self.dice.pick(DEFINITIONS);
+            let mut text = definition.to_owned();
+            while text.contains('?') {
+                let nested = (0..=self.dice.roll(2))
+                    .fold(innermost.to_owned(), |inner, _| self.dice.pick(EXPRESSIONS).replace('?', &inner));
+                text = text.replacen('?', &nested, 1);
+            }
+            if run(&self.filled(&text, step))? {
+                self.uses.push((used, step));
+            }
+            return Ok(false);
+        }
+        let at = self.dice.roll(RENAMINGS.len() + CHANGES.len());
+        if let Some(change) = at.checked_sub(RENAMINGS.len()) {
+            run(&self.filled(CHANGES[change], step))?;
+        } else if run(&self.filled(RENAMINGS[at][1], step))? {
+            self.renamed_at[at] = step;
+        }
+        Ok(true)
+    }
+
+    fn filled(&self, template: &str, step: usize) -> String {
+        let names = RENAMINGS.iter().zip(&self.renamed_at);
+        names.fold(template.replace('#', &step.to_string()), |text, ([name, _], at)| {
+            text.replace(&format!("<{name}>"), &format!("{name}_{at}"))
+        })
+    }
+}
+
+struct History {
+    both: SideBySide,
+    tally: Tally,
     /// The DDL so far.
     script: String,
 }
 
 impl History {
     /// One history, up to the first step with a difference.
-    fn case(&mut self, servers: &Servers) -> Result<(), String> {
-        (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
-        self.script = self.filled(START, 0);
+    fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
+        self.script = ddl.begin();
         self.both.execute(CLEAR)?;
         self.both.execute(&self.script)?;
         let differences = self.tally.different.len();
-        for step in 1..=STEPS {
-            self.step(step)?;
+        for step in 1..=SchemaHistory::STEPS {
+            if ddl.step(step, |text| self.change(text))? {
+                self.use_all(ddl)?;
+            }
             if self.tally.different.len() > differences {
                 return Ok(());
             }
@@ -204,43 +256,19 @@ impl History {
         let is_there = restored == Answers::Same;
         self.tally.record(&self.script, restored);
         self.both.execute("RESET ALL; SET search_path = app, lib, public")?;
-        if is_there { self.use_all() } else { Ok(()) }
+        if is_there { self.use_all(ddl) } else { Ok(()) }
     }
 
-    fn step(&mut self, step: usize) -> Result<(), String> {
-        if self.dice.roll(STEPS) >= step {
-            let [innermost, definition, used] = *self.dice.pick(DEFINITIONS);
-            let mut text = definition.to_owned();
-            while text.contains('?') {
-                let nested = (0..=self.dice.roll(2))
-                    .fold(innermost.to_owned(), |inner, _| self.dice.pick(EXPRESSIONS).replace('?', &inner));
-                text = text.replacen('?', &nested, 1);
-            }
-            if self.change(&text, step)? {
-                self.uses.push((used, step));
-            }
-            return Ok(());
-        }
-        let at = self.dice.roll(RENAMINGS.len() + CHANGES.len());
-        if let Some(change) = at.checked_sub(RENAMINGS.len()) {
-            self.change(CHANGES[change], step)?;
-        } else if self.change(RENAMINGS[at][1], step)? {
-            self.renamed_at[at] = step;
-        }
-        self.use_all()
-    }
-
-    fn change(&mut self, template: &str, step: usize) -> Result<bool, String> {
-        let text = self.filled(template, step);
-        let is_done = self.ask(&text)?;
+    fn change(&mut self, text: &str) -> Result<bool, String> {
+        let is_done = self.ask(text)?;
         self.script += &format!(";\n{text}");
         Ok(is_done)
     }
 
-    fn use_all(&mut self) -> Result<(), String> {
-        for (template, step) in self.uses.clone() {
-            let setting = *self.dice.pick(SETTINGS);
-            self.ask(&format!("BEGIN; SET {setting}; {}", self.filled(template, step)))?;
+    fn use_all(&mut self, ddl: &mut SchemaHistory) -> Result<(), String> {
+        for (template, step) in ddl.uses.clone() {
+            let setting = *ddl.dice.pick(SETTINGS);
+            self.ask(&format!("BEGIN; SET {setting}; {}", ddl.filled(template, step)))?;
             self.both.execute("ROLLBACK")?;
         }
         Ok(())
@@ -252,13 +280,6 @@ impl History {
         let is_same = answers == Answers::Same;
         self.tally.record(&format!("{};\n{text}", self.script), answers);
         Ok(is_same)
-    }
-
-    fn filled(&self, template: &str, step: usize) -> String {
-        let names = RENAMINGS.iter().zip(&self.renamed_at);
-        names.fold(template.replace('#', &step.to_string()), |text, ([name, _], at)| {
-            text.replace(&format!("<{name}>"), &format!("{name}_{at}"))
-        })
     }
 }
 

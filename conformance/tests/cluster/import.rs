@@ -1,8 +1,11 @@
 //! `redoubt import` from a real PostgreSQL.
 
+mod accounting;
+mod random;
+
 use crate::replication::Postgres;
 use crate::{Client, local, wait};
-use redoubt_conformance::{Server, Suite, pgbench, project_path, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{Server, Suite, pgbench, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
@@ -180,32 +183,11 @@ fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
     wait("pgbench has gone", || {
         old.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'pgbench'").is_empty()
     });
-    let log = servers.succeeds(&["--cutover"], &["Compared and equal: 7 tables"]);
+    let log = servers.succeeds(&["--cutover", "--way-back"], &["Compared and equal: 7 tables"]);
     assert!(!log.contains("copying"), "replication alone has kept all tables equal: {log}");
-    servers.assert_equal_dumps("postgres");
-    go_back(&servers);
-}
-
-/// Runs the manual's commands.
-fn go_back(servers: &Servers) {
-    let page = fs::read_to_string(project_path("docs/migrating.md")).expect("it is committed");
-    let mut blocks = page.split_once("## The way back").expect("a section").1.split("```").skip(1).step_by(2);
-    let mut run_next_block = || {
-        let mut bash = Command::new("bash");
-        bash.args(["-euo", "pipefail", "-c", &blocks.next().expect("a block")["sh".len()..]]);
-        let text = printed(bash.env("OLD", &servers.source).env("NEW", &servers.target), true, &[]);
-        assert!(!text.contains("ERROR"), "{text}");
-    };
-    run_next_block();
     printed(Command::new(pgbench()).args(["-nt20", &servers.target]), true, &[]);
-    servers.redoubt.psql("INSERT INTO orders DEFAULT VALUES; DELETE FROM pgbench_history WHERE tid = 1");
-    run_next_block();
-    servers.redoubt.psql(
-        "ALTER TABLE gated REPLICA IDENTITY DEFAULT; ALTER TABLE pgbench_history REPLICA IDENTITY DEFAULT",
-    );
-    servers.postgres.client().run(
-        "ALTER TABLE gated REPLICA IDENTITY DEFAULT; ALTER TABLE pgbench_history REPLICA IDENTITY DEFAULT",
-    );
+    servers.redoubt.psql("INSERT INTO orders DEFAULT VALUES; DELETE FROM pgbench_history WHERE tid < 6");
+    servers.succeeds(&["--go-back"], &["copying 1 tables", "Compared and equal: 7 tables"]);
     servers.assert_equal_dumps("postgres");
 }
 
@@ -335,7 +317,7 @@ fn what_cannot_be_imported_is_listed_and_an_import_can_be_given_up() {
     );
     new.run("INSERT INTO t VALUES (1)");
     old.run("INSERT INTO t VALUES (1)");
-    servers.fails(&["--cutover"], &["is stuck"]);
+    servers.fails(&["--cutover"], &["is stuck at table public.t: duplicate key"]);
     let source = std::mem::replace(&mut servers.source, uri(servers.postgres.target.port, "template1"));
     servers.fails(&["--abort"], &["another source"]);
     servers.source = source;

@@ -17,6 +17,7 @@ mod maintenance;
 mod migrations;
 mod network;
 mod pgbench;
+mod pgbouncer;
 mod readers;
 mod regression;
 mod replication;

@@ -13,7 +13,7 @@ fn log_in(server: &Server, more: &str) -> String {
     said(Command::new("psql").current_dir(&server.dir).args(["-XwAtc", sql, &place]))
 }
 
-fn named(common_name: &str) -> CertificateParams {
+pub(super) fn named(common_name: &str) -> CertificateParams {
     let mut parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::OrganizationName, "A, B");
@@ -21,13 +21,13 @@ fn named(common_name: &str) -> CertificateParams {
     parameters
 }
 
-fn authority() -> Authority {
+pub(super) fn authority() -> Authority {
     let mut parameters = named("authority");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
 }
 
-fn issue(server: &Server, file: &str, parameters: CertificateParams, by: &Authority) {
+pub(super) fn issue(server: &Server, file: &str, parameters: CertificateParams, by: &Authority) {
     let (key, path) = (KeyPair::generate().unwrap(), server.dir.join(format!("{file}.key")));
     fs::write(path.with_extension("crt"), parameters.signed_by(&key, by).unwrap().pem()).unwrap();
     fs::write(&path, key.serialize_pem()).unwrap();

@@ -5,6 +5,7 @@ mod check;
 mod console;
 mod data_api;
 mod insights;
+mod ldap;
 mod logins;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};

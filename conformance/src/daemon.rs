@@ -1,0 +1,41 @@
+//! Other servers that tests run beside Redoubt, unpacked from Debian's packages.
+
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+/// It is killed when dropped.
+pub struct Daemon(Child);
+
+impl Daemon {
+    /// Where `tools/fetch-postgresql NAME` has unpacked it.
+    pub fn root(name: &str) -> PathBuf {
+        crate::server::fetched(name)
+    }
+
+    /// The program, with the libraries that were unpacked beside it.
+    pub fn command(name: &str) -> Command {
+        let root = Daemon::root(name);
+        let mut command = Command::new(root.join("usr/sbin").join(name));
+        command.env("LD_LIBRARY_PATH", root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH)));
+        command
+    }
+
+    /// Returns when it listens on this port of 127.0.0.1.
+    pub fn start(command: &mut Command, port: u16) -> Daemon {
+        let (mut daemon, begun) = (Daemon(command.spawn().expect("it starts")), Instant::now());
+        while TcpStream::connect(("127.0.0.1", port)).is_err() {
+            let is_running = daemon.0.try_wait().expect("it is a child").is_none();
+            assert!(is_running && begun.elapsed() < Duration::from_secs(90), "{command:?} does not listen");
+            std::thread::park_timeout(Duration::from_millis(10));
+        }
+        daemon
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and(self.0.wait());
+    }
+}

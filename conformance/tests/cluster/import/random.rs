@@ -1,0 +1,148 @@
+//! A random schema is imported under random writes and DDL. The dumps are then equal, or the cutover has named the difference.
+
+use super::*;
+use redoubt_conformance::Dice;
+use redoubt_conformance::generators::SchemaHistory;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Of the history's steps.
+const IMPORTED_AFTER: usize = 16;
+const SESSION: &str = "SET search_path = app, lib, public";
+/// Each table with its first column of integers.
+const TABLES: &str = "SELECT DISTINCT ON (relname) relname, attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+    WHERE relnamespace = 'app'::regnamespace AND relkind = 'r' AND atttypid IN (20, 23) ORDER BY relname, attnum";
+const IDENTITIES: &[&str] = &[
+    "ALTER TABLE $t ADD id serial PRIMARY KEY",
+    "ALTER TABLE $t ADD id serial UNIQUE",
+    "ALTER TABLE $t REPLICA IDENTITY FULL",
+    "ALTER TABLE $t SET UNLOGGED",
+];
+const WRITES: &[&str] = &[
+    "INSERT INTO $t ($c) VALUES ($n)",
+    "INSERT INTO $t ($c) VALUES ($n + 1), (NULL)",
+    "UPDATE $t SET $c = $c + 1 WHERE $c < $n",
+    "DELETE FROM $t WHERE $c > $n",
+    "TRUNCATE $t; INSERT INTO $t ($c) VALUES ($n)",
+];
+
+/// `SEEDS=3..9` chooses others.
+#[test]
+fn a_random_database_arrives_whole_or_the_difference_is_named() {
+    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..3".into());
+    let (first, end) = seeds.split_once("..").expect("a range");
+    (first.parse().expect("a seed")..end.parse().expect("a seed")).for_each(import);
+}
+
+fn import(seed: u64) {
+    println!("seed {seed}");
+    let (servers, mut old, mut new) = Servers::start();
+    let (mut history, dice) = (SchemaHistory::new(seed), &mut Dice::new(seed));
+    old.run("CREATE EXTENSION citext; ALTER DATABASE postgres SET search_path = app, lib, public");
+    old.run(&history.begin());
+    for step in 1..=IMPORTED_AFTER {
+        history.step(step, |sql| Ok(old.attempt(sql).is_ok())).expect("no error");
+        on_some_table(&mut old, dice, if step % 2 == 0 { IDENTITIES } else { WRITES });
+    }
+    std::thread::scope(|scope| {
+        let import = scope.spawn(|| insist(&servers, &[]));
+        while !import.is_finished() {
+            on_some_table(&mut old, dice, WRITES);
+            old.run("SELECT pg_sleep(0.05)");
+        }
+    });
+    new.run(SESSION);
+    for step in IMPORTED_AFTER + 1..=SchemaHistory::STEPS {
+        let mut done = None;
+        let is_change = history.step(step, |sql| {
+            done = old.attempt(sql).ok().map(|_| sql.to_owned());
+            Ok(done.is_some())
+        });
+        // The operator repeats changes on the target, but forgets those of functions now and then.
+        if let Some(sql) = done.filter(|_| is_change == Ok(true))
+            && !(sql.contains("DEFAULT") && sql.contains("FUNCTION") && dice.in_hundred(50))
+        {
+            println!("{sql}: {:?}", new.attempt(&sql));
+        }
+        (0..3).for_each(|_| on_some_table(&mut old, dice, WRITES));
+    }
+    let report = insist(&servers, &["--cutover", "--recopy"]);
+    println!("{report}");
+    let [old, new] = [&servers.source, &servers.target].map(|uri| objects(uri));
+    let named = |starts: &[&str]| -> BTreeSet<&str> {
+        report.lines().filter_map(|line| starts.iter().find_map(|start| line.strip_prefix(start))).collect()
+    };
+    let (left_out, differing) =
+        (named(&["Left out: "]), named(&["Differs: ", "Not moved: ", "Only on the target: "]));
+    assert!(left_out.len() < old.len() / 3, "most objects are imported");
+    for name in old.keys().chain(new.keys()) {
+        if !left_out.contains(&*name.replace(" DATA ", " ").replace("SEQUENCE SET", "SEQUENCE")) {
+            let (old, new) = (old.get(name), new.get(name));
+            assert_eq!(old != new, differing.contains(name.as_str()), "{name}: {old:?} and {new:?}");
+        }
+    }
+}
+
+/// The schema's constraints refuse some, but the import's publications must not.
+fn on_some_table(server: &mut Client, dice: &mut Dice, templates: &[&str]) {
+    let tables = server.run(TABLES);
+    let (table, column) = dice.pick(&Vec::from_iter(tables.lines())).split_once('|').expect("two columns");
+    let sql = dice
+        .pick(templates)
+        .replace("$t", table)
+        .replace("$c", column)
+        .replace("$n", &dice.roll(50).to_string());
+    assert!(!server.attempt(&sql).is_err_and(|error| error.starts_with("55000")), "{sql}");
+}
+
+/// Runs the command, and takes its advice until it succeeds.
+fn insist(servers: &Servers, arguments: &[&str]) -> String {
+    let mut choices = BTreeSet::new();
+    loop {
+        let output = servers.command(arguments).args(&choices).output().expect("it starts");
+        if output.status.success() {
+            return String::from_utf8_lossy(&output.stdout).into();
+        }
+        let (log, before) = (String::from_utf8_lossy(&output.stderr), choices.len());
+        let error = log.split_once("redoubt: ").expect("an error").1;
+        println!("{error}");
+        let listed = error.lines().filter_map(|line| line.strip_prefix("  "));
+        if error.contains("name each with --assume") {
+            choices.extend(listed.map(|name| format!("--assume={name}")));
+        } else if error.contains("computes or prints") {
+            // A generated column whose function was replaced has values that no server would compute again.
+            let tables = listed.filter_map(|line| line.split_once(' '));
+            choices.extend(tables.map(|(name, _)| format!("--exclude=TABLE {}", name.replace('.', " "))));
+        } else if let Some((name, cause)) = error.split_once(": target: ") {
+            let exists = ["already", "multiple primary keys"].iter().any(|word| cause.contains(word));
+            match name.strip_prefix("could not copy ") {
+                Some(table) if cause.contains("violates") => {
+                    choices.insert(format!("--exclude=TABLE {}", table.replace('.', " ")))
+                }
+                None if exists => choices.insert(format!("--assume={name}")),
+                None if cause.contains("is not unique") || cause.contains("is duplicated") => {
+                    choices.insert(format!("--exclude={name}"))
+                }
+                _ => false,
+            };
+        }
+        assert!(choices.len() > before, "{log}");
+    }
+}
+
+/// The sorted lines of each object in a plain dump, by the name that the import has for it.
+fn objects(uri: &str) -> BTreeMap<String, Vec<String>> {
+    let (mut objects, mut name) = (BTreeMap::<String, Vec<String>>::new(), String::new());
+    for line in printed(Command::new("pg_dump").arg(uri), true, &[]).lines() {
+        if line.starts_with("-- ") && line.contains("; Type: ") {
+            let fields: Vec<_> =
+                line.split("; ").filter_map(|field| Some(field.split_once(": ")?.1)).collect();
+            name = format!("{} {} {}", fields[1], fields[2], fields[0]).replace(" - ", " ");
+        } else if !line.is_empty()
+            && !["--", "SET ", "\\restrict", "\\unrestrict"].iter().any(|start| line.starts_with(start))
+        {
+            objects.entry(name.clone()).or_default().push(line.into());
+        }
+    }
+    objects.values_mut().for_each(|lines| lines.sort());
+    objects
+}

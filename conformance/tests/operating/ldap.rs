@@ -1,0 +1,198 @@
+//! The method `ldap`, against Debian's slapd on loopback.
+
+use super::logins::{authority, issue, named};
+use super::*;
+use redoubt_conformance::Daemon;
+use serde_json::json;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+
+const FAILED: &str = "LDAP authentication failed for user";
+const SIMPLE: &str = r#"ldapprefix="uid=" ldapsuffix=",ou=staff,o=shop""#;
+const SEARCH: &str = r#"ldapbasedn="o=shop" ldapbinddn="cn=reader,o=shop" ldapbindpasswd=reads"#;
+const ANN: &str = "ldap:uid=ann,ou=staff,o=shop";
+/// The name of an entry below `o=shop`, and its `uid`.
+const PEOPLE: [[&str; 2]; 5] = [
+    ["uid=ann,ou=staff", "ann"],
+    [r"uid=Doe\, J (hr),ou=staff", "Doe, J (hr)"],
+    ["uid=twin,ou=staff", "twin"],
+    ["uid=twin,ou=guests,ou=staff", "twin"],
+    ["uid=roleless,ou=staff", "roleless"],
+];
+
+struct Servers {
+    _slapd: Daemon,
+    redoubt: Server,
+    plain_port: u16,
+    tls_port: u16,
+    console: String,
+}
+
+impl Servers {
+    fn start() -> Servers {
+        let (dir, [port, plain_port, tls_port, console]) =
+            (scratch_dir("ldap").join("data"), [(); 4].map(|()| unused_port()));
+        let console = format!("127.0.0.1:{console}");
+        let mut command = Server::command(
+            &dir,
+            port,
+            &["--postgres-version=18", &format!("-credoubt.console_address={console}")],
+        );
+        command.env("LDAPTLS_CACERT", dir.join("root.crt"));
+        let (redoubt, ours) = (Server::start_by(command, &dir, port), authority());
+        redoubt.psql(
+            r#"CREATE USER ann PASSWORD 'local' VALID UNTIL '2001-01-01'; CREATE USER "Doe, J (hr)"; CREATE USER twin;
+               CREATE USER "an*"; CREATE USER "twin,ou=guests""#,
+        );
+        issue(&redoubt, "slapd", named("directory"), &ours);
+        // Like Active Directory, it takes a name without a password for an anonymous bind.
+        let configuration = format!(
+            "include {}/etc/ldap/schema/core.schema\nallow bind_anon_dn\nTLSCertificateFile slapd.crt\nTLSCertificateKeyFile slapd.key\n\
+             database ldif\ndirectory entries\nsuffix o=shop\nrootdn cn=reader,o=shop\nrootpw reads\naccess to * by * auth\n",
+            Daemon::root("slapd").display()
+        );
+        let units = "dn: o=shop\nobjectClass: organization\no: shop\n\n\
+                     dn: ou=staff,o=shop\nobjectClass: organizationalUnit\nou: staff\n\n\
+                     dn: ou=guests,ou=staff,o=shop\nobjectClass: organizationalUnit\nou: guests\n\n";
+        let people = PEOPLE.map(|[name, uid]| {
+            format!(
+                "dn: {name},o=shop\nobjectClass: person\nobjectClass: uidObject\nuid: {uid}\ncn: {uid}\nsn: of {uid}\n\
+                 seeAlso: cn=db users,o=shop\nuserPassword: sesame\n\n"
+            )
+        });
+        for (name, text) in [
+            ("root.crt", ours.pem()),
+            ("slapd.conf", configuration),
+            ("all.ldif", units.to_owned() + &people.concat()),
+        ] {
+            fs::write(dir.join(name), text).unwrap();
+        }
+        fs::create_dir(dir.join("entries")).unwrap();
+        assert_eq!(
+            said(Daemon::command("slapd").current_dir(&dir).args(["-Tadd", "-fslapd.conf", "-lall.ldif"])),
+            ""
+        );
+        let addresses = format!("ldap://127.0.0.1:{plain_port} ldaps://127.0.0.1:{tls_port}");
+        let _slapd = Daemon::start(
+            Daemon::command("slapd").current_dir(&dir).args(["-d0", "-fslapd.conf", "-h", &addresses]),
+            tls_port,
+        );
+        Servers { _slapd, redoubt, plain_port, tls_port, console }
+    }
+
+    fn set_options(&self, options: &str) {
+        set_rules(
+            &self.redoubt,
+            &format!("host all all all ldap ldapserver=127.0.0.1 ldapport={} {options}", self.plain_port),
+        );
+    }
+
+    fn log_in(&self, user: &str, password: &str) -> String {
+        let place = format!(
+            "host=127.0.0.1 port={} dbname=postgres user='{user}' password={password}",
+            self.redoubt.port
+        );
+        said(Command::new("psql").args(["-XwAtc", "SELECT system_user", &place]))
+    }
+
+    fn ask_console(&self, ticket: &str, question: Value) -> Result<Value, String> {
+        let [origin, bearer] =
+            [format!("Origin: http://{}", self.console), format!("Authorization: Bearer {ticket}")];
+        curl(
+            &format!("http://{}/api", self.console),
+            &["-H", &origin, "-H", &bearer, "-d", &question.to_string()],
+        )
+    }
+}
+
+#[test]
+fn a_directory_checks_passwords() {
+    let servers = Servers::start();
+    let filter = |text: &str| format!("{SEARCH} ldapsearchfilter=\"{text}\"");
+    let url = |rest: &str| format!("{SEARCH} ldapurl=\"ldaps://127.0.0.1:{}/{rest}\"", servers.tls_port);
+    for (options, user, password, expected) in [
+        (SIMPLE, "ann", "sesame", ANN),
+        (SIMPLE, "ann", "local", FAILED),
+        (SIMPLE, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
+        (SIMPLE, "twin,ou=guests", "sesame", FAILED),
+        (SIMPLE, "roleless", "sesame", "role \"roleless\" does not exist"),
+        (SEARCH, "ann", "sesame", ANN),
+        (SEARCH, "ann", "reads", FAILED),
+        (SEARCH, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
+        (SEARCH, "an*", "sesame", FAILED),
+        (SEARCH, "twin", "sesame", FAILED),
+        (&format!("{SEARCH} ldapbindpasswd=wrong"), "ann", "sesame", FAILED),
+        (&format!("{SEARCH} ldapsearchattribute=sn"), "ann", "sesame", FAILED),
+        (&filter(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"), "ann", "sesame", ANN),
+        (&filter("(&(uid=$username)(!(ou:dn:=guests)))"), "twin", "sesame", "ldap:uid=twin,ou=staff"),
+        (&url("o=shop?cn?sub"), "ann", "sesame", ANN),
+        (&url("o=shop?cn?one"), "ann", "sesame", FAILED),
+        (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN),
+    ] {
+        servers.set_options(options);
+        assert_has(&format!("{options}: {}", servers.log_in(user, password)), expected);
+    }
+    let log = Server::log(&servers.redoubt.dir);
+    assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
+
+    // psql would not send an empty password.
+    servers.set_options(SIMPLE);
+    let log_in = |password| {
+        servers.ask_console(
+            "none",
+            json!({ "ask": "log_in", "user": "ann", "password": password, "database": "postgres" }),
+        )
+    };
+    assert_has(&log_in("").unwrap_err(), "empty password");
+    assert_has(&log_in("local").unwrap_err(), FAILED);
+    let ticket = log_in("sesame").unwrap();
+    let about = || servers.ask_console(ticket.as_str().unwrap(), json!({ "ask": "about" }));
+    about().unwrap();
+    servers.set_options(&filter("(&(uid=$username)(sn=admin))"));
+    assert_has(&about().unwrap_err(), "have changed since the login");
+
+    for (options, error) in [
+        ("", "requires argument \"ldapbasedn\""),
+        ("ldapprefix=a ldapbasedn=b", "cannot mix"),
+        ("ldapprefix=a ldapport=x", "invalid LDAP port"),
+        ("ldapprefix=a ldaptls=yes", "invalid ldaptls"),
+        ("ldapprefx=a", "unrecognized"),
+        (&filter("(&(uid=$username)"), "invalid LDAP search filter"),
+    ] {
+        servers.set_options(options);
+        assert_has(&servers.redoubt.psql("SELECT error FROM pg_hba_file_rules"), error);
+    }
+}
+
+#[test]
+fn certificates_are_verified_and_broken_servers_passed_over() {
+    let servers = Servers::start();
+    let with = |options: &str| {
+        servers.set_options(&format!("{SIMPLE} {options}"));
+        servers.log_in("ann", "sesame")
+    };
+    let encryptions = ["ldaptls=1".into(), format!("ldapscheme=ldaps ldapport={}", servers.tls_port)];
+    for options in &encryptions {
+        assert_eq!(with(options), ANN);
+        assert_has(&with(&format!("{options} ldapserver=localhost")), FAILED);
+    }
+    fs::write(servers.redoubt.dir.join("root.crt"), authority().pem()).unwrap();
+    encryptions.iter().for_each(|options| assert_has(&with(options), FAILED));
+
+    let broken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let both = format!("ldapserver=\"{} 127.0.0.1\"", broken.local_addr().unwrap());
+    // Nothing, another protocol, an empty message, and an answer without a result.
+    for answer in [&b""[..], b"HTTP/1.1 400\r\n", b"\x30\0", b"\x30\x05\x02\x01\x01\x61\0"] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut socket, _) = broken.accept().unwrap();
+                socket.read(&mut [0; 256]).and_then(|_| socket.write_all(answer)).unwrap();
+            });
+            assert_eq!(with(&both), ANN);
+        });
+    }
+    // Now it hangs.
+    servers.redoubt.psql("ALTER SYSTEM SET authentication_timeout = 15");
+    assert_eq!(with(&both), ANN);
+}
