@@ -3,6 +3,17 @@ rule_files: [alerts.yml]
 tests:
   - interval: 1m
     input_series:
+      - { series: 'redoubt_metadata_writable{job="redoubt"}', values: 1+0x5 0+0x5 }
+    alert_rule_test:
+      - { alertname: RedoubtMetadataUnwritable, eval_time: 5m }
+      - alertname: RedoubtMetadataUnwritable
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: etcd is full, unreachable or refuses an instance. There can be no failover.
+  - interval: 1m
+    input_series:
       - { series: 'up{job="redoubt"}', values: 1+0x20 0+0x20 }
     alert_rule_test:
       - { alertname: RedoubtInstanceDown, eval_time: 20m }

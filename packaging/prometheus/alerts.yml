@@ -14,6 +14,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No instance is the writer. Check etcd and the storage nodes.
+      - alert: RedoubtMetadataUnwritable
+        expr: redoubt_metadata_writable == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: etcd is full, unreachable or refuses an instance. There can be no failover.
       - alert: RedoubtNoWriteQuorum
         expr: redoubt_write_failures_tolerated < 0
         for: 30s

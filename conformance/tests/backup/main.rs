@@ -3,6 +3,7 @@
 mod backtrack;
 mod bases;
 mod clocks;
+mod branches;
 mod clones;
 mod drills;
 mod faults;
@@ -10,6 +11,7 @@ mod holds;
 mod merging;
 mod moments;
 mod operating;
+mod outcomes;
 mod ownership;
 mod regions;
 mod s3;

@@ -5,6 +5,7 @@ mod copies;
 mod joining;
 mod loopback;
 mod metadata;
+mod outlasting;
 mod repair;
 mod restoring;
 

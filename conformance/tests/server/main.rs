@@ -2,6 +2,8 @@
 
 mod authentication;
 mod caches;
+mod certificates;
+mod clocks;
 mod contention;
 mod deployment;
 mod devices;
@@ -24,6 +26,7 @@ mod small_log;
 mod soak;
 mod starting;
 mod survival;
+mod tasks;
 mod upgrade;
 mod upgrade_copies;
 mod upgrade_keys;

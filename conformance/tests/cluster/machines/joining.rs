@@ -40,7 +40,7 @@ fn tokens_end_and_removed_members_stay_out() {
 }
 
 /// Without common names, which etcd's gateway does not take together with passwords.
-fn make_certificates(site: &Site) {
+pub(super) fn make_certificates(site: &Site) {
     let write = |name: String, pem: String| fs::write(site.home.join(name), pem).expect("written");
     let draft = |name: &str| {
         let mut params = CertificateParams::new(["127.0.0.1".into()]).expect("an address");

@@ -2,7 +2,7 @@
 //! `n1` is node 1, `i2` instance 2.
 
 use crate::{Client, MACHINE, local, reserve_ports, wait};
-use redoubt_conformance::{etcd, redoubt_binary, scratch_dir};
+use redoubt_conformance::{ShiftedClock, etcd, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -21,6 +21,9 @@ pub struct Site {
     pub has_tls: bool,
     /// Those of the nodes, again and again.
     pub zones: &'static str,
+/// For the members that are started next.
+pub arguments: String,
+pub clock: Option<ShiftedClock>,
     running: BTreeMap<String, Child>,
     first_port: u16,
     _reserved: TcpListener,
@@ -36,6 +39,8 @@ impl Site {
             environment,
             has_tls: false,
             zones: "aabbcc",
+arguments: String::new(),
+clock: None,
             running,
             first_port,
             _reserved,
@@ -76,11 +81,11 @@ impl Site {
             let (program, words) = match &name[..1] {
                 "n" => {
                     let zone = self.zones.chars().cycle().nth(usize::from(id - 1)).expect("a zone");
-                    (redoubt_binary(), format!("node -D {name} --zone {zone} -credoubt.shards=1"))
+                    (redoubt_binary(), format!("node -D {name} --zone {zone} -credoubt.shards=1 {}", self.arguments))
                 }
                 "i" => {
                     let ports = format!("-p {} -credoubt.data_api_port={}", self.port(id), self.port(id) + 5);
-                    (redoubt_binary(), format!("start -D {name} {ports} {INSTANCE_SETTINGS}"))
+                    (redoubt_binary(), format!("start -D {name} {ports} {INSTANCE_SETTINGS} {}", self.arguments))
                 }
                 _ => {
                     let tls = "--cert-file etcd.pem --key-file etcd.key --trusted-ca-file ca.pem --client-cert-auth";
@@ -122,6 +127,7 @@ impl Site {
     fn command(&self, program: PathBuf, words: &str) -> Command {
         let mut command = Command::new(program);
         command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.home);
+if let Some(clock) = &self.clock { clock.give_to(&mut command); }
         command
     }
 

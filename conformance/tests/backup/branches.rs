@@ -1,0 +1,136 @@
+//! Slots, subscriptions and standbys whose positions are of another branch of the history.
+
+use crate::regions::standby_of;
+use crate::{Home, clone, copy, folder, redoubt, restore, start, wait_until};
+use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::{Server, unused_port};
+use std::fs;
+
+const LOGICAL: [&str; 3] = ["--copies=1", "wal_level=logical", "wal_retrieve_retry_interval=50"];
+const SLOT: &str = "SELECT pg_create_logical_replication_slot('s', 'test_decoding')";
+const INSERTS: &str = "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL) WHERE data ~ 'INSERT'";
+
+fn publisher(home: &Home) -> Server {
+    let server = start(&home.0, &LOGICAL);
+    server.psql("CREATE TABLE t (i int PRIMARY KEY); CREATE INDEX ON t (i); CREATE INDEX ON t (i); CREATE PUBLICATION p FOR TABLE t");
+    server.psql(SLOT);
+    server.psql("SELECT pg_switch_wal()");
+    server
+}
+
+/// Returns the position of a client that has received the row.
+fn insert(server: &Server, i: i32) -> String {
+    server.psql(&format!("INSERT INTO t VALUES ({i})"));
+    server.psql("SELECT max(lsn) FROM pg_logical_slot_peek_changes('s', NULL, NULL)")
+}
+
+fn streams_from(server: &Server, lsn: &str) -> bool {
+    wait_until("the slot is free", || server.psql("SELECT active FROM pg_replication_slots") == "f");
+    let mut client = RawClient::connect(server.port);
+    client.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0"));
+    client.until_ready();
+    client.send(b'Q', format!("START_REPLICATION SLOT s LOGICAL {lsn}\0").as_bytes());
+    let answer = client.receive().expect("an answer");
+    assert!(answer.kind == b'W' || answer.field(b'M').is_some_and(|text| text.contains("another branch")));
+    answer.kind == b'W'
+}
+
+#[test]
+fn a_slot_admits_only_positions_that_the_branches_share() {
+    let (home, restored) = (Home::new("publisher"), Home::new("restored"));
+    let server = publisher(&home);
+    let (shared, time, undone) = (insert(&server, 1), server.psql("SELECT now()"), insert(&server, 2));
+    let target = ["--time", &time, "--copies=1"];
+    restore(&home.0, &target, &restored.0).expect("restored");
+    let cloned = clone(&home.0, &target);
+    redoubt(&["backtrack", "--time", &time], &home.0).expect("backtracked");
+    for branch in [server, start(&restored.0, &LOGICAL), start(&cloned.0, &LOGICAL)] {
+        branch.psql("INSERT INTO t VALUES (3)");
+        let positions = ["0/0", &undone, &shared, &undone];
+        assert_eq!(positions.map(|lsn| streams_from(&branch, lsn)), [false, false, true, false]);
+    }
+}
+
+#[test]
+fn a_position_in_the_future_stays_refused_when_the_log_has_passed_it() {
+    let home = Home::new("publisher");
+    let server = publisher(&home);
+    let future = server.psql("SELECT pg_current_wal_lsn() + 1000000");
+    assert!(!streams_from(&server, &future));
+    let server = start(&server.kill(), &LOGICAL);
+    let own = insert(&server, 1);
+    assert_eq!(server.psql(&format!("SELECT pg_lsn '{own}' > '{future}'")), "t");
+    assert!(!streams_from(&server, &future) && streams_from(&server, &own));
+}
+
+#[test]
+fn a_slot_goes_on_by_itself_only_after_a_clean_stop() {
+    let [home, restored, salvaged] = ["publisher", "restored", "salvaged"].map(Home::new);
+    let server = publisher(&home);
+    insert(&server, 1);
+    let [(_hasty_home, hasty), (_planned_home, planned)] = [(); 2].map(|()| standby_of(&home.0, &LOGICAL));
+    assert!(redoubt(&["ctl", "promote", "--allow-data-loss"], &hasty.dir).expect("promoted").contains("unverified"));
+    assert_eq!(server.stop(), Some(0));
+    redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
+    restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
+    for whole in [planned, start(&restored.0, &LOGICAL)] {
+        assert_eq!(whole.psql(INSERTS), "1");
+    }
+    redoubt(&["salvage", "--copies=1", "--from", home.0.to_str().expect("UTF-8")], &salvaged.0).expect("salvaged");
+    for branch in [hasty, start(&salvaged.0, &LOGICAL)] {
+        assert!(branch.try_psql(INSERTS).expect_err("refused").contains("pg_replication_slot_advance"));
+        branch.psql("SELECT pg_replication_slot_advance('s', confirmed_flush_lsn) FROM pg_replication_slots");
+        assert_eq!(branch.psql(INSERTS), "1");
+    }
+}
+
+#[test]
+fn a_subscription_that_went_back_skips_nothing_unasked() {
+    let [home, other] = ["publisher", "subscriber"].map(Home::new);
+    let (server, subscriber) = (publisher(&home), start(&other.0, &LOGICAL));
+    subscriber.psql("CREATE TABLE t (i int PRIMARY KEY)");
+    let connection = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", server.port);
+    subscriber.psql(&format!("CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION p"));
+    let wait_for_rows = |rows| wait_until(rows, || subscriber.psql("SELECT array_agg(i ORDER BY i) FROM t") == rows);
+    insert(&server, 1);
+    wait_for_rows("{1}");
+    subscriber.psql("SELECT pg_create_restore_point('p')");
+    let confirmed = format!("SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots WHERE slot_name = 'sub'", insert(&server, 2));
+    wait_until("the slot has moved on", || server.psql(&confirmed) == "t");
+    assert!(redoubt(&["backtrack", "--name", "p"], &other.0).expect("backtracked").contains("is held"));
+    insert(&server, 3);
+    let skip = server.psql("SELECT format('SKIP (lsn = %L)', confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = 'sub'");
+    wait_until("it names the way out", || Server::log(&other.0).contains(&skip));
+    wait_for_rows("{1}");
+    subscriber.psql(&format!("ALTER SUBSCRIPTION sub {skip}"));
+    wait_for_rows("{1,3}");
+}
+
+#[test]
+fn a_standby_follows_no_other_branch() {
+    let [home, saved, restored] = ["primary", "saved", "restored"].map(Home::new);
+    assert_eq!(publisher(&home).stop(), Some(0));
+    copy(&home.0, &saved.0);
+    let server = start(&home.0, &LOGICAL);
+    server.psql("INSERT INTO t SELECT generate_series(1, 1000)");
+    let (there, standby) = standby_of(&home.0, &LOGICAL);
+    assert_eq!([standby.stop(), server.stop()], [Some(0); 2]);
+
+    // The primary and its archive are put back from a copy of the disk, and go on beyond the standby.
+    fs::remove_dir_all(&home.0).and_then(|()| fs::rename(&saved.0, &home.0)).expect("moved");
+    for i in 1..=2 {
+        let server = start(&home.0, &LOGICAL);
+        insert(&server, i);
+        assert_eq!(server.stop(), Some(0));
+    }
+    let standby = start(&there.0, &LOGICAL);
+    let said = redoubt(&["ctl", "promote"], &there.0).expect_err("refused");
+    assert!(said.contains("make this standby anew"), "{said}");
+    assert_eq!(standby.psql("SELECT count(*) FROM t"), "1000");
+    drop(standby);
+
+    restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
+    start(&restored.0, &LOGICAL).psql("SELECT pg_switch_wal()");
+    fs::write(there.0.join("primary_archive"), folder(&restored.0).to_str().expect("UTF-8")).expect("written");
+    assert!(Server::start_that_fails(&there.0, unused_port(), &[]).stderr.contains("another branch"));
+}

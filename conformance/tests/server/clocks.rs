@@ -1,0 +1,68 @@
+//! Jobs and tokens when the wall clock jumps.
+
+use redoubt_conformance::{Server, ShiftedClock, redoubt_binary, scratch_dir, unused_port};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+fn start(arguments: &[&str]) -> (Server, ShiftedClock) {
+    let (home, port) = (scratch_dir("clock"), unused_port());
+    let (dir, clock) = (home.join("data"), ShiftedClock::right());
+    let mut command = Server::command(&dir, port, &["--copies=1", "-cshared_preload_libraries=pg_cron"]);
+    clock.give_to(&mut command).args(arguments);
+    (Server::start_by(command, &dir, port), clock)
+}
+
+#[track_caller]
+fn wait_for(server: &Server, condition: &str) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while server.psql(&format!("SELECT {condition}")) != "t" {
+        assert!(Instant::now() < deadline, "never: {condition}");
+    }
+}
+
+#[test]
+fn jobs_go_on_after_every_jump_and_a_daily_one_is_not_repeated() {
+    let (server, clock) = start(&[]);
+    let begun = server.psql("SELECT now()");
+    server.psql(
+        "CREATE EXTENSION pg_cron; CREATE TABLE often (at timestamptz); CREATE TABLE daily ();
+         SELECT cron.schedule('1 second', 'INSERT INTO often VALUES (now())');
+         SELECT cron.schedule(to_char(now() AT TIME ZONE 'UTC' + '30 min', 'MI HH24 * * *'), 'INSERT INTO daily DEFAULT VALUES')",
+    );
+    for (hours, daily_runs) in [(0, 0), (720, 0), (0, 0), (1, 1), (0, 1), (1, 1), (-720, 1)] {
+        clock.shift(hours * 3600);
+        server.psql("DELETE FROM often");
+        wait_for(&server, &format!("count(*) > 0 FROM often WHERE round(extract(epoch FROM at - '{begun}') / 3600) = {hours}"));
+        wait_for(&server, &format!("count(*) = {daily_runs} FROM daily"));
+    }
+}
+
+#[test]
+fn a_login_trigger_turns_a_job_away() {
+    let (server, _clock) = start(&["--postgres-version=18"]);
+    server.psql(
+        "CREATE EXTENSION pg_cron; CREATE USER app;
+         CREATE FUNCTION gate() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN ASSERT session_user <> 'app', 'not you'; END$$;
+         CREATE EVENT TRIGGER gate ON login EXECUTE FUNCTION gate();
+         SELECT cron.schedule_in_database('j', '1 second', 'SELECT 1', 'postgres', role) FROM unnest('{app,postgres}'::text[]) role",
+    );
+    wait_for(&server, "count(DISTINCT username) = 2 FROM cron.job_run_details WHERE end_time IS NOT NULL");
+    let outcomes = "SELECT DISTINCT username, return_message FROM cron.job_run_details WHERE end_time IS NOT NULL ORDER BY 1";
+    assert_eq!(server.psql(outcomes), "app|ERROR:  not you\npostgres|1 row");
+}
+
+#[test]
+fn a_token_from_a_clock_that_is_ahead_does_not_outlast_its_lifetime() {
+    let home = scratch_dir("token");
+    let (server, clock) = (Server::start(&home.join("data")), ShiftedClock::right());
+    std::fs::write(server.dir.join("pg_hba.conf"), "host all all all token\n").expect("written");
+    server.psql("SELECT pg_reload_conf()");
+    for (offset, is_valid) in [(0, true), (60, true), (7200, false), (-7200, false)] {
+        clock.shift(offset);
+        let mut issue = Command::new(redoubt_binary());
+        clock.give_to(&mut issue).args(["ctl", "token", "postgres", "-D"]).arg(&server.dir);
+        let token = String::from_utf8(issue.output().expect("it runs").stdout).expect("text");
+        let login = server.psql_command().env("PGPASSWORD", token.trim()).args(["-wc", "SELECT"]).output();
+        assert_eq!(login.expect("psql runs").status.success(), is_valid, "{offset}");
+    }
+}
