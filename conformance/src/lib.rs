@@ -51,7 +51,9 @@ pub use recording::{Ended, Exchange};
 pub use reference::{Reference, readable_copy};
 pub use regress::{FileRun, Run, SpecRun};
 pub use score::{FileScore, Score, judge};
-pub use server::{Exit, Server, etcd, pgbench, psql_version, redoubt_binary, scratch_dir, unused_port};
+pub use server::{
+    Exit, Server, etcd, openssl, pgbench, psql_version, redoubt_binary, scratch_dir, unused_port,
+};
 pub use session::OpenSession;
 pub use shifted_clock::ShiftedClock;
 pub use side_by_side::{Tally, plain_number};

@@ -45,6 +45,11 @@ pub fn pgbench() -> PathBuf {
     fetched("").join("pgbench")
 }
 
+/// The path of openssl: Debian 12's, which still makes certificates of version 1.
+pub fn openssl() -> PathBuf {
+    fetched("openssl").join("usr/bin/openssl")
+}
+
 /// The path of etcd: Debian's, unpacked privately.
 pub fn etcd() -> PathBuf {
     static PATH: std::sync::LazyLock<PathBuf> =

@@ -8,7 +8,8 @@ use std::fs;
 
 const LOGICAL: [&str; 3] = ["--copies=1", "wal_level=logical", "wal_retrieve_retry_interval=50"];
 const SLOT: &str = "SELECT pg_create_logical_replication_slot('s', 'test_decoding')";
-const INSERTS: &str = "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL) WHERE data ~ 'INSERT'";
+const INSERTS: &str =
+    "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL) WHERE data ~ 'INSERT'";
 
 fn publisher(home: &Home) -> Server {
     let server = start(&home.0, &LOGICAL);
@@ -69,14 +70,19 @@ fn a_slot_goes_on_by_itself_only_after_a_clean_stop() {
     let server = publisher(&home);
     insert(&server, 1);
     let [(_hasty_home, hasty), (_planned_home, planned)] = [(); 2].map(|()| standby_of(&home.0, &LOGICAL));
-    assert!(redoubt(&["ctl", "promote", "--allow-data-loss"], &hasty.dir).expect("promoted").contains("unverified"));
+    assert!(
+        redoubt(&["ctl", "promote", "--allow-data-loss"], &hasty.dir)
+            .expect("promoted")
+            .contains("unverified")
+    );
     assert_eq!(server.stop(), Some(0));
     redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
     restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
     for whole in [planned, start(&restored.0, &LOGICAL)] {
         assert_eq!(whole.psql(INSERTS), "1");
     }
-    redoubt(&["salvage", "--copies=1", "--from", home.0.to_str().expect("UTF-8")], &salvaged.0).expect("salvaged");
+    redoubt(&["salvage", "--copies=1", "--from", home.0.to_str().expect("UTF-8")], &salvaged.0)
+        .expect("salvaged");
     for branch in [hasty, start(&salvaged.0, &LOGICAL)] {
         assert!(branch.try_psql(INSERTS).expect_err("refused").contains("pg_replication_slot_advance"));
         branch.psql("SELECT pg_replication_slot_advance('s', confirmed_flush_lsn) FROM pg_replication_slots");
@@ -91,11 +97,15 @@ fn a_subscription_that_went_back_skips_nothing_unasked() {
     subscriber.psql("CREATE TABLE t (i int PRIMARY KEY)");
     let connection = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", server.port);
     subscriber.psql(&format!("CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION p"));
-    let wait_for_rows = |rows| wait_until(rows, || subscriber.psql("SELECT array_agg(i ORDER BY i) FROM t") == rows);
+    let wait_for_rows =
+        |rows| wait_until(rows, || subscriber.psql("SELECT array_agg(i ORDER BY i) FROM t") == rows);
     insert(&server, 1);
     wait_for_rows("{1}");
     subscriber.psql("SELECT pg_create_restore_point('p')");
-    let confirmed = format!("SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots WHERE slot_name = 'sub'", insert(&server, 2));
+    let confirmed = format!(
+        "SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots WHERE slot_name = 'sub'",
+        insert(&server, 2)
+    );
     wait_until("the slot has moved on", || server.psql(&confirmed) == "t");
     assert!(redoubt(&["backtrack", "--name", "p"], &other.0).expect("backtracked").contains("is held"));
     insert(&server, 3);
@@ -131,6 +141,7 @@ fn a_standby_follows_no_other_branch() {
 
     restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
     start(&restored.0, &LOGICAL).psql("SELECT pg_switch_wal()");
-    fs::write(there.0.join("primary_archive"), folder(&restored.0).to_str().expect("UTF-8")).expect("written");
+    fs::write(there.0.join("primary_archive"), folder(&restored.0).to_str().expect("UTF-8"))
+        .expect("written");
     assert!(Server::start_that_fails(&there.0, unused_port(), &[]).stderr.contains("another branch"));
 }

@@ -2,8 +2,8 @@
 
 mod backtrack;
 mod bases;
-mod clocks;
 mod branches;
+mod clocks;
 mod clones;
 mod drills;
 mod faults;

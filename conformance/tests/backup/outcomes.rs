@@ -52,7 +52,11 @@ fn a_server_that_could_not_start_again_is_not_stopped() {
         ("postgresql.conf", "ssl = on", "server certificate"),
         ("postgresql.conf", &metrics, "could not bind"),
     ] {
-        for (server, command) in [(&server, BACKTRACK), (&server, &["ctl", "upgrade"]), (&standby, &["ctl", "promote", "--allow-data-loss"])] {
+        for (server, command) in [
+            (&server, BACKTRACK),
+            (&server, &["ctl", "upgrade"]),
+            (&standby, &["ctl", "promote", "--allow-data-loss"]),
+        ] {
             with_line(&server.dir.join(file), line, || refused_without_a_stop(server, command, reason));
         }
     }
@@ -88,7 +92,9 @@ fn a_damaged_base_backup_is_passed_over_or_called_unverified() {
     const ROWS: &str = "SELECT count(*) FROM t";
     let [home, unread] = ["primary", "unread"].map(Home::new);
     let server = start(&home.0, &[ONE, "autovacuum=off"]);
-    server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)");
+    server.psql(
+        "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
+    );
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     // It shares its objects with the archive.
     let (_early_home, early) = standby_of(&home.0, &[ONE]);
@@ -108,7 +114,13 @@ fn commands_work_on_a_paused_cluster() {
     let home = Home::new("paused");
     let server = start(&home.0, &PAUSING);
     server.psql("CREATE TABLE t AS SELECT 7; COMMIT; SELECT pg_create_restore_point('p'); DELETE FROM t");
-    for command in [&["ctl", "snapshot", "create", "s"], &["ctl", "check"][..], BACKTRACK, &[TO_18, &["--check"]].concat(), TO_18] {
+    for command in [
+        &["ctl", "snapshot", "create", "s"],
+        &["ctl", "check"][..],
+        BACKTRACK,
+        &[TO_18, &["--check"]].concat(),
+        TO_18,
+    ] {
         wait_until_paused(&home.0);
         redoubt(command, &home.0).unwrap_or_else(|error| panic!("{command:?}: {error}"));
     }

@@ -5,12 +5,23 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const SETTINGS: [&str; 5] = ["--copies=1", "--postgres-version=18", "-cssl=on", "-cssl_cert_file=../server.crt", "-cssl_key_file=../server.key"];
+const SETTINGS: [&str; 5] = [
+    "--copies=1",
+    "--postgres-version=18",
+    "-cssl=on",
+    "-cssl_cert_file=../server.crt",
+    "-cssl_key_file=../server.key",
+];
 
 fn run(home: &Path, words: &str, input: &[u8]) -> String {
     let mut command = Command::new(openssl());
     command.args(words.split_whitespace()).current_dir(home).env("OPENSSL_CONF", "/dev/null");
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("it starts");
     child.stdin.take().expect("piped").write_all(input).expect("written");
     String::from_utf8_lossy(&child.wait_with_output().expect("it ends").stdout).into()
 }
@@ -18,7 +29,11 @@ fn run(home: &Path, words: &str, input: &[u8]) -> String {
 /// A certificate of version 1.
 fn certify(home: &Path, key: &str, signature: &str) {
     std::fs::create_dir_all(home.join("data")).expect("made");
-    run(home, &format!("req -new -nodes -newkey {key} -keyout server.key -out request -subj /CN=localhost"), b"");
+    run(
+        home,
+        &format!("req -new -nodes -newkey {key} -keyout server.key -out request -subj /CN=localhost"),
+        b"",
+    );
     let shown = run(home, &format!("x509 -req -in request -signkey server.key -text {signature}"), b"");
     assert!(shown.contains("Version: 1"), "{shown}");
     std::fs::write(home.join("server.crt"), shown).expect("written");
@@ -31,11 +46,18 @@ fn a_certificate_of_version_1_with_rsa_pss_binds_the_channel_and_no_session_is_r
     let server = Server::start_with(&home.join("data"), unused_port(), &SETTINGS);
     std::fs::write(server.dir.join("pg_hba.conf"), "hostssl all all all scram-sha-256\n").expect("written");
     server.psql("ALTER ROLE postgres PASSWORD 'secret'; SELECT pg_reload_conf()");
-    let login = server.psql_command().envs([("PGPASSWORD", "secret"), ("PGCHANNELBINDING", "require")]).arg("-cSELECT").output();
+    let login = server
+        .psql_command()
+        .envs([("PGPASSWORD", "secret"), ("PGCHANNELBINDING", "require")])
+        .arg("-cSELECT")
+        .output();
     assert!(login.as_ref().is_ok_and(|output| output.status.success()), "{login:?}");
 
     for version in ["tls1_2", "tls1_3"] {
-        let client = format!("s_client -starttls postgres -connect 127.0.0.1:{} -alpn postgresql -ign_eof", server.port);
+        let client = format!(
+            "s_client -starttls postgres -connect 127.0.0.1:{} -alpn postgresql -ign_eof",
+            server.port
+        );
         // The server closes the connection at this packet, after any tickets.
         let said = run(&home, &format!("{client} -{version} -sess_out session"), &[0; 8]);
         assert!(said.contains("ALPN protocol: postgresql"), "{said}");

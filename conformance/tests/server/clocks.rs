@@ -32,7 +32,12 @@ fn jobs_go_on_after_every_jump_and_a_daily_one_is_not_repeated() {
     for (hours, daily_runs) in [(0, 0), (720, 0), (0, 0), (1, 1), (0, 1), (1, 1), (-720, 1)] {
         clock.shift(hours * 3600);
         server.psql("DELETE FROM often");
-        wait_for(&server, &format!("count(*) > 0 FROM often WHERE round(extract(epoch FROM at - '{begun}') / 3600) = {hours}"));
+        wait_for(
+            &server,
+            &format!(
+                "count(*) > 0 FROM often WHERE round(extract(epoch FROM at - '{begun}') / 3600) = {hours}"
+            ),
+        );
         wait_for(&server, &format!("count(*) = {daily_runs} FROM daily"));
     }
 }

@@ -11,17 +11,24 @@ use std::time::{Duration, Instant};
 fn a_limit_on_threads_fails_statements_and_not_the_server() {
     let (home, port, metrics_port) = (scratch_dir("threads"), unused_port(), unused_port());
     let (dir, binary) = (home.join("data"), home.join("redoubt"));
-    fs::hard_link(redoubt_binary(), &binary).or_else(|_| fs::copy(redoubt_binary(), &binary).map(drop)).expect("copied");
+    fs::hard_link(redoubt_binary(), &binary)
+        .or_else(|_| fs::copy(redoubt_binary(), &binary).map(drop))
+        .expect("copied");
     // The limit does not bind root.
     let user = Some(rustix::process::getuid().as_raw()).filter(|own| *own > 0).unwrap_or(65534);
     std::os::unix::fs::chown(&home, Some(user), None).expect("given away");
-    let (mut command, address) = (Command::new(&binary), format!("-credoubt.metrics_address=127.0.0.1:{metrics_port}"));
-    command.args(Server::command(&dir, port, &["--copies=1", &address]).get_args()).uid(user).current_dir(&home);
+    let (mut command, address) =
+        (Command::new(&binary), format!("-credoubt.metrics_address=127.0.0.1:{metrics_port}"));
+    command
+        .args(Server::command(&dir, port, &["--copies=1", &address]).get_args())
+        .uid(user)
+        .current_dir(&home);
     let server = Server::start_by(command, &dir, port);
     server.psql("CREATE TABLE t (i int)");
     // More than it can have threads for.
     let crowd = fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs").count().min(90);
-    let limited = Command::new("prlimit").args(["--nproc=1", &format!("--pid={}", server.pid())]).uid(user).status();
+    let limited =
+        Command::new("prlimit").args(["--nproc=1", &format!("--pid={}", server.pid())]).uid(user).status();
     assert!(limited.expect("prlimit runs").success());
 
     let mut holder = RawClient::session(port);
@@ -31,7 +38,8 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
     assert_eq!(server.psql("SELECT 1"), "1");
     metrics(metrics_port, ["redoubt_sessions"]).expect("it is still monitored");
     assert_eq!(holder.query("COMMIT")[0].kind, b'C');
-    let failures = waiters.iter_mut().map(|waiter| waiter.until_ready().remove(0)).filter(|first| first.kind == b'E');
+    let failures =
+        waiters.iter_mut().map(|waiter| waiter.until_ready().remove(0)).filter(|first| first.kind == b'E');
     let codes: Vec<_> = failures.filter_map(|error| error.field(b'C')).collect();
     assert!(!codes.is_empty() && codes.iter().all(|code| code == "53000"), "{codes:?}");
     assert!(waiters.iter_mut().all(|waiter| waiter.query("TABLE t")[0].kind == b'T'));
@@ -73,7 +81,8 @@ fn process_1_leaves_no_zombies_and_passes_signals_on() {
 /// Each with its line of `/proc/PID/stat`.
 fn children(parent: u32) -> Vec<(u32, String)> {
     let child = |entry: fs::DirEntry| {
-        let (pid, stat) = (entry.file_name().to_str()?.parse().ok()?, fs::read_to_string(entry.path().join("stat")).ok()?);
+        let (pid, stat) =
+            (entry.file_name().to_str()?.parse().ok()?, fs::read_to_string(entry.path().join("stat")).ok()?);
         (stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse() == Ok(parent)).then_some((pid, stat))
     };
     fs::read_dir("/proc").expect("mounted").flatten().filter_map(child).collect()
@@ -83,7 +92,8 @@ fn children(parent: u32) -> Vec<(u32, String)> {
 fn instances_leave_memory_to_nodes_in_other_processes() {
     let [alone, beside, halved] = [&[][..], &["--processes"], &["--processes", "--readers=1"]].map(|mode| {
         let port = redoubt_conformance::unused_ports(5);
-        let server = Server::start_with(&scratch_dir("limit").join("data"), port, &[mode, &["--copies=1"]].concat());
+        let server =
+            Server::start_with(&scratch_dir("limit").join("data"), port, &[mode, &["--copies=1"]].concat());
         let limit = server.psql("SELECT setting FROM pg_settings WHERE name = 'redoubt.memory_limit'");
         assert_eq!(server.stop(), Some(0));
         limit.parse::<f64>().expect("kilobytes")

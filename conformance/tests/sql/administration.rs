@@ -55,8 +55,8 @@ fn faulty_files_are_named_and_not_listed() {
         ("colour = red", b"", "unrecognized parameter \"colour\""),
         ("trusted = perhaps", b"", "requires a Boolean value"),
         ("comment = 'open", b"", "line 2"),
-("include 'absent'", b"", "could not open configuration file"),
-("include 'x.control'", b"", "maximum nesting depth"),
+        ("include 'absent'", b"", "could not open configuration file"),
+        ("include 'x.control'", b"", "maximum nesting depth"),
         ("", b"SELECT '\xff'", "invalid byte sequence"),
         (
             "module_pathname = '$libdir/x'",
@@ -79,7 +79,10 @@ fn faulty_files_are_named_and_not_listed() {
     write("", b"SELECT 1;\nSELECT\nnothing;");
     refused(&server, "CREATE EXTENSION x", "\"x--1.sql\", near line 3");
     fs::write(home.join("common.conf"), "encoding = latin1").expect("writable");
-write("include_if_exists 'absent'\ninclude_dir '.'", b"CREATE VIEW v AS SELECT '\xe9', '@extschema@' s; CREATE TEMP TABLE t ()");
+    write(
+        "include_if_exists 'absent'\ninclude_dir '.'",
+        b"CREATE VIEW v AS SELECT '\xe9', '@extschema@' s; CREATE TEMP TABLE t ()",
+    );
     refused(&server, "CREATE SCHEMA \"a'b\"; CREATE EXTENSION x SCHEMA \"a'b\"", "invalid character");
     server.psql("CREATE EXTENSION x; DISCARD TEMP");
     assert_eq!(server.psql("TABLE v"), "é|public");

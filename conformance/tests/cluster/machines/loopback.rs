@@ -21,9 +21,9 @@ pub struct Site {
     pub has_tls: bool,
     /// Those of the nodes, again and again.
     pub zones: &'static str,
-/// For the members that are started next.
-pub arguments: String,
-pub clock: Option<ShiftedClock>,
+    /// For the members that are started next.
+    pub arguments: String,
+    pub clock: Option<ShiftedClock>,
     running: BTreeMap<String, Child>,
     first_port: u16,
     _reserved: TcpListener,
@@ -39,8 +39,8 @@ impl Site {
             environment,
             has_tls: false,
             zones: "aabbcc",
-arguments: String::new(),
-clock: None,
+            arguments: String::new(),
+            clock: None,
             running,
             first_port,
             _reserved,
@@ -81,11 +81,17 @@ clock: None,
             let (program, words) = match &name[..1] {
                 "n" => {
                     let zone = self.zones.chars().cycle().nth(usize::from(id - 1)).expect("a zone");
-                    (redoubt_binary(), format!("node -D {name} --zone {zone} -credoubt.shards=1 {}", self.arguments))
+                    (
+                        redoubt_binary(),
+                        format!("node -D {name} --zone {zone} -credoubt.shards=1 {}", self.arguments),
+                    )
                 }
                 "i" => {
                     let ports = format!("-p {} -credoubt.data_api_port={}", self.port(id), self.port(id) + 5);
-                    (redoubt_binary(), format!("start -D {name} {ports} {INSTANCE_SETTINGS} {}", self.arguments))
+                    (
+                        redoubt_binary(),
+                        format!("start -D {name} {ports} {INSTANCE_SETTINGS} {}", self.arguments),
+                    )
                 }
                 _ => {
                     let tls = "--cert-file etcd.pem --key-file etcd.key --trusted-ca-file ca.pem --client-cert-auth";
@@ -127,7 +133,9 @@ clock: None,
     fn command(&self, program: PathBuf, words: &str) -> Command {
         let mut command = Command::new(program);
         command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.home);
-if let Some(clock) = &self.clock { clock.give_to(&mut command); }
+        if let Some(clock) = &self.clock {
+            clock.give_to(&mut command);
+        }
         command
     }
 

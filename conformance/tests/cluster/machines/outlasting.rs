@@ -17,7 +17,9 @@ fn start(site: &mut Site) -> impl Fn(bool) + use<> {
     site.start("n1 i1");
     site.arguments.clear();
     site.sql("CREATE TABLE IF NOT EXISTS t ()");
-    move |is_writable| wait("the metric", || metrics(port, ["redoubt_metadata_writable"]) == Ok([is_writable.into()]))
+    move |is_writable| {
+        wait("the metric", || metrics(port, ["redoubt_metadata_writable"]) == Ok([is_writable.into()]))
+    }
 }
 
 fn add_reader(site: &mut Site) {
@@ -55,7 +57,11 @@ fn renewed_certificates_for_etcd_are_read() {
     let mut site = Site::new();
     make_certificates(&site);
     site.has_tls = true;
-    let files = [("REDOUBT_ETCD_CACERT", "ca.pem"), ("REDOUBT_ETCD_CERT", "client.pem"), ("REDOUBT_ETCD_KEY", "client.key")];
+    let files = [
+        ("REDOUBT_ETCD_CACERT", "ca.pem"),
+        ("REDOUBT_ETCD_CERT", "client.pem"),
+        ("REDOUBT_ETCD_KEY", "client.key"),
+    ];
     site.environment.extend(files.map(|(variable, file)| (variable, file.into())));
     let wait_for_metric = start(&mut site);
     add_reader(&mut site);
@@ -92,10 +98,16 @@ fn members_come_back_at_other_addresses() {
     let mut site = Site::new();
     let _metric = start(&mut site);
     site.environment.clear();
-    for (arguments, address) in [("", "127.0.0.1"), ("--advertise 127.0.0.2", "127.0.0.2"), ("--advertise localhost", "127.0.0.1"), ("", "127.0.0.1")] {
+    for (arguments, address) in [
+        ("", "127.0.0.1"),
+        ("--advertise 127.0.0.2", "127.0.0.2"),
+        ("--advertise localhost", "127.0.0.1"),
+        ("", "127.0.0.1"),
+    ] {
         site.stop("i1 n1");
         // As if they had last run at an address that this machine does not have.
-        site.shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#).expect("edited");
+        site.shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#)
+            .expect("edited");
         site.arguments = arguments.into();
         site.start("n1 i1");
         site.sql("INSERT INTO t DEFAULT VALUES");
