@@ -32,9 +32,11 @@ impl Source {
 /// For a volume that has all its pages, or has inherited them. The process takes on its version of PostgreSQL.
 pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
     let open = || -> Result<()> {
+        // An engine reads pages as of the durable end. Its records would not fit a page that has later ones.
+        wait_for_all_records(volume)?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::bootstrap(&engine)?;
-        volume.wait_durable_blocking(engine.txns().last_commit())?;
+        wait_for_all_records(volume)?;
         let instance = Instance::offline(&engine);
         instance.check_logins()?;
         if source == Source::MayHaveGoneOn {
@@ -71,4 +73,12 @@ pub(crate) fn check_files(dir: &Path) -> Result<()> {
         }
         checked => checked,
     }
+}
+
+fn wait_for_all_records(volume: &Volume) -> Result<()> {
+    let status = volume.status();
+    if status.unacked_bytes > 0 {
+        volume.wait_durable_blocking(Lsn::new(status.next_lsn.get() - 1))?;
+    }
+    Ok(())
 }
