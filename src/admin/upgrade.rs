@@ -45,13 +45,8 @@ pub(crate) fn formats() -> String {
 }
 
 /// Whether this process could start again from its binary and stay in its cluster. Returns that binary's version.
-fn check_binary() -> Result<String> {
-    check(&program::binary()?, &formats())
-}
-
-/// The same for a server, which also has to be able to read its configuration.
 pub(crate) fn check_server() -> Result<String> {
-    let version = check_binary()?;
+    let version = check(&program::binary()?, &formats())?;
     rehearsal::run().map(|()| version)
 }
 

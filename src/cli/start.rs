@@ -86,6 +86,9 @@ pub(crate) struct NodeArguments {
     /// any address but a loopback one the node takes the machine for its own: a shard is bound to each core.
     #[arg(long, value_name = "ADDR:PORT")]
     listen: Option<SocketAddr>,
+    /// Checks what a start needs, and starts nothing.
+    #[arg(long, hide = true)]
+    rehearse: Vec<u16>,
     /// A setting, as in postgresql.conf; may be given several times.
     #[arg(short = 'c', value_name = "NAME=VALUE")]
     settings: Vec<String>,
@@ -145,7 +148,10 @@ impl StartArguments {
 pub(super) fn run(arguments: StartArguments) -> Result<()> {
     let start = arguments.options();
     if !arguments.rehearse.is_empty() {
-        return rehearsal::check(&start, &arguments.rehearse);
+        return match arguments.node {
+            Some(_) => rehearsal::check_node(&start.directory, &start.settings),
+            None => rehearsal::check(&start, &arguments.rehearse),
+        };
     }
     if let Some(name) = &arguments.print {
         return output::line(settings::value_of(&start, name)?);
@@ -155,7 +161,10 @@ pub(super) fn run(arguments: StartArguments) -> Result<()> {
 }
 
 pub(super) fn node(arguments: NodeArguments) -> Result<()> {
-    let NodeArguments { directory, id, joining, zone, listen, settings, owned } = arguments;
+    let NodeArguments { directory, id, joining, zone, listen, rehearse, settings, owned } = arguments;
+    if !rehearse.is_empty() {
+        return rehearsal::check_node(&directory, &settings);
+    }
     let joining = joining.into();
     launch::node::run(&launch::node::Options { directory, id, joining, zone, listen, settings, owned })
 }

@@ -4,8 +4,8 @@
 
 use crate::datadir::directory::{Found, Mode};
 use crate::datadir::options::Start;
-use crate::datadir::settings;
 use crate::datadir::topology::Topology;
+use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
 use crate::instance::server;
 use crate::program;
@@ -49,6 +49,14 @@ pub(crate) fn check(start: &Start, own_ports: &[u16]) -> Result<()> {
         TcpListener::bind((socket.ip(), port)).context(format!("could not bind {socket}"))?;
     }
     Ok(())
+}
+
+/// The same for a storage node.
+pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
+    let settings = settings::load_for_node(dir, arguments)?;
+    settings::shard_options(&settings)?;
+    settings::device(&settings)?;
+    encryption::cipher_of(dir).map(drop)
 }
 
 /// Whether a directory's settings and rules load in a cluster of this version. For a command that runs no session. Certificates

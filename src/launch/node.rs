@@ -64,9 +64,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (shown, id, zone) = (shards.handles().to_vec(), entry.id, entry.zone);
     let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &shown));
     tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
-    let (dir, arguments) = (options.directory.clone(), options.settings.clone());
-    let check_settings = move || settings::load_for_node(&dir, &arguments).map(drop);
-    let is_upgraded = upgrade::nodes::attend(cluster.metadata()?, id, check_settings)?;
+    let is_upgraded = upgrade::nodes::attend(cluster.metadata()?, id)?;
     signals::wait(options.owned);
     shards.stop().context(format!("node {id}"))?;
     if is_upgraded.load(Ordering::SeqCst) { program::start_again() } else { Ok(()) }

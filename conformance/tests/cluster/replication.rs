@@ -205,3 +205,25 @@ fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
         "08001 could not connect to server \"pg\"",
     );
 }
+
+#[test]
+fn a_subscription_refuses_a_publisher_that_went_back() {
+    let (cluster, [later, earlier]) = (Cluster::start(0, SETTINGS), [(); 2].map(|()| Postgres::start()));
+    let mut publisher = later.client().after(SCHEMA).after(PUBLISH).after("SELECT pg_switch_wal()");
+    earlier
+        .client()
+        .after(SCHEMA)
+        .after(PUBLISH)
+        .run("SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
+    let mut subscriber = cluster.writer().after(SCHEMA).after(&subscription(later.target.port));
+    wait_for(&mut subscriber, COPIED, "t");
+    publisher.run("UPDATE counter SET n = 1");
+    wait_for(&mut subscriber, "SELECT n FROM counter", "1");
+    subscriber.run(&format!(
+        "ALTER SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port={} user=postgres'",
+        earlier.target.port
+    ));
+    for words in ["is on another branch", "may be on different branches"] {
+        wait(words, || redoubt_conformance::Server::log(&cluster.server.dir).contains(words));
+    }
+}

@@ -44,12 +44,15 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
     assert!(!codes.is_empty() && codes.iter().all(|code| code == "53000"), "{codes:?}");
     assert!(waiters.iter_mut().all(|waiter| waiter.query("TABLE t")[0].kind == b'T'));
 
-    // A statement that waits for its client keeps a thread too.
-    for waiter in &mut waiters {
-        waiter.send(b'Q', b"COPY t FROM STDIN\0");
+    // A statement that waits for its client keeps a thread too. One is added until there is none for the holder.
+    let mut copying = waiters.iter_mut();
+    while holder.query("SELECT FROM pg_stat_activity WHERE query ~ '^COPY' AND state = 'idle'")[1].kind
+        != b'D'
+    {
+        let next = copying.next().expect("it has fewer threads");
+        next.send(b'Q', b"COPY t FROM STDIN\0");
+        assert_eq!(next.receive().expect("an answer").kind, b'G');
     }
-    assert!(waiters.iter_mut().all(|waiter| waiter.send(b'd', b"1\n") && waiter.send(b'c', b"")));
-    assert!(waiters.iter_mut().all(|waiter| waiter.until_ready()[0].kind == b'G'));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The storage nodes' part in an upgrade. Nodes on other machines share only the metadata store with the command, so it leaves
 //! its request there, and each node its reply.
 
-use super::{LIMIT, LOOK, check_binary};
-use crate::error::{Context, Error, Failure, Result};
+use super::{LIMIT, LOOK, check_server};
+use crate::error::{Error, Failure, Result};
 use crate::{program, signals};
 use redoubt_client::{MetadataError, MetadataStore};
 use serde::de::DeserializeOwned;
@@ -46,11 +46,7 @@ fn overwrite(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) ->
 }
 
 /// For a node: replies to upgrades. When it is to start again, the flag is set and the process told to stop.
-pub(crate) fn attend(
-    metadata: Arc<dyn MetadataStore>,
-    node: u16,
-    check_settings: impl Fn() -> Result<()> + Send + 'static,
-) -> Result<Arc<AtomicBool>> {
+pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
     let (run, is_upgraded) = (program::run(), Arc::new(AtomicBool::new(false)));
     let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
     let watch = move || {
@@ -62,8 +58,7 @@ pub(crate) fn attend(
                     return signals::stop();
                 }
                 Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
-                    let version =
-                        check_settings().context("it could not start again").and_then(|()| check_binary());
+                    let version = check_server();
                     let reply = Reply { upgrade, run, version: version.map_err(Failure::from) };
                     answered = overwrite(&*metadata, &reply_key(node), &reply)
                         .ok()

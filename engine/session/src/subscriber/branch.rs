@@ -5,7 +5,7 @@ use super::worker::{Definition, change_row};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::rows::PgSubscription;
-use redoubt_commands::remote::Remote;
+use redoubt_commands::remote::{Remote, violation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::replication::{format_lsn, parse_lsn};
 
@@ -21,6 +21,27 @@ impl Instance {
     }
 }
 
+/// The end of the publisher's log.
+pub(super) fn publisher_lsn(remote: &mut Remote) -> PgResult<u64> {
+    let rows = remote.query("IDENTIFY_SYSTEM")?.texts::<4>()?;
+    rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(violation)
+}
+
+/// Holds a subscription that is ahead of its publisher. PostgreSQL would leave out all commits up to its position.
+pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher_lsn: u64) -> PgResult<()> {
+    let applied_lsn = session.txns().origin_progress(row.oid)?;
+    if applied_lsn <= publisher_lsn {
+        return Ok(());
+    }
+    session.txns().branch_origin(row.oid)?;
+    let [applied, end] = [applied_lsn, publisher_lsn].map(format_lsn);
+    let message =
+        format!("the publisher of subscription \"{}\" is on another branch of its history", row.subname);
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .detail(format!("The subscription is at {applied}, and the publisher's log ends at {end}."))
+        .hint("Drop the subscription, and copy the tables anew."))
+}
+
 /// Moves a held subscription to its slot's position, if ALTER SUBSCRIPTION ... SKIP has named that.
 pub(super) fn resume(session: &mut Session, remote: &mut Remote, row: &PgSubscription) -> PgResult<()> {
     const SLOTS: &str = "SELECT slot_name, confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL";
@@ -32,16 +53,21 @@ pub(super) fn resume(session: &mut Session, remote: &mut Remote, row: &PgSubscri
     let applied_lsn = session.txns().origin_progress(row.oid)?;
     let next_lsn = confirmed_lsn.max(applied_lsn);
     if row.subskiplsn != next_lsn {
-        let [applied, next] = [applied_lsn, next_lsn].map(format_lsn);
-        let message =
-            format!("subscription \"{}\" comes from another branch of the cluster's history", row.subname);
+        let [applied, confirmed, next] = [applied_lsn, confirmed_lsn, next_lsn].map(format_lsn);
+        let message = format!(
+            "subscription \"{}\" and its slot may be on different branches of a history",
+            row.subname
+        );
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .detail(format!("It has the publisher's changes up to {applied}, and its slot goes on from {next}."))
+            .detail(format!("It has the publisher's changes up to {applied}, and its slot is at {confirmed}."))
             .hint(format!("Subscribe anew with another slot. If no other cluster uses this one, and no changes in between are needed, run ALTER SUBSCRIPTION ... SKIP (lsn = '{next}').")));
     }
     session.begin_work();
     if Definition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {
         change_row(session, row.oid, |row| row.subskiplsn = 0)?;
+        // First by itself: left over after a crash, it would skip a transaction that begins just there.
+        session.commit()?;
+        session.tx().ensure_transaction()?;
         session.tx().txn().advance_origin(row.oid, next_lsn)?;
     }
     session.commit().map(drop)

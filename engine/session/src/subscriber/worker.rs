@@ -121,7 +121,10 @@ fn work(
         if row.subbinary && remote.major_version >= 14 { ", binary 'true'" } else { "" },
     );
     let origin = if origin_is_none(&row.suborigin)? { ", origin 'none'" } else { "" };
+    let publisher_lsn = branch::publisher_lsn(&mut remote)?;
     remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary}{origin})"))?;
+    // After the publisher's own check, which a slot of Redoubt remembers.
+    branch::check_publisher(session, row, publisher_lsn)?;
     let tables = Tables::new(&definition);
     let reported = (0, Instant::now());
     let mut stream = Stream {

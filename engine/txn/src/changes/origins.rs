@@ -34,7 +34,7 @@ impl TxnManager {
         Ok(if has_committed { origin.after_lsn } else { origin.before_lsn })
     }
 
-    /// Notes that a subscription may have gone on in another branch, until its position is next moved. No session may run.
+    /// Notes that a subscription may have gone on in another branch, until its position is next moved.
     ///
     /// # Errors
     /// What the volume says.
