@@ -219,7 +219,7 @@ behaviors! {
         RevisedExplain,
         /// COPY TO reads populated materialized views.
         CopyMaterializedViews,
-        /// `pgaudit` logs a statement without its semicolon, and SELECT FOR UPDATE as a read.
+        /// `pgaudit` logs a statement without its semicolon, and REINDEX as DDL.
         RevisedAuditEntries,
         /// `file_fdw` takes `on_error`, `log_verbosity` and `reject_limit`.
         FileFdwSkipsErrors,

@@ -1,6 +1,8 @@
 //! The classes of statements that `pgaudit.log` lists.
 
-use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_functions::parse_bool;
+use redoubt_sql::tree::{DefElem, Statement, StatementKind, UtilityStatement};
+use redoubt_version::Behavior;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Class {
@@ -48,6 +50,13 @@ impl Class {
             U::Copy(_) | U::Truncate { .. } => Class::Write,
             U::DeclareCursor(_) => Class::Read,
             U::Prepare { statement, .. } => Class::of_statement(statement),
+            U::Explain(explain) if explain.options.iter().any(is_analyze) => {
+                match Class::of_statement(&explain.statement) {
+                    Class::Read => Class::Misc,
+                    other => other,
+                }
+            }
+            U::Reindex { .. } => Behavior::RevisedAuditEntries.choose(Class::Ddl, Class::Misc),
             U::Do { .. } => Class::Function,
             U::Set(_) => Class::MiscSet,
             U::Grant(_) | U::GrantRole(_) | U::AlterDefaultPrivileges(_) => Class::Role,
@@ -86,4 +95,8 @@ impl Class {
 /// Whether `pgaudit.log` can have this value.
 pub(crate) fn is_class_list(list: &str) -> bool {
     Class::Read.is_in(list).is_some()
+}
+
+fn is_analyze(option: &DefElem) -> bool {
+    option.name.as_str() == "analyze" && option.string().is_none_or(|text| parse_bool(&text) == Some(true))
 }

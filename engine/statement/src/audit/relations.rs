@@ -9,7 +9,6 @@ use redoubt_catalog::acl::{Acl, Privileges};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_plan::node::{Permission, Plan};
-use redoubt_version::Behavior;
 
 pub(super) fn entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Entry>> {
     let (catalog, settings) = (scope.catalog(), scope.tx.settings);
@@ -56,7 +55,7 @@ fn entry_for(command: CommandType) -> Entry {
 }
 
 fn command_on(used: &Permission) -> CommandType {
-    let only_locks = used.modified.is_empty() && Behavior::RevisedAuditEntries.is_on();
+    let only_locks = used.modified.is_empty();
     match Privileges(used.perms.0) {
         needed if needed.contains(Privileges::INSERT) => CommandType::Insert,
         needed if needed.contains(Privileges::UPDATE) && !only_locks => CommandType::Update,

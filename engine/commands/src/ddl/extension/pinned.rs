@@ -4,6 +4,8 @@
 /// The first version that PostgreSQL installs. For `pg_stat_statements` it is the first with the present names of columns.
 const OLDEST: &[(&str, &str)] = &[
     ("amcheck", "1.0"),
+    ("aws_commons", "1.0"),
+    ("aws_s3", "1.0"),
     ("btree_gin", "1.0"),
     ("btree_gist", "1.2"),
     ("citext", "1.4"),

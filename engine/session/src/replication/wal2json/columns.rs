@@ -98,8 +98,13 @@ impl ColumnWriter<'_> {
         }
         let mut arrays = Members::default();
         for (property, name) in properties {
-            let items: Vec<_> =
-                places.clone().map(|at| self.text(*property, at, row)).collect::<PgResult<_>>()?;
+            // Without types, the original leaves this array empty.
+            let is_filled = self.options.include.types || !matches!(property, Property::Optional);
+            let items: Vec<_> = places
+                .clone()
+                .filter(|_| is_filled)
+                .map(|at| self.text(*property, at, row))
+                .collect::<PgResult<_>>()?;
             arrays.add(name, layout.array(items.into_iter()));
         }
         match part {

@@ -57,6 +57,7 @@ impl JsonOptions {
                 ..Include::default()
             },
             actions: ACTIONS.map(|(_, letter)| letter).into(),
+            added_tables: vec![[None, None]],
             ..JsonOptions::default()
         };
         for (name, value) in list {
@@ -69,14 +70,16 @@ impl JsonOptions {
     }
 
     pub(super) fn wants_table(&self, table: &Table) -> bool {
-        passes(&self.filtered_tables, &self.added_tables, |[schema, name]| {
+        let matches = |[schema, name]: &TablePattern| {
             schema.as_deref().is_none_or(|schema| *schema == *table.schema)
                 && name.as_deref().is_none_or(|name| *name == *table.name)
-        })
+        };
+        self.added_tables.iter().any(matches) && !self.filtered_tables.iter().any(matches)
     }
 
     pub(super) fn wants_prefix(&self, prefix: &str) -> bool {
-        passes(&self.filtered_prefixes, &self.added_prefixes, |listed| listed == prefix)
+        let is_in = |list: &[String]| list.iter().any(|listed| listed == prefix);
+        (self.added_prefixes.is_empty() || is_in(&self.added_prefixes)) && !is_in(&self.filtered_prefixes)
     }
 
     fn switch(&mut self, name: &str) -> Option<&mut bool> {
@@ -136,10 +139,6 @@ impl JsonOptions {
         }
         Ok(())
     }
-}
-
-fn passes<T>(filtered: &[T], added: &[T], matches: impl Fn(&T) -> bool) -> bool {
-    !filtered.iter().any(&matches) && (added.is_empty() || added.iter().any(&matches))
 }
 
 fn unreadable(code: SqlState, name: &str, text: &str) -> PgError {
