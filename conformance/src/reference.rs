@@ -111,6 +111,12 @@ impl Reference {
     }
 }
 
+/// A [`readable_copy`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
+pub fn copy_with_modules(home: &Path) -> Result<Suite, String> {
+    let (modules, copy) = (crate::suite::fetched("modules")?, readable_copy(&Suite::of(15)?, home)?);
+    run(Command::new("cp").arg("-R").arg(modules.join("usr")).arg(&copy.root)).map(|()| copy)
+}
+
 /// The suite where PostgreSQL can read it, which may run as another user than we do, one that cannot see our home.
 pub fn readable_copy(suite: &Suite, home: &Path) -> Result<Suite, String> {
     run(Command::new("chmod").arg("755").arg(home))?;

@@ -121,8 +121,13 @@ impl Run {
 
     /// Runs one spec of the isolation suite.
     pub fn spec(&mut self, name: &str) -> Result<SpecRun, String> {
+        self.spec_in(&self.suite.isolation(), name)
+    }
+
+    /// Runs one spec of an extension's suite.
+    pub fn spec_in(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
         let mut command = self.suite.program("pg_isolation_regress");
-        command.arg(format!("--inputdir={}", shown(&self.suite.isolation())));
+        command.arg(format!("--inputdir={}", shown(directory)));
         // Seconds after which the tester calls a step stuck: beyond our own limit.
         command.env("PGISOLATIONTIMEOUT", (HANG_LIMIT.as_secs() + 10).to_string());
         let run = self.one(command, name)?;

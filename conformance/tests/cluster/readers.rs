@@ -7,6 +7,21 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int, pad text DEFAULT
 const CONFLICT: &str = "40001 terminating connection due to conflict with recovery";
 
 #[test]
+fn a_reader_audits_its_sessions_and_shows_its_buffers() {
+    let cluster = Cluster::start(1, &["shared_preload_libraries=pgaudit", "pgaudit.role=auditor"]);
+    cluster.writer().run("CREATE EXTENSION pg_buffercache; CREATE ROLE auditor; CREATE TABLE t AS SELECT 1; GRANT SELECT ON t TO auditor");
+    let mut reader = cluster.reader();
+    reader.check("SELECT pg_is_in_recovery() FROM t", "t");
+    reader.check("SELECT count(*) FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('t') AND relforknumber = 0", "1");
+    let entry = "AUDIT: OBJECT,1,1,READ,SELECT,TABLE,public.t,SELECT pg_is_in_recovery() FROM t";
+    assert!(
+        redoubt_conformance::Server::log(&cluster.server.dir).contains(entry),
+        "{}",
+        cluster.server.log_tail()
+    );
+}
+
+#[test]
 fn a_reader_is_a_hot_standby() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster.writer().after("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");

@@ -55,6 +55,20 @@ fn set_up(arguments: &[&str]) -> (Server, Caller) {
 }
 
 #[test]
+fn calls_are_audited() {
+    let (server, app) =
+        set_up(&["-cshared_preload_libraries=pgaudit", "-cpgaudit.log=write", "-cpgaudit.log_parameter=on"]);
+    let (sql, set) =
+        ("INSERT INTO t VALUES (:v)", |value| json!([{ "name": "v", "value": { "stringValue": value } }]));
+    app.call("Execute", &json!({ "sql": sql, "parameters": set("a") })).unwrap();
+    app.call("BatchExecute", &json!({ "sql": sql, "parameterSets": [set("b"), set("c")] })).unwrap();
+    let log = Server::log(&server.dir);
+    let entries =
+        log.lines().filter_map(|line| Some(line.split_once(",1,WRITE,INSERT,,,INSERT INTO t VALUES ")?.1));
+    assert_eq!(Vec::from_iter(entries), ["($1),a", "($1),b", "($1),c"]);
+}
+
+#[test]
 fn refusals_name_their_cause() {
     let (server, app) = set_up(&[]);
     assert_eq!(app.execute("SELECT current_user").unwrap()["records"], json!([[{ "stringValue": "app" }]]));

@@ -119,6 +119,53 @@ fn certificates_stand_for_roles() {
 }
 
 #[test]
+fn sslinfo_shows_the_clients_certificate() {
+    let (server, ours, mut parameters) = (start(&[]), authority(), named("ann"));
+    parameters.serial_number = Some(258.into());
+    parameters.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 42]), "Ann");
+    parameters.key_usages =
+        vec![rcgen::KeyUsagePurpose::DigitalSignature, rcgen::KeyUsagePurpose::KeyAgreement];
+    parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+    issue(&server, "ann", parameters, &ours);
+    issue(&server, "server", named("server"), &ours);
+    fs::write(server.dir.join("root.crt"), ours.pem()).unwrap();
+    server.psql("CREATE EXTENSION sslinfo");
+    let server = Server::start_with(&server.kill(), unused_port(), &["-cssl=on", "-cssl_ca_file=root.crt"]);
+    let (facts, port) = (
+        "ssl_is_used(), ssl_version(), ssl_client_cert_present(), ssl_client_serial(), ssl_issuer_dn()",
+        server.port,
+    );
+    for (file, list, expect) in [
+        ("none", facts, "t|TLSv1.3|f||"),
+        ("ann", facts, "t|TLSv1.3|t|258|/O=A, B/CN=authority"),
+        ("ann", "ssl_cipher() = cipher, ssl_client_dn() = client_dn FROM pg_stat_ssl WHERE ssl", "t|t"),
+        (
+            "ann",
+            "ssl_client_dn_field('commonName'), ssl_client_dn_field('GN'), ssl_issuer_field('L'), ssl_issuer_field('CN')",
+            "ann|Ann||authority",
+        ),
+        ("ann", "ssl_issuer_field('x')", "invalid X.509 field name"),
+        (
+            "ann",
+            "* FROM ssl_extension_info() ORDER BY 1",
+            "extendedKeyUsage|TLS Web Client Authentication|f\nkeyUsage|Digital Signature, Key Agreement|t\nsubjectAltName|IP Address:127.0.0.1|f",
+        ),
+    ] {
+        let place = format!(
+            "host=127.0.0.1 port={port} user=postgres sslmode=require sslcert={file}.crt sslkey={file}.key"
+        );
+        assert_has(
+            &said(Command::new("psql").current_dir(&server.dir).args([
+                "-XwAtc",
+                &format!("SELECT {list}"),
+                &place,
+            ])),
+            expect,
+        );
+    }
+}
+
+#[test]
 fn tokens_are_for_one_role_and_a_short_time() {
     let server = start(&[]);
     server.psql("CREATE ROLE ann LOGIN PASSWORD 'x'; CREATE ROLE bob LOGIN");

@@ -113,7 +113,7 @@ fn replication_connections_refuse_what_they_must() {
     for (command, answer) in [
         ("SHOW wal_level", "logical"),
         ("BASE_BACKUP", "0A000"),
-        ("CREATE_REPLICATION_SLOT s LOGICAL wal2json", "0A000"),
+        ("CREATE_REPLICATION_SLOT s LOGICAL decoderbufs", "0A000"),
         ("CREATE_REPLICATION_SLOT s LOGICAL pgoutput TWO_PHASE", "0A000"),
         ("CREATE_REPLICATION_SLOT s LOGICAL pgoutput USE_SNAPSHOT", "25000"),
         ("START_REPLICATION SLOT s LOGICAL 0/0", "42704"),

@@ -1,0 +1,127 @@
+//! The extension `aws_s3`. The server's environment has valid keys, which it must never use.
+
+use super::store::{KEY_ID, Link, SECRET, Store};
+use crate::{Home, start};
+use redoubt_conformance::Server;
+use std::process::Command;
+
+#[test]
+fn tables_go_to_s3_and_back() {
+    let Some(store) = &Store::start() else { return };
+    for version in ["--postgres-version=15", "--postgres-version=18"] {
+        let (home, (url, set_link)) = (Home::new("aws_s3"), store.location(""));
+        let server = &start(&home.0, &[version]);
+        only_an_administrator_opens_the_way(
+            server,
+            url.to_string_lossy().split_once("endpoint=").expect("it has one").1,
+        );
+        formats_and_columns_are_copys(server, store);
+        arguments_stay_in_their_places(server);
+        a_large_object_appears_whole_or_not_at_all(server, store);
+        set_link(Link::Silent);
+        check_refusal(
+            server,
+            &format!("SET statement_timeout = 300; {}", import("'t', '', ''", "one")),
+            "statement timeout",
+        );
+        set_link(Link::Refusing("500 Internal Server Error"));
+        check_refusal(server, &export("SELECT 1", "one", ""), "request to S3 failed");
+    }
+}
+
+fn import(into: &str, path: &str) -> String {
+    format!(
+        "SET ROLE app; SELECT aws_s3.table_import_from_s3({into}, aws_commons.create_s3_uri('backups', '{path}', 'us-east-1'))"
+    )
+}
+
+fn export(query: &str, path: &str, options: &str) -> String {
+    format!(
+        "SET ROLE app; SELECT * FROM aws_s3.query_export_to_s3($${query}$$, 'backups', '{path}', options := $${options}$$)"
+    )
+}
+
+fn check_refusal(server: &Server, sql: &str, expected: &str) {
+    let answer = server.try_psql(sql);
+    assert!(answer.as_ref().is_err_and(|error| error.contains(expected)), "{sql}: {answer:?}");
+}
+
+fn only_an_administrator_opens_the_way(server: &Server, endpoint: &str) {
+    server.psql(
+        "CREATE EXTENSION aws_s3 CASCADE; CREATE ROLE app; GRANT USAGE ON SCHEMA aws_s3 TO app;
+         CREATE TABLE t (id int DEFAULT 7, v text); CREATE TABLE hidden (LIKE t); GRANT ALL ON t TO app",
+    );
+    let one = export("SELECT 1, 'a'", "one", "");
+    let define = format!(
+        "CREATE SERVER s3 FOREIGN DATA WRAPPER aws_s3 OPTIONS (endpoint '{endpoint}', bucket 'backups')"
+    );
+    check_refusal(
+        server,
+        &format!("GRANT USAGE ON FOREIGN DATA WRAPPER aws_s3 TO app; SET ROLE app; {define}"),
+        "must be superuser",
+    );
+    server.psql(&define);
+    check_refusal(server, &one, "permission denied for function");
+    server.psql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA aws_s3 TO app");
+    check_refusal(server, &one.replace("backups", "another"), "no S3 endpoint is set");
+    check_refusal(server, &one, "user mapping not found");
+    server.psql(&format!("CREATE USER MAPPING FOR app SERVER s3 OPTIONS (access_key_id '{KEY_ID}', secret_access_key '{SECRET}')"));
+    assert_eq!(server.psql(&one), "1|1|4");
+    assert_eq!(server.psql("SET ROLE app; SELECT umoptions FROM pg_user_mappings"), "");
+    check_refusal(server, &export("TABLE hidden", "one", ""), "permission denied for table");
+    check_refusal(server, &import("'hidden', '', ''", "one"), "permission denied for table");
+    let with_keys = |secret| {
+        format!(
+            "SELECT aws_s3.table_import_from_s3('t', '', '', ('backups', 'one', NULL), aws_commons.create_aws_credentials('{KEY_ID}', '{secret}', ''))"
+        )
+    };
+    check_refusal(server, &with_keys("wrong"), "S3 has denied access");
+    check_refusal(server, &with_keys("two\nlines"), "invalid value for a key");
+    assert_eq!(
+        server.psql(&with_keys(SECRET)),
+        "1 rows imported into relation \"t\" from file one of 4 bytes"
+    );
+}
+
+fn formats_and_columns_are_copys(server: &Server, store: &Store) {
+    server.psql(&export("SELECT 'é;' AS v; -- a comment", "/dir/a.csv", "format csv, header, delimiter ';'"));
+    assert_eq!(store.read("dir/a.csv"), Some("v\n\"é;\"\n".into()));
+    server.psql(&import("'public.t', 'v', 'CSV HEADER'", "dir/a.csv"));
+    server.psql(&export("DELETE FROM t RETURNING *", "a b?é", "format binary"));
+    server.psql(&import("'t', '', '(format binary)'", "a b?é"));
+    assert_eq!(server.psql("DELETE FROM t RETURNING *"), "1|a\n7|é;");
+    assert_eq!(server.psql(&export("TABLE t", "empty", "")), "0|1|0");
+    assert!(server.psql(&import("'t', '', ''", "empty")).starts_with("0 rows"));
+    let packed =
+        Command::new("sh").args(["-c", "seq 2 | gzip; seq 3 4 | gzip"]).output().expect("it runs").stdout;
+    assert!(store.overwrite("packed", &packed) && store.overwrite("cut", &packed[..packed.len() - 4]));
+    server.psql(&import("'t', 'id', ''", "packed"));
+    check_refusal(server, &import("'t', 'id', ''", "cut"), "could not decompress");
+    assert_eq!(server.psql("DELETE FROM t RETURNING id"), "1\n2\n3\n4");
+}
+
+fn arguments_stay_in_their_places(server: &Server) {
+    for (sql, refusal) in [
+        (import("'t', '', '; DELETE FROM t'", "one"), "invalid value for options"),
+        (import("'t', 'id) FROM ''file'' --', ''", "one"), "invalid value for column_list"),
+        (import("NULL, '', ''", "one"), "table_name must not be null"),
+        (import("'t', '', ''", "../other/one"), "invalid value for file_path"),
+        (import("'t', '', ''", "one").replace("backups", "backups/x"), "invalid value for bucket"),
+        (import("'t', '', ''", "absent"), "does not exist"),
+        (import("'t', 'v, id', ''", "one"), "COPY t, line 1, column id"),
+        (format!("BEGIN READ ONLY; {}", import("'t', '', ''", "one")), "read-only transaction"),
+        (export("SELECT 1; SELECT 2", "one", ""), "invalid value for query"),
+        (export("SELECT 1", "one", "format parquet"), "not supported"),
+    ] {
+        check_refusal(server, &sql, refusal);
+    }
+}
+
+fn a_large_object_appears_whole_or_not_at_all(server: &Server, store: &Store) {
+    let rows = |value| format!("SELECT {value}, repeat('x', 99995) FROM generate_series(100, 499) n");
+    check_refusal(server, &export(&rows("1 / (n - 300)"), "one", ""), "division by zero");
+    assert_eq!(store.read("one"), Some("1\ta\n".into()));
+    assert_eq!(server.psql(&export(&rows("n"), "large", "")), "400|1|40000000");
+    server.psql(&import("'t', '', ''", "large"));
+    assert_eq!(server.psql("SELECT count(DISTINCT id), sum(length(v)) FROM t"), "400|39998000");
+}

@@ -1,0 +1,153 @@
+//! Random changes, decoded under random options.
+
+use super::{assert_same_lines, output_of, postgres, redoubt};
+use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::{Dice, Server};
+
+const SET_UP: &str = r#"CREATE SCHEMA "o s"; CREATE TYPE "Mood" AS ENUM ('low', 'high'); CREATE SCHEMA lib; CREATE TYPE lib.pair AS (a int, b text);
+    CREATE DOMAIN price AS numeric(6, 2); CREATE DOMAIN fee AS price; CREATE DOMAIN flag AS bool; CREATE DOMAIN key AS int;
+    CREATE TABLE keyed (id serial PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
+    CREATE TABLE "o s"."a.b,*" (k varchar(5) DEFAULT 'k', id key, PRIMARY KEY (id, k));
+    CREATE TABLE whole (id int PRIMARY KEY); ALTER TABLE whole REPLICA IDENTITY FULL;
+    CREATE TABLE indexed (id int PRIMARY KEY, u serial UNIQUE); ALTER TABLE indexed REPLICA IDENTITY USING INDEX indexed_u_key;
+    CREATE TABLE silent (id int PRIMARY KEY); ALTER TABLE silent REPLICA IDENTITY NOTHING;
+    CREATE TABLE keyless (id int);
+    CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
+    CREATE TABLE negative PARTITION OF parted FOR VALUES FROM (MINVALUE) TO (0); CREATE TABLE rest PARTITION OF parted DEFAULT;
+    SELECT pg_replication_origin_create('o1'), pg_replication_origin_create('o2');
+    SELECT FROM pg_create_logical_replication_slot('s', 'wal2json');
+    SELECT FROM pg_logical_emit_message(false, 'p', 'at once');
+"#;
+const TABLES: [&str; 7] = ["keyed", r#""o s"."a.b,*""#, "whole", "indexed", "silent", "keyless", "parted"];
+const TYPES: &[(&str, &[&str])] = &[
+    ("int8", &["-9223372036854775808", "0"]),
+    ("float8", &["1e300", "NaN", "-Infinity"]),
+    ("float4", &["0.1", "-0"]),
+    ("numeric", &["1.50", "NaN", "Infinity"]),
+    ("oid", &["7"]),
+    ("bool", &["t", "f"]),
+    ("bytea", &["", "\\x00ff"]),
+    ("text", &["", "\"é/\\\t\n\u{1}\u{7f}😀"]),
+    ("char(3)", &["a"]),
+    ("\"char\"", &["c"]),
+    ("bit(2)", &["10"]),
+    ("timestamptz(3)", &["2020-02-03 04:05:06.789+02", "infinity"]),
+    ("interval day", &["3 days"]),
+    ("jsonb", &["{\"a\": [1, null]}"]),
+    ("varchar(4)[]", &["{a,NULL,\"b c\"}"]),
+    ("int4range", &["[1,5)"]),
+    ("\"Mood\"", &["low"]),
+    ("\"Mood\"[]", &["{high}"]),
+    ("lib.pair", &["(1,x y)"]),
+    ("price", &["1.5"]),
+    ("fee", &["2"]),
+    ("flag", &["t"]),
+];
+const SWITCHES: &str = "include-column-positions include-default include-domain-data-type include-lsn include-not-null \
+    include-origin include-pk include-schemas include-timestamp include-transaction include-type-oids include-types \
+    include-typmod include-xids pretty-print write-in-chunks";
+const TABLE_LISTS: &[&str] = &["public.*", "*.whole , public.keyed", r"o\ s.a\.b\,\*", r"*.\*,*.rest", ""];
+const LISTS: &[(&str, &[&str])] = &[
+    ("actions", &["insert", "update, delete", "truncate,insert"]),
+    ("add-tables", TABLE_LISTS),
+    ("filter-tables", TABLE_LISTS),
+    ("add-msg-prefixes", &["p", "q,r"]),
+    ("filter-msg-prefixes", &["p", "q, r"]),
+    ("filter-origins", &["1", "2,1"]),
+];
+const MISTAKES: &[&str] = &[
+    "'actions', 'x'",
+    "'add-tables', 'x'",
+    "'add-tables', 'a.b c'",
+    "'format-version', '3'",
+    "'format-version', '0'",
+    "'format-version', 'x'",
+    "'include-unchanged-toast', '1'",
+    "'include-pk', 'x'",
+    "'x', 'y'",
+];
+/// Transaction IDs, commit times, positions and the OIDs of users' types.
+const VARYING: &str =
+    r#"(?<="xid": ?)\d+|(?<="timestamp": ?")[-\d :.+]+|(?<=lsn": ?")[\dA-F]+/[\dA-F]+|\m\d{5}\M"#;
+
+#[test]
+fn random_changes_read_as_with_debians_plugin() {
+    let Some(postgres) = postgres() else { return };
+    let mut dice = Dice::new(std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number")));
+    let mut script = SET_UP.to_owned() + &changes(&mut dice);
+    for options in (0..40).map(|_| options(&mut dice)).chain(MISTAKES.iter().map(ToString::to_string)) {
+        script += &format!(
+            "SELECT regexp_replace(data, '{VARYING}', '_', 'g') FROM pg_logical_slot_peek_changes('s', NULL, NULL, {options});\n"
+        );
+    }
+    let theirs = output_of(postgres.port, &script);
+    assert_eq!(theirs.matches("ERROR").count(), MISTAKES.len(), "{theirs:.2000}");
+    for major in [15, 18] {
+        assert_same_lines(&output_of(redoubt(major).port, &script), &theirs);
+    }
+}
+
+/// Every transaction inserts a row, for those without changes are not sent here.
+fn changes(dice: &mut Dice) -> String {
+    let mut script = String::new();
+    for (id, (type_name, values)) in TYPES.iter().cycle().take(TYPES.len() * 2).enumerate() {
+        let (table, origin) = (dice.pick(&TABLES), dice.roll(8));
+        let has_origin = matches!(origin, 1 | 2);
+        script
+            .extend(has_origin.then(|| format!("SELECT pg_replication_origin_session_setup('o{origin}');")));
+        script += &format!(
+            "BEGIN; ALTER TABLE {table} ADD c{id} {type_name}; INSERT INTO {table} (id, c{id}) VALUES ({id}, '{}');",
+            dice.pick(values)
+        );
+        let row = format!("WHERE id = (SELECT max(id) FROM {table})");
+        for _ in 0..dice.roll(4) {
+            script += &match dice.roll(8) {
+                0 | 1 => format!("UPDATE {table} SET c{id} = '{}' {row};", dice.pick(values)),
+                2 | 3 => format!("UPDATE {table} SET id = -id {row};"),
+                4 => format!("DELETE FROM {table} {row};"),
+                5 => format!("SAVEPOINT p; DELETE FROM {table}; ROLLBACK TO p;"),
+                6 => format!("TRUNCATE {table}, keyless;"),
+                _ => format!(
+                    "SELECT FROM pg_logical_emit_message(true, '{}', 'a\"b');",
+                    dice.pick(&["p", "q"])
+                ),
+            };
+        }
+        script.extend(dice.in_hundred(50).then(|| format!("ALTER TABLE {table} DROP c{id};")));
+        script += if dice.in_hundred(10) { "ROLLBACK;\n" } else { "COMMIT;\n" };
+        script.extend(has_origin.then_some("SELECT pg_replication_origin_session_reset();\n"));
+    }
+    script
+}
+
+fn options(dice: &mut Dice) -> String {
+    let mut options = format!("'format-version', '{}'", 1 + dice.roll(2));
+    for name in SWITCHES.split(' ') {
+        options.extend(dice.in_hundred(70).then(|| format!(", '{name}', '{}'", dice.in_hundred(65))));
+    }
+    for (name, values) in LISTS {
+        options.extend(dice.in_hundred(20).then(|| format!(", '{name}', '{}'", dice.pick(values))));
+    }
+    options
+}
+
+#[test]
+fn a_replication_client_gets_valid_json_of_a_dropped_table_after_a_crash() {
+    let server = redoubt(15);
+    // The session has described the table for another plugin before.
+    let script = r#"CREATE TABLE t (n float8 PRIMARY KEY, v text DEFAULT '"');
+        SELECT FROM pg_create_logical_replication_slot('other', 'test_decoding'); INSERT INTO t VALUES (1);
+        SELECT FROM pg_create_logical_replication_slot('s', 'wal2json'); INSERT INTO t VALUES ('NaN'); DROP TABLE t;"#;
+    assert_eq!(output_of(server.port, script).trim(), "");
+    let server =
+        Server::start_with(&server.kill(), redoubt_conformance::unused_port(), &["-cwal_level=logical"]);
+    let mut client = RawClient::connect(server.port);
+    client.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0"));
+    client.until_ready();
+    client.send(b'Q', b"START_REPLICATION SLOT s LOGICAL 0/0 (\"include-default\", \"numeric-data-types-as-string\" 'on')\0");
+    let mut messages = std::iter::from_fn(|| client.receive()).take_while(|message| message.kind != b'E');
+    let data = messages.find(|message| message.kind == b'd' && message.body[0] == b'w').expect("a change");
+    let json: serde_json::Value = serde_json::from_slice(&data.body[25..]).expect("JSON");
+    assert_eq!(json["change"][0]["columnvalues"], serde_json::json!(["NaN", "\""]));
+    assert_eq!(json["change"][0]["columndefaults"], serde_json::json!([null, "'\"'::text"]));
+}
