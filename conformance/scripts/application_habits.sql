@@ -92,8 +92,10 @@ create schema north;
 create sequence north.ticket start 100;
 create sequence public.ticket;
 select set_config('search_path', 'north', true), current_schema(), nextval('ticket'::text);
+grant usage on north.ticket to public;
 create type north.mood as enum ();
-select set_config('search_path', path, true), current_schemas(false), to_regtype(left('mood', 4 + length(path))), format_type(t.oid, null), pg_type_is_visible(t.oid)
+select set_config('search_path', path, true), current_schemas(false), to_regtype(left('mood', 4 + length(path))), format_type(t.oid, null), pg_type_is_visible(t.oid),
+  has_sequence_privilege('pg_monitor', left('ticket', 6 + length(path)), 'usage')
 from unnest('{north,public,north}'::text[]) path, pg_type t where typname = 'mood';
 
 -- Storage parameters: all that PostgreSQL has, on every kind of relation.
@@ -112,7 +114,7 @@ begin
   return true;
 exception when invalid_parameter_value then return false;
 end $$;
-select option, takes('o', 'toast.' || option),
+select option, takes('o', option) and takes('o', 'toast.' || option),
   array(select r from unnest('{o,o_materialized,o_view,o_btree,o_hash,o_brin,o_gist,o_spgist,o_gin}'::text[]) r where takes(r, option))
 from regexp_split_to_table('autosummarize autovacuum_enabled user_catalog_table fastupdate security_barrier security_invoker
   vacuum_truncate deduplicate_items fillfactor=50 autovacuum_vacuum_threshold=1 autovacuum_vacuum_insert_threshold=1

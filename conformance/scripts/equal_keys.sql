@@ -39,7 +39,7 @@ select distinct opcintype::regtype::text from pg_opclass where opcmethod in (403
   and opcintype not in (select type from spellings) order by 1;
 
 -- Says how many values each index, and grouping, takes for equal; then a digest of the seeded hashes.
-create function compare(ways text[]) returns text language plpgsql set enable_seqscan = off as $$
+create function compare(ways text[], with_hashes bool) returns text language plpgsql set enable_seqscan = off as $$
 declare method text; way text; n int; counts int[]; answer text = '';
 begin
   execute 'create table v (k) as values (' || array_to_string(ways, '), (') || ')';
@@ -53,7 +53,7 @@ begin
       end loop;
       drop index i;
       answer = concat_ws(' ', answer, method, counts, (select count(*) from (select from v group by k) g));
-      if method = 'hash' then
+      if method = 'hash' and with_hashes then
         answer = concat_ws(' ', answer, (select string_agg(distinct left(md5(concat_ws(' ', hash_record(row(k)), hash_record_extended(row(k), 0),
           hash_record_extended(row(k), 1), hash_record_extended(row(k), -8816678312871386365))), 8), ' ') from v));
       end if;
@@ -65,14 +65,14 @@ begin
 end $$;
 -- Each value by itself and in an array; then as a domain, also in a row and in an array.
 create function nested(type regtype, ways text[]) returns setof text language plpgsql as $$
-declare form text; name text = format_type(type, -1);
+declare form text; is_last bool; name text = format_type(type, -1);
 begin
   execute format('create domain d as %s; create type r as (f d)', name);
   foreach form in array array['(%s)::%s', 'array[(%s)::%s]', '(%s)::%s::d', 'row((%s)::%s)::r', 'array[(%s)::%s::d]'] loop
-    return next compare(array(select format(form, way, name) from unnest(ways) way));
-    exit when type in ('xid', 'cid', 'aclitem', 'money', 'bit', 'varbit', 'tsvector', 'tsquery');
     -- PostgreSQL cannot hash a nested domain over a range. One over oidvector is an array here, with its bounds.
-    exit when form like '%::d' and name ~ 'range|oidvector';
+    is_last = form like '%::d' and name ~ 'range|oidvector';
+    return next compare(array(select format(form, way, name) from unnest(ways) way), not is_last);
+    exit when is_last or type in ('xid', 'cid', 'aclitem', 'money', 'bit', 'varbit', 'tsvector', 'tsquery');
   end loop;
   drop type r;
   drop domain d;

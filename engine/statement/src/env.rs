@@ -53,9 +53,14 @@ impl StatementEnv<'_> {
     /// Runs with the search path of this moment: `set_config` earlier in the same statement counts already.
     fn with_current_path<T>(&self, run: impl FnOnce(&StatementEnv<'_>) -> PgResult<T>) -> PgResult<T> {
         if std::ptr::eq(self.path, &*self.scope.path)
-            && let Some(path) = self.scope.changed_path()?
+            && let Some(scope) = self.scope.with_changed_path()?
         {
-            return run(&StatementEnv { path: &path, formats: self.formats.clone(), ..*self });
+            return run(&StatementEnv {
+                scope: &scope,
+                path: &scope.path,
+                formats: self.formats.clone(),
+                ..*self
+            });
         }
         run(self)
     }
@@ -165,8 +170,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
-        let is_sessions = std::ptr::eq(path, self.path) || std::ptr::eq(path, &*self.scope.path);
-        if is_sessions { self.scope.check_schema_usage(schema) } else { Ok(()) }
+        if std::ptr::eq(path, self.path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
     }
 
     fn real_parameter(&self, name: &str) -> PgResult<f64> {

@@ -79,7 +79,9 @@ fn clear_unread_inputs(level: &mut Query) {
     if level.set_operation.is_some() {
         return;
     }
-    for (rt, read) in columns_read(level).iter().enumerate() {
+    let mut all_read = columns_read(level);
+    for rt in (0..level.rtable.len()).rev() {
+        let read = &all_read[rt];
         match &mut level.rtable[rt].kind {
             RteKind::Subquery(inner) if level.result_relation != Some(rt) => clear_outputs(inner, read),
             RteKind::Cte { levels_up: 0, index, .. } => {
@@ -88,7 +90,11 @@ fn clear_unread_inputs(level: &mut Query) {
                     clear_outputs(&mut cte.query, read);
                 }
             }
-            _ => {}
+            _ => continue,
+        }
+        if level.rtable[rt].lateral {
+            // It may read less of the entries before it now.
+            all_read = columns_read(level);
         }
     }
 }

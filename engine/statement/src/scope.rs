@@ -212,13 +212,13 @@ impl<'a> StatementScope<'a> {
         Ok(rows.iter().any(|row| !row.inhdetachpending))
     }
 
-    /// The search path of this moment, if a function has set `search_path` or the role since the scope was made.
-    pub(crate) fn changed_path(&self) -> PgResult<Option<Vec<Oid>>> {
+    /// A scope with the search path of this moment, if a function has set `search_path` or the role since this one was made.
+    pub(crate) fn with_changed_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
         let (setting, role) = &self.path_for;
         if setting == self.tx.settings.borrow().search_path() && *role == self.tx.facts.user_oid() {
             return Ok(None);
         }
-        Ok(Some(StatementScope::latest(self.tx)?.path))
+        Ok(Some(Box::new(StatementScope::new(self.tx, self.snapshot.clone())?)))
     }
 
     /// Takes over the session's last search path, or works out a new one.
