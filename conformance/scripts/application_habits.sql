@@ -159,9 +159,11 @@ create function sign_of(n int) returns int return case when n < 0 then -1 else 1
 select pg_get_function_sqlbody('sign_of'::regproc);
 select 0::cargo;
 select (1, null) is not distinct from (1, null), (1, 2, 3) is distinct from (1, 2, null), row(1) is not distinct from row(2);
+create unique index on trips (a) where a is distinct from 0 or b is distinct from 0 or code is distinct from '';
+insert into trips (a) values (1), (1) on conflict (a) where (a, b, code) is distinct from (0, 0, '') do nothing returning a;
 create function busiest() returns int return (with w (x) as (select 1), v as (values (1), (2))
   select t.a from trips t join trips u using (a), w, unnest('{1}'::int[], '{2}'::int[]) z (p, q)
-  where (t.a, t.b) is not distinct from (p, q) group by t.a union (select 1 limit 1) order by 1 limit 1);
+  where (t.a, t.b) is distinct from (p, q) group by t.a union (select 1 limit 1) order by 1 limit 1);
 \sf busiest
 revoke all on trips from postgres;
 select relacl, array_length(relacl, 1), array_to_string(relacl, ''), to_json(relacl), array(select aclexplode(relacl)) from pg_class where relname = 'trips';

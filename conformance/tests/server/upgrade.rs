@@ -184,6 +184,16 @@ fn a_standby_of_format_3_is_marked_and_reads_definitions_that_are_not_bound() {
 }
 
 #[test]
+fn what_releases_accept_beyond_postgresql_stays_accepted() {
+    let server = Server::start(&scratch_dir("lenient"));
+    server.psql("SET client_min_messages = fatal");
+    server.psql(
+        "CREATE TYPE e AS ENUM ('a'); CREATE DOMAIN d AS e; CREATE DOMAIN narrow AS d CHECK (VALUE = 'a')",
+    );
+    server.psql("CREATE TABLE t AS SELECT 1 AS a, 2 AS b; DO 'DECLARE r t; BEGIN SELECT t INTO r FROM t; ASSERT r.b = 2; END'");
+}
+
+#[test]
 fn a_child_with_the_name_of_its_parent_inherits_a_check_of_the_whole_row() {
     let server = Server::start(&scratch_dir("namesake"));
     server.psql("CREATE TABLE t (a int, CONSTRAINT whole CHECK (t::text <> '(1)')); CREATE SCHEMA s");

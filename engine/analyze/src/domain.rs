@@ -3,23 +3,28 @@
 //! It is analyzed as the one column, `value`, of a table that has no other.
 
 use crate::default_expr::TableShape;
+use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgType;
+use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, TupleDesc};
 
 /// What conditions call the value.
 const VALUE: &str = "value";
 
 /// The table that the constraints of a domain are analyzed against.
-pub fn domain_shape(domain: &PgType) -> TableShape {
-    let mut attribute = Attribute::new(VALUE, domain.typbasetype);
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn domain_shape(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<TableShape> {
+    let mut attribute = Attribute::new(VALUE, catalog.base_type(domain.typbasetype, -1)?.0);
     (attribute.typmod, attribute.collation) = (domain.typtypmod, domain.typcollation);
-    TableShape {
+    Ok(TableShape {
         // No name that a condition could use.
         name: "".into(),
         relid: 0,
         desc: TupleDesc::new(vec![attribute]),
         row_type: 0,
-    }
+    })
 }
 
 /// A printed condition with VALUE in capitals, as PostgreSQL prints it.

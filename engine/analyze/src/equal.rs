@@ -23,7 +23,8 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
             Expr::ArrayCoerce { arg: a, element: ea, ty: ta },
             Expr::ArrayCoerce { arg: b, element: eb, ty: tb },
         ) => ta == tb && same(a, b) && same(ea, eb),
-        (Expr::And(a), Expr::And(b)) | (Expr::Or(a), Expr::Or(b)) => same_all(a, b),
+        (Expr::And(a), Expr::And(b)) => same_all(a, b),
+        (Expr::Or(a), Expr::Or(b)) => same_arms(a, b),
         (Expr::Not(a), Expr::Not(b)) => same(a, b),
         (Expr::IsNull { arg: a, negated: na, row: ra }, Expr::IsNull { arg: b, negated: nb, row: rb }) => {
             na == nb && ra == rb && same(a, b)
@@ -42,6 +43,20 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
             ca == cb && same(a, b)
         }
         _ => same_uncommon(a, b),
+    }
+}
+
+/// `(a OR b) OR c` is `a OR b OR c`: a dump turns the one into the other.
+fn same_arms(mut a: &[Expr], mut b: &[Expr]) -> bool {
+    loop {
+        match (a, b) {
+            ([Expr::Or(inner)], _) => a = inner,
+            (_, [Expr::Or(inner)]) => b = inner,
+            ([before_a @ .., last_a], [before_b @ .., last_b]) if same(last_a, last_b) => {
+                (a, b) = (before_a, before_b)
+            }
+            _ => return a.is_empty() && b.is_empty(),
+        }
     }
 }
 

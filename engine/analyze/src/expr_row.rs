@@ -186,18 +186,17 @@ impl Analyzer<'_> {
         let (left, right) = (self.row_fields(left)?, self.row_fields(right)?);
         let mut tests = Vec::with_capacity(left.len());
         for ((l, lp), (r, rp)) in left.into_iter().zip(right) {
-            tests.push(self.distinct_of(l, r, false, position, (lp, rp))?);
+            tests.push(self.distinct_of(l, r, negated, position, (lp, rp))?);
         }
-        // Pairs, as definitions show them. A wide row's further fields stay side by side, to keep the tree shallow.
-        let further = tests.split_off(tests.len().min(MAX_NESTED_FIELDS));
-        let mut any = tests.into_iter().reduce(|before, test| Expr::Or(vec![before, test]));
-        if let Some(Expr::Or(arms)) = &mut any {
-            arms.extend(further);
-        }
-        Ok(match any {
-            None => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
-            Some(any) if negated => Expr::Not(Box::new(any)),
-            Some(any) => any,
+        Ok(match (tests.len(), negated) {
+            (0, _) => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
+            (1, _) => tests.pop().expect("there is one"),
+            // In pairs, as definitions show it, unless the tree would be deep.
+            (..=MAX_NESTED_FIELDS, false) => {
+                tests.into_iter().reduce(|before, test| Expr::Or(vec![before, test])).expect("there are some")
+            }
+            (_, false) => Expr::Or(tests),
+            (_, true) => Expr::And(tests),
         })
     }
 

@@ -118,7 +118,7 @@ impl StatementEnv<'_> {
         }
         let mut desc = None;
         for (oid, row) in levels.into_iter().rev() {
-            let shape = domain_shape(&row.row);
+            let shape = domain_shape(&row.row, &self.catalog)?;
             for constraint in self.catalog.domain_constraints(oid)?.iter() {
                 let Some(text) = &constraint.conbin else { continue };
                 let raw = redoubt_sql::parse_expression(text)?;

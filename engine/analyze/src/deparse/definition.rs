@@ -131,7 +131,7 @@ impl<'a> DeparseContext<'a> {
     }
 
     fn domain_condition(&self, text: &str, domain: Oid) -> PgResult<String> {
-        let shape = domain_shape(&self.catalog.type_must(domain)?.row);
+        let shape = domain_shape(&self.catalog.type_must(domain)?.row, &self.catalog)?;
         let raw = redoubt_sql::parse_expression(text)?;
         let expr = analyze_expression(&raw, Place::Other, Some(&shape), self.reading(&[PG_CATALOG]))?;
         Ok(with_capitals(&deparse_expr(&expr, Some(&shape), self.again())?))

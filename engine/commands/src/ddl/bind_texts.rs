@@ -193,7 +193,7 @@ impl Binder<'_> {
         for row in catalog.scan::<PgConstraint>()? {
             self.each((class::CONSTRAINT, row.oid), row.conrelid, row.conbin.as_deref(), |text| {
                 let stored = match row.conrelid {
-                    0 => text.over(Some(&domain_shape(&catalog.type_must(row.contypid)?.row)))?,
+                    0 => text.over(Some(&domain_shape(&catalog.type_must(row.contypid)?.row, &catalog)?))?,
                     table => text.over_table(table)?,
                 };
                 text.set("conbin", stored)

@@ -159,9 +159,20 @@ fn add_domain_check(
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     let row = catalog.type_must(domain)?;
-    let shape = domain_shape(&row.row);
-    let expr =
-        with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)?;
+    let shape = domain_shape(&row.row, &catalog)?;
+    let analyzed = |type_oid| {
+        let value = redoubt_functions::Attribute { type_oid, ..shape.desc.attrs[0].clone() };
+        let shape = redoubt_analyze::TableShape {
+            desc: redoubt_functions::TupleDesc::new(vec![value]),
+            ..shape.clone()
+        };
+        with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)
+    };
+    // VALUE is of the type that the domain is over. Unlike in PostgreSQL, a domain over an enum has the enum's operators.
+    let expr = match analyzed(row.row.typbasetype) {
+        Err(error) if error.code() == code::UNDEFINED_FUNCTION => analyzed(shape.desc.attrs[0].type_oid),
+        other => other,
+    }?;
     scope.check_expression_types(check.expr, &expr)?;
     let references = references_of(&expr);
     let ddl = Ddl::new(scope.store(), &scope.path);

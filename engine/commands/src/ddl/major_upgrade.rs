@@ -252,7 +252,7 @@ impl Holder {
         let shape = match (self.table, self.object.class) {
             (0, class::CONSTRAINT) => {
                 let domain = catalog.type_must(PgConstraint::from_datums(&self.row)?.contypid)?;
-                Some(domain_shape(&domain.row))
+                Some(domain_shape(&domain.row, &catalog)?)
             }
             (0, _) => None,
             (table, _) => Some(shape_of(&*scope.relation(table)?)),

@@ -49,7 +49,7 @@ impl Recreated {
         })?;
         let Some(row) = scope.catalog().constraint_by_oid(oid)? else { return Ok(()) };
         if row.conrelid == 0 {
-            let shape = domain_shape(&scope.catalog().type_must(row.contypid)?.row);
+            let shape = domain_shape(&scope.catalog().type_must(row.contypid)?.row, &scope.catalog())?;
             let expr = read_over(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;
             let sql = canonical(scope, &expr, Some(&shape))?;
             self.domain_checks.push((oid, shape, sql));

@@ -475,9 +475,6 @@ fn fold_not(arg: &Expr) -> Option<Expr> {
         Expr::Const { value: Datum::Bool(value), .. } => Some(bool_const(!value)),
         Expr::Const { value: Datum::Null, .. } => Some(arg.clone()),
         Expr::Not(inner) => Some((**inner).clone()),
-        Expr::Distinct { equality, negated } => {
-            Some(Expr::Distinct { equality: equality.clone(), negated: !negated })
-        }
         Expr::IsNull { arg, negated, row: false } => {
             Some(Expr::IsNull { arg: arg.clone(), negated: !negated, row: false })
         }
