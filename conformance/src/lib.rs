@@ -34,6 +34,7 @@ mod smith;
 mod suite;
 mod target;
 mod todo;
+mod work;
 
 pub use chart::draw;
 pub use compare::{Compared, Expected, compare};
@@ -62,3 +63,4 @@ pub use smith::{Outcome, Smith, SmithScore};
 pub use suite::{Suite, shown};
 pub use target::Target;
 pub use todo::Todo;
+pub use work::{COUNTING_WORK, compare_work};

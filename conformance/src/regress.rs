@@ -41,7 +41,8 @@ pub type SpecRun = FileRun;
 /// Everything that one server's run needs.
 pub struct Run {
     suite: Suite,
-    target: Target,
+    /// The server.
+    pub target: Target,
     proxy: Proxy,
     is_direct: bool,
     database: String,

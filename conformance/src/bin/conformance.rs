@@ -5,10 +5,12 @@
 //! the others read) and every difference is shown. `--accept` writes the lists in `passing/`.
 //! `--executor=datafusion` asks every query of these files in both executors and compares the answers.
 //! `--contrib` runs the suites of PL/pgSQL and the other extensions alone, or of the named ones.
+//! `--work` runs the suite on both servers, and lists the statements that read ten times PostgreSQL's blocks.
 
 use redoubt_conformance::{
-    BothExecutors, Compared, Contrib, Difference, Expected, FileRun, Reference, Run, Score, Suite, Target,
-    Todo, draw, judge, project_path, redoubt_binary, scratch_dir, unused_port,
+    BothExecutors, COUNTING_WORK, Compared, Contrib, Difference, Expected, FileRun, Reference, Run, Score,
+    Suite, Target, Todo, compare_work, draw, judge, project_path, readable_copy, redoubt_binary, scratch_dir,
+    unused_port,
 };
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -18,6 +20,7 @@ use std::process::{Command, ExitCode};
 const BOTH: &str = "--executor=datafusion";
 /// Runs the extensions' suites.
 const CONTRIB: &str = "--contrib";
+const WORK: &str = "--work";
 /// How many reasons for not running in DataFusion are shown.
 const REASONS: usize = 60;
 
@@ -27,13 +30,14 @@ fn main() -> ExitCode {
     let has = |name: &str| options.iter().any(|option| option == name);
     let (accept, both) = (has("--accept"), has(BOTH));
     if let Some(unknown) =
-        options.iter().find(|option| !["--accept", BOTH, CONTRIB].contains(&option.as_str()))
+        options.iter().find(|option| !["--accept", BOTH, CONTRIB, WORK].contains(&option.as_str()))
     {
         eprintln!("conformance: {unknown} is not an option");
         return ExitCode::from(2);
     }
     let result = match (both, names.is_empty()) {
         _ if has(CONTRIB) => contrib(&names, accept),
+        _ if has(WORK) => work(),
         (true, _) => in_both_executors(&names),
         (false, true) => everything(accept),
         (false, false) => some(&names),
@@ -301,4 +305,26 @@ fn differing(theirs: &str, ours: &str) -> String {
         lines.iter().map(|line| format!("{sign} {line}\n")).collect::<String>()
     };
     part('-', &theirs) + &part('+', &ours)
+}
+
+/// Runs the suite on both servers, and compares the blocks that they read.
+fn work() -> Result<(), String> {
+    let home = scratch_dir("work");
+    let suite = readable_copy(&Suite::fetch()?, &home)?;
+    let run = |mut target: Target, name: &str| {
+        target.settings = COUNTING_WORK;
+        let mut run = Run::start(&suite, target, home.join(format!("{name}-output")), "regression")?;
+        for file in suite.files()? {
+            progress(&format!("{name}: {file}"));
+            run.file(&file)?;
+        }
+        Ok::<_, String>(run)
+    };
+    let theirs = run(Target::postgres(&suite, &[], home.join("postgresql"), unused_port()), "PostgreSQL")?;
+    let ours =
+        run(Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port()), "Redoubt")?;
+    progress("");
+    print!("{}", compare_work(&ours.target, &theirs.target)?);
+    drop((ours, theirs));
+    std::fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))
 }

@@ -7,7 +7,8 @@
 
 use redoubt_conformance::generators::{self, Generator, Servers};
 use redoubt_conformance::{
-    BothExecutors, Suite, Tally, Target, readable_copy, redoubt_binary, scratch_dir, unused_port,
+    BothExecutors, COUNTING_WORK, Suite, Tally, Target, compare_work, readable_copy, redoubt_binary,
+    scratch_dir, unused_port,
 };
 use std::ops::Range;
 use std::process::ExitCode;
@@ -76,6 +77,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+    (ours.settings, theirs.settings) = (COUNTING_WORK, COUNTING_WORK);
     let proxy = options
         .in_both_executors
         .then(|| BothExecutors::start(ours.port))
@@ -90,6 +92,7 @@ fn run(options: &Options) -> Result<bool, String> {
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
         let tally = work(&Servers { our_port, their_port: theirs.port, suite: &suite, check_integrity });
         tally
+            .and_then(|tally| compare_work(&ours, &theirs).map(|work| print!("{work}")).map(|()| tally))
             .map(|tally| report(name, &tally))
             .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
     };
