@@ -117,8 +117,11 @@ impl Session {
         })?;
         let backend = backend.expect("a registered session has a backend");
         let result = Session::open(instance, start, registration, backend.clone());
-        if result.is_err() {
-            instance.shared.engine.txns().disconnect(&backend);
+        match &result {
+            Ok(session) => {
+                redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, session.facts.database)
+            }
+            Err(_) => instance.shared.engine.txns().disconnect(&backend),
         }
         result
     }
@@ -138,7 +141,6 @@ impl Session {
         let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
         let found =
             crate::login::find(instance, &backend, &registration, &user, &database_name, start.is_admitted)?;
-        redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, found.database);
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_kept(&mut settings);
         apply_startup(&mut settings, &start.parameters, found.superuser)?;
