@@ -95,7 +95,7 @@ impl Drills {
         if let Err(Error::Archive(ArchiveError::Damaged { .. } | ArchiveError::Unsound(_))) = proof
             && self.archiver.wait_for(Request::Renew).is_ok()
         {
-            proof = proof.context("the archive cannot restore the present, so a full base backup is begun");
+            proof = proof.context("the archive is unsound, so a full base backup is being made");
         }
         let record = Record {
             folder: location::in_file(&self.directory),

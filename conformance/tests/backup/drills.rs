@@ -46,6 +46,17 @@ fn a_gap_and_a_damaged_object_are_caught() {
     assert_eq!(ask_restored(&home.0, &[], "TABLE t"), "7");
 }
 
+#[test]
+fn repeated_drills_let_the_base_backup_finish() {
+    let home = Home::new("impatient");
+    let server = start(&home.0, &QUIET);
+    server.psql(
+        "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 30000)",
+    );
+    fs::remove_file(archive_commit(&server, "CREATE TABLE u ()")).expect("removed");
+    wait_until("one passes", || drill(&home.0).is_ok());
+}
+
 /// The object is well formed, so only the volume can tell that its pages are wrong.
 #[test]
 fn pages_that_differ_from_the_volume_are_caught() {

@@ -36,6 +36,8 @@ impl Disk {
                 .args(["-mnpf", "--mount-proc", "--kill-child", "sh", "-c", PREPARE])
                 .arg(&path)
                 .arg(size)
+                // Scratch directories are named by the process id, which is always 1 in there.
+                .env("TMPDIR", path.parent().expect("a scratch directory"))
                 .env(INSIDE, &path);
             command
         };

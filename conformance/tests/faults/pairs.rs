@@ -221,7 +221,7 @@ impl Campaign {
         wait_for(&words, || {
             output(&mut self.site.redoubt(2, &words)).inspect_err(|said| {
                 let is_planted = has_damage && said.contains("is damaged");
-                assert!(is_planted || !said.contains("cannot restore the present"), "{said}");
+                assert!(is_planted || !said.contains("is unsound"), "{said}");
             })
         });
     }

@@ -95,7 +95,7 @@ pub enum Request {
     FullBase,
     /// The operator declares this cluster the primary, whichever copy has claimed its folder too.
     Claim,
-    /// The configuration files are archived again and a full base backup is begun, so that the present needs no older object.
+    /// The configuration files are archived again and a full base backup is begun, unless one is under way.
     Renew,
 }
 

@@ -123,6 +123,7 @@ impl<'a> Shift<'a> {
         self.worker.renew_throttle();
         self.now()?;
         if self.key != self.folder.store.current_key()? {
+            (self.key, self.copying) = (self.folder.store.current_key()?, None);
             self.renew()?;
         }
         if self.flushed.elapsed() >= limits.interval || self.has_backlog() {
@@ -342,9 +343,9 @@ impl<'a> Shift<'a> {
 
     /// See [`Request::Renew`].
     fn renew(&mut self) -> Result<()> {
-        (self.files, self.key) = (None, self.folder.store.current_key()?);
+        self.files = None;
         self.flush()?;
-        self.copy_from(self.name(Kind::Base))
+        self.begin_full_base()
     }
 
     fn begin_base(&mut self, limits: &Limits) -> Result<()> {

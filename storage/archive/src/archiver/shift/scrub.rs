@@ -138,6 +138,7 @@ impl Shift<'_> {
             (Some(content), None) => self.folder.put_again(name, &content)?,
             (None, None) if self.is_needed_for_present(&name) => {
                 tracing::warn!(%name, "the volume no longer has what the object held; making a full base backup");
+                self.copying = None;
                 return self.renew();
             }
             (None, _) => return Ok(()),
