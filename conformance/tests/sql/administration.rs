@@ -51,7 +51,7 @@ fn faulty_files_are_named_and_not_listed() {
     let server = start("extension-faults", &["-credoubt.extension_path=absent:own"]);
     let home = server.dir.join("own");
     fs::create_dir(&home).expect("writable");
-    let cases: [(&str, &[u8], &str); 5] = [
+    let cases: [(&str, &[u8], &str); 7] = [
         ("colour = red", b"", "unrecognized parameter \"colour\""),
         ("trusted = perhaps", b"", "requires a Boolean value"),
         ("comment = 'open", b"", "line 2"),

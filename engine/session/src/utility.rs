@@ -476,7 +476,6 @@ impl Session {
         let is_unloaded = name.starts_with("auto_explain.")
             && !self.state.has_loaded_auto_explain.get()
             && !self.settings.borrow().preloads("auto_explain");
-        let is_unloaded = is_unloaded || name.starts_with("pgaudit.") && !self.tx().is_audited();
         let is_privileged = is_unloaded || self.tx().may_set_restricted(name)?;
         self.settings.set(name, text, local, self.tx().setting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;

@@ -44,6 +44,8 @@ struct Frame {
     substatement_id: Option<u64>,
     /// The class of a utility statement.
     class: Option<Class>,
+    /// It is a COPY of a table, which is logged by its plan.
+    copies_table: bool,
     /// What is logged at its end.
     pending: Vec<Entry>,
     /// The functions whose calls have been logged.
@@ -164,6 +166,10 @@ impl<'s> Transaction<'s> {
         let mut frame = self.new_frame(text, bound);
         let id = frame.id;
         frame.pending = entries;
+        if text.is_none() && self.audit().stack.last().is_some_and(|outer| outer.copies_table) {
+            let whole = frame.pending.iter_mut().filter(|entry| entry.object_name.is_empty());
+            whole.for_each(|entry| entry.command = "COPY".into());
+        }
         self.audit().stack.push(frame);
         if !self.settings.bool(Parameter::PgauditLogRows) {
             self.write_pending(id, 0);
@@ -178,9 +184,10 @@ impl<'s> Transaction<'s> {
         let mut frame = self.new_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
         let id = frame.id;
         frame.class = Some(class);
-        // COPY of a table is logged by its plan.
-        if !matches!(utility, UtilityStatement::Copy(copy) if matches!(copy.source, CopySource::Relation { .. }))
-        {
+        if let UtilityStatement::Copy(copy) = utility {
+            frame.copies_table = matches!(copy.source, CopySource::Relation { .. });
+        }
+        if !frame.copies_table {
             frame.pending.push(Entry::new(class, &tag));
         }
         self.audit().stack.push(frame);
@@ -240,6 +247,7 @@ impl<'s> Transaction<'s> {
             parameters,
             substatement_id: None,
             class: None,
+            copies_table: false,
             pending: Vec::new(),
             called: Vec::new(),
         }

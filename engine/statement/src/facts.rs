@@ -73,6 +73,19 @@ pub struct Users {
     pub superuser: bool,
 }
 
+impl Users {
+    /// Those of a new session.
+    pub fn at_login(name: Arc<str>, oid: Oid, superuser: bool) -> Users {
+        Users {
+            session_user: name.clone(),
+            session_user_oid: oid,
+            current_user: name,
+            user_oid: oid,
+            superuser,
+        }
+    }
+}
+
 impl SessionFacts {
     /// `session_user`.
     pub fn session_user(&self) -> Arc<str> {

@@ -46,7 +46,7 @@ fn a_user_can_neither_see_nor_avoid_the_log() {
             "SESSION,1,1,READ,SELECT,,,TABLE t,<not logged>,1",
             "SESSION,2,1,ROLE,ALTER ROLE,,,ALTER ROLE app PASSWORD <REDACTED>,<not logged>,0",
             "SESSION,3,1,READ,SELECT,,,SELECT 1 / n FROM t,<not logged>,0",
-            "SESSION,4,1,READ,SELECT,,,COPY t TO stdout,<not logged>,1",
+            "SESSION,4,1,READ,COPY,,,COPY t TO stdout,<not logged>,1",
         ]
     );
 }
