@@ -3,7 +3,7 @@
 use super::connection::{Connection, number, state_of};
 use super::dump::{self, TocEntry};
 use super::journal::{self, Journal, Phase, Record};
-use super::settings::Environment;
+use super::settings::{Environment, Settings};
 use super::tables::{Following, Table};
 use super::{Options, check, database, refusal, roles};
 use crate::error::{Error, Result};
@@ -57,6 +57,8 @@ pub(super) struct Schema {
     pub excluded: BTreeSet<String>,
     /// One server counts the length of `char(n)` in bytes, and so pads it differently.
     pub ignores_padding: bool,
+    /// See [`Settings::for_reading`].
+    pub set_path: String,
 }
 
 /// What this run and earlier ones were told to leave out.
@@ -107,7 +109,9 @@ impl Schema {
         let wanted_out = exclusions(options, journal);
         let counts_bytes = "current_setting('server_encoding') = 'SQL_ASCII'";
         let ignores_padding = source.holds(counts_bytes)? || target.holds(counts_bytes)?;
-        let mut schema = Schema { entries: Vec::new(), excluded: wanted_out.clone(), ignores_padding };
+        let set_path = Settings::read(options.sides()[0], &options.source)?.for_reading();
+        let mut schema =
+            Schema { entries: Vec::new(), excluded: wanted_out.clone(), ignores_padding, set_path };
         let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for mut entry in all {
             let is_own = |kind: &str| entry.name.strip_prefix(kind).is_some_and(journal::is_generated_name);

@@ -7,6 +7,7 @@ use super::connection::Connection;
 use crate::error::Result;
 use redoubt_commands::remote::ConnectionInfo;
 use redoubt_functions::quote_literal;
+use redoubt_session::settings::split_identifiers;
 use std::collections::BTreeMap;
 
 /// They can change a result, and leave the meaning of a dump and of copied rows alone.
@@ -60,6 +61,14 @@ impl Settings {
                 || name.contains('.') && !name.starts_with("redoubt.")
         });
         Ok(Settings(values))
+    }
+
+    /// The statement that sets the search path for reading a table: planning that inlines the functions of its indexes.
+    /// Without `$user` the path means the same on both servers, so values such as `regclass` are written alike.
+    pub(super) fn for_reading(&self) -> String {
+        let schemas = self.0.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();
+        let schemas = schemas.iter().filter(|schema| *schema != "$user").map(|schema| quote_literal(schema));
+        schemas.fold("SET LOCAL search_path = pg_catalog".into(), |sql, schema| format!("{sql}, {schema}"))
     }
 
     /// Tries each in the caller's transaction. The cutover's report names those that the target lacks.

@@ -85,6 +85,8 @@ pub(super) struct Table {
     columns: String,
     /// Without the generated ones.
     copied_columns: String,
+    /// Comes before each query of its rows. Their functions have a schema, so that no user's overload is found.
+    set_path: String,
 }
 
 /// The same on both servers if a table's rows have the same text, in whatever order.
@@ -127,7 +129,7 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
     // Within an array or a row, padding also brings quotes.
     let compared = list(&format!(
         r#"format(CASE WHEN atttypid <> ALL ('{{{padded}}}') THEN '%I' WHEN atttypid = 'bpchar'::regtype THEN '%I::text'
-                       ELSE 'translate(%I::text, '' "\'', '''')' END, attname)"#
+                       ELSE 'pg_catalog.translate(%I::text, '' "\'', '''')' END, attname)"#
     ));
     let columns = list("quote_ident(attname)");
     let rows = source.rows(&format!(
@@ -157,6 +159,7 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
             filter,
             columns,
             copied_columns,
+            set_path: schema.set_path.clone(),
         })
     };
     rows.into_iter().map(table).collect()
@@ -223,10 +226,14 @@ impl Import<'_> {
 
 impl Table {
     pub(super) fn checksum(&self, server: &mut Connection) -> Result<Checksum> {
-        let Table { name, columns, filter, .. } = self;
+        let Table { name, columns, filter, set_path, .. } = self;
+        let digest = format!("pg_catalog.sha256(pg_catalog.convert_to(ROW({columns})::text, 'UTF8'))");
+        let number_of_row = format!(
+            "pg_catalog.textcat('x', pg_catalog.encode(pg_catalog.substr({digest}, 1, 8), 'hex'))::bit(64)::int8"
+        );
         let answer = server.row(&format!(
-            "SELECT count(*), sum(('x' || encode(substr(sha256(convert_to(ROW({columns})::text, 'UTF8')), 1, 8), 'hex'))::bit(64)::int8)
-             FROM ONLY {name} {filter}"
+            "{set_path}; SELECT pg_catalog.count(*), pg_catalog.sum({number_of_row}) FROM ONLY {name} {filter};
+             SET LOCAL search_path = ''"
         ));
         let [rows, sum] = answer.context(format!("could not compare {name}"))?;
         Ok(Checksum { rows: number(&rows)?, sum })
@@ -245,14 +252,16 @@ impl Table {
         target: &mut Connection,
         environment: &Environment,
     ) -> Result<[Checksum; 2]> {
-        let Table { name, filter, .. } = self;
+        let Table { name, filter, set_path, .. } = self;
         source.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
-        let [first] =
-            source.row(&format!("SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"))?;
+        let [first] = source
+            .row(&format!("{set_path}; SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"))?;
         let sample =
             Table { filter: format!("WHERE ctid = ANY ({})", quote_literal(&first)), ..self.clone() };
-        target.run(&format!("DELETE FROM ONLY {name} {filter}"))?;
-        environment.load(target, |target| sample.transfer(source, target, &mut |_| {}))?;
+        environment.load(target, |target| {
+            target.run(&format!("DELETE FROM ONLY {name} {filter}"))?;
+            sample.transfer(source, target, &mut |_| {})
+        })?;
         let checksums = [sample.checksum(source)?, self.checksum(target)?];
         source.run("COMMIT").map(|()| checksums)
     }
@@ -297,9 +306,11 @@ impl Table {
         target: &mut Connection,
         advance: &mut dyn FnMut(u64),
     ) -> Result<()> {
-        let Table { name, copied_columns, filter, .. } = self;
+        let Table { name, copied_columns, filter, set_path, .. } = self;
         let list = if copied_columns.is_empty() { String::new() } else { format!("({copied_columns})") };
-        source.run(&format!("COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"))?;
+        source.run(&format!(
+            "{set_path}; COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"
+        ))?;
         target.run(&format!("COPY {name} {list} FROM STDIN"))?;
         let relayed = relay(source, target, advance);
         let (tag, rows) = (target.with(Remote::end_copy)?.tag, relayed?);

@@ -3,9 +3,11 @@
 use super::*;
 
 /// Its body finds `day_of` only by the database's search path, and gives another day in UTC.
-const LOCAL_DAY: &str = "CREATE SCHEMA lib; CREATE FUNCTION lib.day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date;
-    CREATE FUNCTION public.local_day(timestamptz) RETURNS date LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN day_of($1); END';
-    ALTER DATABASE postgres SET search_path = public, lib; SET search_path = public, lib";
+const LOCAL_DAY: &str =
+    "CREATE SCHEMA lib; CREATE FUNCTION lib.day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date;
+    SET search_path = public, lib;
+    CREATE FUNCTION public.local_day(timestamptz) RETURNS date LANGUAGE sql IMMUTABLE AS 'SELECT day_of($1)';
+    ALTER DATABASE postgres SET search_path = public, lib";
 
 #[test]
 fn a_cutover_names_all_that_differs() {
@@ -63,7 +65,7 @@ fn users_code_runs_under_the_databases_settings() {
     old.run(&format!(
         "{LOCAL_DAY}; ALTER DATABASE postgres SET app.rate = 3; SET app.rate = 3; ALTER DATABASE postgres SET array_nulls = off;
          CREATE TABLE sale (at timestamptz PRIMARY KEY CHECK (local_day(at) < '2024-02-01'), tags text[] DEFAULT ARRAY[NULL],
-                            day date GENERATED ALWAYS AS (local_day(at)) STORED);
+                            origin regclass DEFAULT 'sale', day date GENERATED ALWAYS AS (local_day(at)) STORED);
          CREATE INDEX ON sale (local_day(at)); INSERT INTO sale VALUES ('2024-01-31 20:00');
          CREATE MATERIALIZED VIEW daily AS SELECT at::date, sum(current_setting('app.rate')::int) FROM sale GROUP BY 1"
     ));
