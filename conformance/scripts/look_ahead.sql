@@ -34,3 +34,16 @@ END $$;
 CREATE TRIGGER note BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION note();
 INSERT INTO t (n) SELECT 1000 FROM generate_series(1, 4) RETURNING *;
 INSERT INTO t SELECT -i, current_setting('own.last')::int FROM generate_series(1, 4) i RETURNING *;
+CREATE FUNCTION is_known(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN EXISTS (SELECT FROM k WHERE id = $1); END';
+CREATE DOMAIN known AS int CHECK (is_known(VALUE));
+INSERT INTO k SELECT i, (i - 1)::known FROM generate_series(301, 305) i RETURNING v;
+-- A cursor computes no row before it is fetched.
+BEGIN;
+SET LOCAL own.parity = 0;
+DECLARE c NO SCROLL CURSOR FOR SELECT a.id, b.v FROM k a LEFT JOIN k b ON b.id = a.v WHERE a.id % 2 = current_setting('own.parity')::int ORDER BY a.id;
+FETCH 3 c;
+SET LOCAL own.parity = 1;
+FETCH 2 c;
+COMMIT;
+-- Nor does a limit look for a row that may never come.
+SELECT n, b.v FROM (SELECT generate_series(1, 1e15::int8) AS n) s JOIN k a ON a.id = n + 302 LEFT JOIN k b ON b.id = a.v LIMIT 3;

@@ -58,6 +58,8 @@ pub(crate) struct Exec<'a> {
     pub processed: u64,
     /// While a row is checked again: the rows that the FROM items deliver.
     pub candidates: Option<Candidates>,
+    /// See [`Execution::will_fetch_all`].
+    pub is_fetched_whole: bool,
     /// An updated row is on its way to another partition.
     pub is_moving: bool,
     /// Foreign keys to look after when the statement is done.
@@ -96,6 +98,7 @@ impl<'a> Exec<'a> {
             processed,
             candidates: None,
             is_moving: false,
+            is_fetched_whole: false,
             events,
             touched,
             meter,
@@ -147,6 +150,7 @@ pub struct Execution {
     runtime: Runtime,
     root: PlanState,
     done: bool,
+    is_fetched_whole: bool,
     /// All rows and the number of the next, if the plan runs to its end before the first is given.
     kept: Option<Box<(TupleStore, usize)>>,
     /// The parameters, until the plans that rules have made of the statement have run.
@@ -181,7 +185,16 @@ impl Execution {
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
         let runtime = Runtime { frame, arrays, subplans, ctes, work_tables, ..Runtime::default() };
         let for_rules = plan.rewritten.as_ref().map(|_| params.into());
-        Execution { plan, runtime, root, done: false, kept: None, for_rules, spent: None }
+        Execution {
+            plan,
+            runtime,
+            root,
+            done: false,
+            is_fetched_whole: false,
+            kept: None,
+            for_rules,
+            spent: None,
+        }
     }
 
     /// As [`Execution::new`], measuring rows and loops of every node and, with `timing`, times.
@@ -196,7 +209,12 @@ impl Execution {
         self.runtime.meter = Some(Box::new(Meter::new(self.plan.nodes.len(), timing)));
     }
 
-    /// Whether it is one.
+    /// All remaining rows will be fetched, with no other statement in between. Some may then be computed early.
+    pub fn will_fetch_all(&mut self) {
+        self.is_fetched_whole = true;
+    }
+
+    /// Whether it is measured.
     pub fn is_measured(&self) -> bool {
         self.runtime.meter.is_some()
     }
@@ -329,7 +347,7 @@ impl Execution {
         }
         let _writing = ctx.writing(&self.plan);
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
-        exec.shared_plan = Some(&self.plan);
+        (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
         let found = self.root.next(&mut exec).and_then(|found| {
             if !found {
                 exec.finish_ctes()?;

@@ -79,6 +79,8 @@ pub(crate) struct Builder<'a> {
     pub prunable_partitions: Cell<usize>,
     /// As [`crate::Plan::has_pages`].
     pub has_pages: Cell<bool>,
+    /// As [`crate::Plan::checks_domains`].
+    pub checks_domains: bool,
     /// As [`crate::Plan::guesses_values`].
     pub guesses_values: bool,
     /// The tables that have conditions with parameters, and those of their scans that suit any values.
@@ -197,6 +199,7 @@ impl<'a> Builder<'a> {
             replanning: false,
             prunable_partitions: Cell::new(0),
             has_pages: Cell::new(false),
+            checks_domains: false,
             guesses_values: false,
             scans_for_any_values: BTreeMap::new(),
             hiding: RelSet::new(),

@@ -133,6 +133,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
             Expr::CoerceViaIo { arg, ty, .. } => {
                 let (from, to, typmod) = (self.builder.base_type(arg.ty().type_oid)?, ty.type_oid, ty.typmod);
                 let arg = self.value(arg, None)?;
+                self.builder.checks_domains |= to >= redoubt_catalog::memory::FIRST_NORMAL_OID;
                 self.unary(target, |out| Step::ViaText { arg, from, to, typmod, out })
             }
             Expr::Case { .. } => self.case(expr, target),
@@ -258,6 +259,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
             return self.value(arg, target);
         }
         let arg = self.value(arg, None)?;
+        self.builder.checks_domains = true;
         self.unary(target, |out| Step::CheckDomain { arg, domain, out })
     }
 

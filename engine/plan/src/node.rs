@@ -74,6 +74,8 @@ pub struct Plan {
     pub guesses_values: bool,
     /// Some table of it had pages. The estimates take a new table for one of ten pages even while it has none.
     pub has_pages: bool,
+    /// One of its casts may run a domain's constraints, whose calls are not among its call sites.
+    pub checks_domains: bool,
     /// Policies hide rows of its tables.
     pub has_policies: bool,
     /// What the SQL functions that it calls read. These are locked with its own tables, before its snapshot is taken.

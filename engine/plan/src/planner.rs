@@ -231,6 +231,7 @@ impl<'a> Builder<'a> {
             prunable_partitions: self.prunable_partitions.get(),
             guesses_values: self.guesses_values,
             has_pages: self.has_pages.get(),
+            checks_domains: self.checks_domains,
             has_policies: false,
             tables_of_functions: Vec::new(),
             settings: self.ctx.settings.clone(),

@@ -84,6 +84,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         prunable_partitions: 0,
         guesses_values: false,
         has_pages: false,
+        checks_domains: builder.checks_domains,
         has_policies: false,
         tables_of_functions: Vec::new(),
         settings: ctx.settings.clone(),

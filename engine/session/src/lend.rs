@@ -90,6 +90,10 @@ impl Connection for Session {
         self.instance.subscription_changes(subscription, stops_worker);
     }
 
+    fn has_cursors(&self) -> bool {
+        !self.cursors.borrow().is_empty()
+    }
+
     fn has_portal_on(&self, relation: Oid) -> bool {
         Session::has_portal_on(self, relation)
     }

@@ -32,6 +32,8 @@ pub trait Connection {
     fn subscription_changes(&self, subscription: Oid, stops_worker: bool);
     /// Whether a cursor or a portal has rows of a relation still to give.
     fn has_portal_on(&self, relation: Oid) -> bool;
+    /// Whether any cursor is open.
+    fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.
     fn counts_nested(&self) -> bool;
     /// Counts one that has returned or changed so many rows.

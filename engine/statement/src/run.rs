@@ -385,6 +385,9 @@ fn fetch_rows(
     // A query may have rows without columns.
     let is_query = execution.plan().command == CommandType::Select;
     let columns = columns.filter(|columns| !columns.is_empty() || is_query);
+    if limit == u64::MAX {
+        execution.will_fetch_all();
+    }
     while rows < limit {
         if !execution.next(&context)? {
             scope.end_auto_explain(execution, None);

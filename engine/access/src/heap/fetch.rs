@@ -26,6 +26,11 @@ impl FetchBuf {
         FetchBuf { keeps_references: true, ..FetchBuf::default() }
     }
 
+    /// A new scan begins, which may want only one row.
+    pub fn restart_read_ahead(&mut self) {
+        self.ahead = ReadAhead::default();
+    }
+
     /// The row version fetched last.
     ///
     /// # Panics

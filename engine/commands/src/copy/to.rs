@@ -74,6 +74,7 @@ fn copy_rows(
         Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
     let context = ExecContext { env: &env, storage: &storage };
     let mut execution = Execution::new(planned.plan.clone(), &[]);
+    execution.will_fetch_all();
     tx.begin_auto_explain(&mut execution);
     let mut audit = tx.audit_plan(&planned.plan, None, Bound::default())?;
     let (mut out, mut scratch) = (Vec::new(), Vec::new());

@@ -1,8 +1,11 @@
 //! When rows may be computed before their turn.
 
 use crate::exec::Exec;
+use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
+use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::facts::TriggerTiming;
+use redoubt_plan::join::JoinType;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::program::{CallSite, Program, Step};
 use redoubt_plan::range::RangeKind;
@@ -10,10 +13,9 @@ use redoubt_plan::{NodeId, NodeKind, Plan, children};
 use redoubt_txn::Isolation;
 
 /// Not immutable, but no call has a bearing on another.
-const INDEPENDENT: [&str; 6] =
-    ["now", "clock_timestamp", "gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
-/// These give the same values as long as their calls keep their order.
-const GENERATORS: [&str; 2] = ["nextval", "random"];
+const INDEPENDENT: [&str; 5] = ["now", "gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
+/// The calls of these only have to keep their order.
+const GENERATORS: [&str; 3] = ["nextval", "random", "clock_timestamp"];
 
 /// Whether the input of a nested loop or of a ModifyTable may run ahead of it.
 pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
@@ -32,15 +34,14 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
     if let NodeKind::ModifyTable(node) = kind {
         let generates = |program: &Program| !has_no_subquery(program) || calls_generator(plan, program);
         let is_sole_caller = !programs_of(node).chain([&plan.nodes[consumer.index()].project]).any(generates);
-        return are_calls_order_free(x, is_sole_caller);
+        // The other commands compute a row again after a concurrent update.
+        return are_calls_order_free(x, is_sole_caller && node.operation == CommandType::Insert);
     }
     // A loop's rows may never all be wanted. The others must not cost much, nor leave a lock or a half-filled store.
-    let may_stop =
-        !plan.subplans.is_empty() || plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::Limit(_)));
     Ok(matches!(kind, NodeKind::NestedLoop(join) if !join.params.is_empty())
         && x.ctx.storage.txn.isolation() != Isolation::Serializable
         && plan.ctes.iter().all(Option::is_none)
-        && (!may_stop || is_steady(plan, input))
+        && (is_read_to_end(x, consumer) || x.is_fetched_whole && is_steady(plan, input))
         && is_order_free(x)?)
 }
 
@@ -65,6 +66,8 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
         let is_free = match x.ctx.storage.relations.native_volatility(site.proc_oid)? {
             None => false,
             Some('i') => true,
+            // `json_populate_record` and its like check the domains of their result.
+            Some(_) if returns_users_type(site) => false,
             Some(_) if INDEPENDENT.contains(&&*site.name) => true,
             Some(volatility) => {
                 !has_triggers && (volatility == 's' || allows_generators && is_generator(site))
@@ -74,7 +77,30 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
             return Ok(false);
         }
     }
-    Ok(true)
+    Ok(!x.plan.checks_domains)
+}
+
+fn returns_users_type(site: &CallSite) -> bool {
+    let columns = site.result_desc.iter().flat_map(|desc| desc.attrs.iter().map(|column| column.type_oid));
+    columns.chain([site.result_type]).any(|type_oid| type_oid >= redoubt_plan::facts::FIRST_NORMAL_OID)
+}
+
+/// Whether all rows of a node are asked for as soon as one is.
+fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
+    let Some((at, parent)) = (0..).zip(&x.plan.nodes).find(|(_, node)| children(&node.kind).contains(&id))
+    else {
+        return id == x.plan.root && x.is_fetched_whole;
+    };
+    match &parent.kind {
+        NodeKind::Hash(_) | NodeKind::ModifyTable(_) => true,
+        NodeKind::Sort { keys, .. } if !keys.iter().any(|key| key.presorted) => true,
+        NodeKind::Aggregate(node) if matches!(node.strategy, AggStrategy::Plain | AggStrategy::Hashed) => {
+            true
+        }
+        NodeKind::Limit(_) | NodeKind::MergeJoin(_) | NodeKind::Window(_) | NodeKind::Offload { .. } => false,
+        NodeKind::NestedLoop(join) if join.inner == id => false,
+        _ => is_read_to_end(x, NodeId(at)),
+    }
 }
 
 /// Whether the next row is never far: no scan skips rows on the way to it.
@@ -88,18 +114,14 @@ fn is_steady(plan: &Plan, id: NodeId) -> bool {
         {
             false
         }
-        NodeKind::NestedLoop(join) if join.condition.is_some() => false,
-        NodeKind::NestedLoop(join) if join.join == redoubt_plan::join::JoinType::Left => {
-            is_steady(plan, join.outer)
-        }
+        // Any other join drops the rows that have no match.
+        NodeKind::NestedLoop(join) => join.join == JoinType::Left && is_steady(plan, join.outer),
         NodeKind::SeqScan(_)
         | NodeKind::IndexScan(_)
         | NodeKind::BitmapHeapScan(_)
         | NodeKind::ValuesScan(_)
         | NodeKind::FunctionScan(_) => true,
-        NodeKind::NestedLoop(join) if join.join != redoubt_plan::join::JoinType::Inner => false,
-        NodeKind::NestedLoop(_)
-        | NodeKind::Limit(_)
+        NodeKind::Limit(_)
         | NodeKind::Result { .. }
         | NodeKind::SubqueryScan { .. }
         | NodeKind::Append { .. }

@@ -363,6 +363,7 @@ impl Node for BitmapScanState {
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         (self.bitmap, self.whole) = (None, None);
         self.rows.clear();
+        self.buf.restart_read_ahead();
         Ok(())
     }
 }

@@ -203,12 +203,13 @@ impl Node for IndexScanState {
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         self.started = false;
+        self.buf.restart_read_ahead();
         Ok(())
     }
 }
 
 /// Lists with more combinations are not searched for each. The scan skips among the later lists' values.
-const MAX_COMBINATIONS: usize = 256;
+const COMBINATIONS_PER_VALUE: usize = 16;
 
 /// One end of a range on one column.
 #[derive(Clone)]
@@ -250,9 +251,11 @@ pub(crate) fn ranges<'a>(
             return Ok(Vec::new());
         }
         match range.points.take() {
+            // A wider range would also be a wider predicate lock.
             Some(points)
-                if prefixes.len().min(points.len()) > 1
-                    && prefixes.len() * points.len() > MAX_COMBINATIONS =>
+                if prefixes.len() * points.len()
+                    > COMBINATIONS_PER_VALUE * (prefixes.len() + points.len())
+                    && x.ctx.storage.txn.isolation() != redoubt_txn::Isolation::Serializable =>
             {
                 break;
             }

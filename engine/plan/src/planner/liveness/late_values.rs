@@ -16,21 +16,21 @@ impl Pass<'_> {
                 && let (child, None) = (limit.child, &limit.ties)
                 && let (Some(below), None) = (&self.subtree[child.index()], &self.plan.nodes[at].filter)
             {
-                self.plan.nodes[at].completes = postpone(self.plan, child, &below.reads);
+                self.plan.nodes[at].completes = postpone(self.plan, child, &below.reads, false);
             }
         }
         for (at, effect) in self.effects.iter().enumerate() {
             if let Some(tested) = effect.as_ref().and_then(|effect| effect.tested.as_ref())
                 && self.plan.nodes[at].kind.table_scan_mut().is_some()
             {
-                self.plan.nodes[at].completes = postpone(self.plan, NodeId(at as u32), tested);
+                self.plan.nodes[at].completes = postpone(self.plan, NodeId(at as u32), tested, false);
             }
         }
     }
 }
 
 /// Makes the columns late that a subtree only carries, and that are not late yet. Returns their slots.
-fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet) -> Vec<Slot> {
+fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
     let kind = &mut plan.nodes[id.index()].kind;
     if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row.is_none()) {
         let slots = scan.columns.iter().map(|(_, slot)| *slot);
@@ -38,7 +38,10 @@ fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet) -> Vec<Slot> {
         scan.late.extend(late.iter().copied());
         return late;
     }
+    let is_sorted = is_sorted || matches!(kind, NodeKind::Sort { .. });
     let inputs = match kind {
+        // A value is read again for each row that a join makes of it. That pays only if a sort would read them all.
+        NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) if !is_sorted => Vec::new(),
         NodeKind::Sort { .. }
         | NodeKind::NestedLoop(_)
         | NodeKind::HashJoin(_)
@@ -52,5 +55,10 @@ fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet) -> Vec<Slot> {
         _ => Vec::new(),
     };
     // Partitions share their slots.
-    inputs.into_iter().flat_map(|input| postpone(plan, input, read)).collect::<SlotSet>().iter().collect()
+    inputs
+        .into_iter()
+        .flat_map(|input| postpone(plan, input, read, is_sorted))
+        .collect::<SlotSet>()
+        .iter()
+        .collect()
 }

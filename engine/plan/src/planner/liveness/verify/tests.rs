@@ -59,6 +59,7 @@ fn verdict(above: Vec<NodeKind>) -> String {
         prunable_partitions: 0,
         guesses_values: false,
         has_pages: false,
+        checks_domains: false,
         has_policies: false,
         tables_of_functions: Vec::new(),
         settings: Default::default(),
