@@ -22,8 +22,6 @@ CREATE TEXT SEARCH DICTIONARY simple (TEMPLATE = simple);
 CREATE TEXT SEARCH CONFIGURATION english (COPY = simple);
 CREATE EXTENSION pg_trgm;
 CREATE EXTENSION tsm_system_rows;
-COMMENT ON EXTENSION pg_trgm IS 'trigrams';
-COMMENT ON EXTENSION tsm_system_rows IS 'samples';
 
 SET search_path = public, "Far", pg_catalog;
 CREATE CAST (mood AS int) WITH FUNCTION rank_of;

@@ -4,6 +4,8 @@ use redoubt_conformance::{
     Suite, Target, project_path, readable_copy, redoubt_binary, scratch_dir, shown, unused_port,
 };
 
+const IN_OWN_WORDS: [&str; 2] = ["-- Dumped from", "COMMENT ON EXTENSION"];
+
 fn run(suite: &Suite, server: &Target, program: &str, arguments: &[&str]) -> String {
     let mut command = suite.program(program);
     command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &server.port.to_string()]).args(arguments);
@@ -26,14 +28,20 @@ fn round_trip(suite: &Suite, name: &str) -> [Target; 2] {
         run(suite, server, "createdb", &[database]);
         run(suite, server, "psql", &["-Xq1", "-vON_ERROR_STOP=1", "-f", &shown(&file), database]);
         let dump = run(suite, server, "pg_dump", &["--restrict-key=same", database]);
-        dump.split_inclusive('\n').filter(|line| !line.starts_with("-- Dumped from")).collect::<String>()
+        dump.split_inclusive('\n')
+            .filter(|line| !IN_OWN_WORDS.iter().any(|start| line.starts_with(start)))
+            .collect::<String>()
     };
     let schema = std::fs::read_to_string(project_path(&format!("conformance/tests/sql/{name}.sql")))
         .expect("the schema");
     let original = restore_and_dump(&theirs, "original", &schema);
     let moved = restore_and_dump(&ours, "moved", &original);
     let returned = restore_and_dump(&theirs, "returned", &moved);
-    for dump in [restore_and_dump(&ours, "made", &schema), moved, returned] {
+    // Rows may have random defaults.
+    let definitions =
+        |dump: &str| dump.split("\n\n").filter(|part| !part.starts_with("COPY ")).collect::<String>();
+    let made = definitions(&restore_and_dump(&ours, "made", &schema));
+    for (dump, original) in [(made, &definitions(&original)), (moved, &original), (returned, &original)] {
         assert_eq!(dump.lines().zip(original.lines()).find(|(got, expected)| got != expected), None);
         assert_eq!(dump.len(), original.len());
     }

@@ -21,6 +21,20 @@ impl Printer<'_> {
         Ok(())
     }
 
+    fn extract(&mut self, field: &str, source: &Expr) -> PgResult<()> {
+        self.text("EXTRACT(");
+        let is_word = field.chars().all(|letter| letter.is_ascii_alphabetic());
+        if is_word && !Behavior::RevisedDeparsing.is_on() {
+            self.text(field)
+        } else {
+            self.ident(field)
+        }
+        self.text(" FROM ");
+        self.expr(source, false)?;
+        self.text(")");
+        Ok(())
+    }
+
     /// Prints the call in its own syntax; false when it has none, or not with these arguments.
     pub(super) fn special(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
         match (&*call.name, call.args.as_slice()) {
@@ -34,16 +48,7 @@ impl Printer<'_> {
                 self.text("))");
             }
             ("extract", [Expr::Const { value: Datum::Text(field), .. }, source]) => {
-                self.text("EXTRACT(");
-                match Behavior::RevisedDeparsing.is_on()
-                    || !field.chars().all(|letter| letter.is_ascii_alphabetic())
-                {
-                    true => self.ident(field),
-                    false => self.text(field),
-                }
-                self.text(" FROM ");
-                self.expr(source, false)?;
-                self.text(")");
+                self.extract(field, source)?
             }
             ("is_normalized", [arg, form @ ..]) => {
                 self.text("(");
