@@ -297,6 +297,13 @@ impl Import<'_> {
             schema.oids("MATERIALIZED VIEW")
         ))?;
         self.target.run("SET LOCAL row_security = on")?;
+        if self.options.is_reversed {
+            // No view may be filled from the old rows of another.
+            for view in &views {
+                self.environment
+                    .evaluate(&mut self.target, &format!("REFRESH MATERIALIZED VIEW {view} WITH NO DATA"))?;
+            }
+        }
         let (mut queue, mut postponed, mut failed) = (VecDeque::from(views), 0, Vec::new());
         while let Some(view) = queue.pop_front() {
             let sql = format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}");

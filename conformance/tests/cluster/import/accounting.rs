@@ -213,7 +213,9 @@ fn the_way_back_takes_tables_without_keys() {
          CREATE TABLE k (id serial PRIMARY KEY); CREATE TABLE audited (id int PRIMARY KEY);
          CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.k DEFAULT VALUES; RETURN NULL; END';
          CREATE TRIGGER audit AFTER INSERT ON audited FOR EACH ROW EXECUTE FUNCTION audit();
-         ALTER TABLE audited ENABLE ALWAYS TRIGGER audit; CREATE MATERIALIZED VIEW total AS SELECT sum(a) FROM g"
+         ALTER TABLE audited ENABLE ALWAYS TRIGGER audit; CREATE MATERIALIZED VIEW total AS SELECT sum(a) FROM g;
+         CREATE FUNCTION read_total() RETURNS int8 LANGUAGE sql AS 'TABLE public.total';
+         CREATE MATERIALIZED VIEW above AS SELECT read_total()"
     ));
     servers.fails(
         &with(&["--check", "--way-back", "--way-back-connection=user=nobody"]),
@@ -232,7 +234,7 @@ fn the_way_back_takes_tables_without_keys() {
     old.run("CREATE TABLE later (n int)");
     servers.succeeds(&with(&["--go-back"]), &["Compared and equal: 7 tables"]);
     assert_eq!(dump(&program, &servers.source), dump(&program, &servers.target));
-    old.check("TABLE total", "1");
+    old.check("TABLE above", "1");
     for server in [&mut old, &mut new] {
         server.check(LEFT_ON_SOURCE, "");
     }
