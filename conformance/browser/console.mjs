@@ -83,7 +83,9 @@ await picture('cluster');
 background(REDOUBT_BIN, ['start', '-D', `${WORK}/data`, '--processes', '--node', '3']);
 await see('node 3 up', '.chip.good');
 
+const { proven } = JSON.parse(execFileSync(REDOUBT_BIN, ['ctl', 'backup', 'drill', '--json', '-D', `${WORK}/data`]));
 await open('Backups');
+await see(proven.time, 'td');
 await press('Take snapshot');
 await page.getByLabel('Name').fill('before-migration');
 await confirm('is at LSN');
