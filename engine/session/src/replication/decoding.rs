@@ -2,7 +2,7 @@
 
 use redoubt_access::value::Values;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Oid, memory, types};
+use redoubt_functions::{DateFormat, Datum, Oid, io, memory, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
 use redoubt_statement::changes::format::{
@@ -164,6 +164,15 @@ impl Decoder {
         } else {
             Ok(())
         }
+    }
+}
+
+/// When a transaction has committed: in the session's time zone, and in ISO style whatever `DateStyle` is.
+pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<String> {
+    let print = || io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env());
+    match scope.tx.settings.formats().date_format {
+        DateFormat::Iso => print(),
+        _ => scope.tx.settings.during(&[("datestyle", "ISO")], print),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The output plugin `test_decoding`: a line of text for each change.
 
-use super::decoding::{Plugin, Position, logged_type};
+use super::decoding::{Plugin, Position, commit_time, logged_type};
 use super::{boolean, invalid};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, io, quote_identifier, types};
@@ -69,10 +69,7 @@ impl Plugin for TestDecoding {
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>> {
         let mut line = self.frame("COMMIT", commit);
         if self.shows_time {
-            line += &format!(
-                " (at {})",
-                io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env())?
-            );
+            line += &format!(" (at {})", commit_time(commit, scope)?);
         }
         Ok(line.into())
     }

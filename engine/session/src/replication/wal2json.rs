@@ -4,12 +4,12 @@ mod columns;
 mod json;
 mod options;
 
-use super::decoding::{Framing, Plugin, Position};
+use super::decoding::{Framing, Plugin, Position, commit_time};
 use columns::{ColumnWriter, Part};
 use json::{Layout, Members, string};
 use options::JsonOptions;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, Oid, io, types};
+use redoubt_functions::Oid;
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
 use redoubt_statement::changes::format::{
@@ -66,8 +66,7 @@ impl Plugin for Wal2Json {
         }
         self.change_lsn = lsn;
         if self.commit_lsn.replace(commit.lsn) != Some(commit.lsn) {
-            let time =
-                io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env())?;
+            let time = commit_time(commit, scope)?;
             let mut members = Members::default();
             members.add_if(include.xids, "xid", || commit.xid.low_bits());
             members
