@@ -13,6 +13,7 @@ use redoubt_functions::{Datum, io, types};
 use redoubt_sql::tree::{Copy, CopySource, Statement, StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::run::Bound;
 use redoubt_statement::transaction::Transaction;
 use std::cell::RefCell;
 use std::io::{BufReader, Cursor, Read};
@@ -122,8 +123,11 @@ fn parse_copy(text: &str, argument: &str) -> PgResult<Copy> {
 /// Gives the number of rows.
 fn run(tx: Transaction<'_>, statement: &Copy, text: &str, mut client: Captured) -> PgResult<i64> {
     tx.txn().advance_command()?;
-    let tag = copy(tx, statement, &mut client).map_err(|error| placed(error, text))?;
-    tag.trim_start_matches("COPY ").parse().map_err(|_| PgError::internal("the tag of COPY has a number"))
+    let frame =
+        tx.begin_utility_audit(&UtilityStatement::Copy(statement.clone()), text.trim_end(), Bound::default());
+    let tag = copy(tx, statement, &mut client).map_err(|error| placed(error, text));
+    tx.end_utility_audit(frame, &tag);
+    tag?.trim_start_matches("COPY ").parse().map_err(|_| PgError::internal("the tag of COPY has a number"))
 }
 
 fn uncompressed(mut download: Download) -> PgResult<Box<dyn Read>> {

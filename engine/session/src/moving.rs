@@ -140,7 +140,7 @@ impl Session {
             return None;
         }
         let (settings, sequences) = (self.settings.borrow(), self.sequences.borrow());
-        let settable = Parameter::listed().into_iter().filter(|parameter| {
+        let settable = settings.listed().into_iter().filter(|parameter| {
             matches!(parameter.definition().context, Context::User | Context::Superuser)
                 && !parameter.is(Flag::NoResetAll)
         });

@@ -6,7 +6,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
 use redoubt_sql::tree::TransactionModes;
 use redoubt_sql::tree::{SetAction, SetStatement};
-use redoubt_statement::settings::{Context, Flag, Parameter, Settings, Source};
+use redoubt_statement::settings::{Context, Flag, Parameter, Source};
 use redoubt_version::Behavior;
 
 /// What ALTER SYSTEM does to `postgresql.auto.conf`.
@@ -83,7 +83,7 @@ impl Session {
             return Err(PgError::new(code::CANT_CHANGE_RUNTIME_PARAM, message));
         }
         let Some(value) = value else { return instance.alter_system(&SystemChange::Reset(name)) };
-        Settings::default().set_base(name, &value, Source::Global)?;
+        self.settings.borrow().clone().set_base(name, &value, Source::Global)?;
         if value.contains('\n') {
             let message = "parameter value for ALTER SYSTEM must not contain a newline";
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));

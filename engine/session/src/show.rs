@@ -27,7 +27,8 @@ impl Session {
             return client.data_row(&columns(Some(name)), &[Datum::text(value)], &env);
         }
         let columns = columns(None);
-        for parameter in Parameter::listed() {
+        let listed = self.settings.borrow().listed();
+        for parameter in listed {
             if scope.may_examine(parameter)? {
                 let definition = parameter.definition();
                 let value = self.settings.borrow().show_parameter(parameter);

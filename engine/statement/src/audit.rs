@@ -13,6 +13,7 @@ use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use class::Class;
+use redoubt_analyze::query::CommandType;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Oid, io, types};
@@ -115,6 +116,15 @@ impl<'s> Transaction<'s> {
     #[inline]
     pub fn audit_plan(self, plan: &Plan, text: Option<&str>, bound: Bound<'_>) -> PgResult<AuditedPlan<'s>> {
         if self.is_audited() { self.begin_plan(plan, text, bound) } else { Ok(AuditedPlan(None)) }
+    }
+
+    /// A foreign key is about to run a plan. Checks are left out, since most of them need no plan.
+    #[inline]
+    pub(crate) fn audit_key_action(self, plan: &Plan, text: &str, types: &[Oid]) -> PgResult<()> {
+        if self.is_audited() && plan.command != CommandType::Select {
+            self.begin_plan(plan, Some(text), Bound::numbered(types, &[]))?.finish(0);
+        }
+        Ok(())
     }
 
     /// A utility statement is about to run. [`Transaction::end_utility_audit`] must follow.
@@ -233,7 +243,8 @@ impl<'s> Transaction<'s> {
 
     fn new_frame(self, text: Option<&str>, bound: Bound<'_>) -> Frame {
         let parameters = match bound.values {
-            [] => "<none>".into(),
+            [] if bound.types.is_empty() => "<none>".into(),
+            [] => NOT_LOGGED.into(),
             _ if !self.settings.bool(Parameter::PgauditLogParameter) => NOT_LOGGED.into(),
             // A value that cannot be printed is no reason to fail its statement.
             _ => self.parameter_list(bound).map_or(NOT_LOGGED.into(), Cow::from),

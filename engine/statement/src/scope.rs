@@ -41,6 +41,8 @@ pub struct StatementScope<'a> {
     pub path: Vec<Oid>,
     /// The `search_path` and the role that the path was worked out for.
     path_for: (Arc<[String]>, Oid),
+    /// The functions in SQL that it has called, each with the role of the first call.
+    called: RefCell<Vec<(Oid, Oid)>>,
     /// Where unqualified new objects go.
     creation: Creation,
     /// The session's temporary schema, if it has one.
@@ -105,6 +107,7 @@ impl<'a> StatementScope<'a> {
             snapshot,
             path: Vec::new(),
             path_for: (tx.settings.search_path(), tx.facts.user_oid()),
+            called: RefCell::default(),
             creation: Creation::Nowhere,
             temporary_schema: None,
             for_constraint: false,
@@ -218,7 +221,25 @@ impl<'a> StatementScope<'a> {
         if setting == self.tx.settings.borrow().search_path() && *role == self.tx.facts.user_oid() {
             return Ok(None);
         }
-        Ok(Some(Box::new(StatementScope::new(self.tx, self.snapshot.clone())?)))
+        let mut scope = Box::new(StatementScope::new(self.tx, self.snapshot.clone())?);
+        scope.called.clone_from(&self.called);
+        Ok(Some(scope))
+    }
+
+    /// Notes a call of a function in SQL that has succeeded.
+    pub fn note_call(&self, function: Oid, role: Oid) {
+        let mut called = self.called.borrow_mut();
+        if called.iter().all(|(known, _)| *known != function) {
+            called.push((function, role));
+        }
+    }
+
+    /// Whether the statement has called a function, and the role has changed since, as the body of a FOR loop may do.
+    pub fn has_called_as_another_role(&self, function: Oid) -> bool {
+        self.called
+            .borrow()
+            .iter()
+            .any(|(known, role)| *known == function && *role != self.tx.facts.user_oid())
     }
 
     /// Takes over the session's last search path, or works out a new one.
@@ -522,7 +543,9 @@ impl Relations for StatementScope<'_> {
     }
 
     fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {
-        self.tx.internal_plan(text, param_types)
+        let plan = self.tx.internal_plan(text, param_types)?;
+        self.tx.audit_key_action(&plan, text, param_types)?;
+        Ok(plan)
     }
 }
 

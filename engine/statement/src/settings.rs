@@ -142,11 +142,14 @@ impl Settings {
     /// Sets a value below the session: configuration file, command line, startup packet. It
     /// becomes what RESET returns to.
     pub fn set_base(&mut self, name: &str, text: &str, source: Source) -> PgResult<()> {
-        if is_custom(name) && Parameter::by_name(name).is_none() {
+        if is_custom(name) && self.defined(name).is_none() {
             let value = (Value::Text(text.to_string()), source);
             self.custom_reset.insert(name.to_ascii_lowercase(), value.clone());
             self.custom.insert(name.to_ascii_lowercase(), value);
-            return Ok(());
+            // A library's parameter gets the value too: a file that no longer preloads it may be read while it is loaded.
+            if Parameter::by_name(name).is_none_or(|parameter| self.check(parameter, text).is_err()) {
+                return Ok(());
+            }
         }
         let checked = Parameter::by_name(name).ok_or_else(|| unrecognized(name)).and_then(|parameter| {
             if parameter.definition().context == Context::Internal {
@@ -163,7 +166,7 @@ impl Settings {
         self.reset[parameter as usize] = (value.clone(), source);
         self.values[parameter as usize] = (value, source);
         self.refresh_base();
-        Ok(())
+        if parameter == Parameter::SharedPreloadLibraries { self.check_placeholders() } else { Ok(()) }
     }
 
     /// As [`Settings::set_base`], asked for by a client when it connects: what it may not SET, it may not start with.
@@ -171,7 +174,7 @@ impl Settings {
     /// # Errors
     /// `42501`, `55P02` for parameters that are not the client's; `42704`, `22023`.
     pub fn set_startup(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
-        if let Some(parameter) = Parameter::by_name(name) {
+        if let Some(parameter) = self.defined(name) {
             match parameter.definition().context {
                 Context::Backend => {}
                 Context::SuperuserBackend if superuser => {}
@@ -221,7 +224,7 @@ impl Settings {
         level: u32,
         superuser: bool,
     ) -> PgResult<()> {
-        let Some(parameter) = Parameter::by_name(name) else {
+        let Some(parameter) = self.defined(name) else {
             return self.set_custom(name, text, local, level);
         };
         check_context(parameter, superuser)?;
@@ -249,7 +252,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Whether SET may name a parameter at all.
+    /// Whether a value may be stored for a parameter. Its library may be preloaded by the time that it is used.
     ///
     /// # Errors
     /// `42704` for a name nobody knows, those of a parameter that cannot be set now or by this user.
@@ -336,7 +339,7 @@ impl Settings {
 
     /// The text `SHOW` prints; an error for a name nobody knows.
     pub fn show(&self, name: &str) -> PgResult<String> {
-        match Parameter::by_name(name) {
+        match self.defined(name) {
             Some(parameter) => Ok(self.show_parameter(parameter)),
             None => match self.custom.get(&name.to_ascii_lowercase()) {
                 Some((value, _)) => Ok(value::show_raw(value)),
@@ -416,7 +419,7 @@ impl Settings {
 
     /// The names with a dot that have been given values and are no parameters of the server's.
     pub fn custom_names(&self) -> impl Iterator<Item = &str> {
-        self.custom.keys().map(String::as_str)
+        self.custom.keys().map(String::as_str).filter(|name| self.defined(name).is_none())
     }
 
     /// Rebuilds what is derived from the values.

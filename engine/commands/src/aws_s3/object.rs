@@ -39,8 +39,10 @@ impl Object {
         kms_key: Option<&str>,
     ) -> PgResult<Object> {
         let bucket = url_part(required(bucket, "bucket")?, "bucket", b"-._")?;
-        let path = Path::parse(required(path, "file_path")?)
-            .ok()
+        // Parsing would drop a last slash, and so name another object.
+        let path = Some(required(path, "file_path")?)
+            .filter(|path| !path.ends_with('/'))
+            .and_then(|path| Path::parse(path).ok())
             .filter(|path| (1..=MAX_PATH_BYTES).contains(&path.as_ref().len()));
         let path = path.ok_or_else(|| malformed("file_path"))?;
         let server = server_for(scope, bucket)?;

@@ -51,7 +51,8 @@ pub(crate) struct BodyStatement {
     pub action: Action,
     /// Nothing for a body that is stored as trees.
     text: Option<String>,
-    ready: Mutex<Option<(Arc<CachedPlan>, Output)>>,
+    /// The second is the plan that was made without checking USAGE on schemas.
+    ready: [Ready; 2],
 }
 
 /// A statement that is planned, or one that is carried out.
@@ -60,6 +61,7 @@ pub(crate) enum Action {
     Utility(Box<UtilityStatement>),
 }
 
+type Ready = Mutex<Option<(Arc<CachedPlan>, Output)>>;
 type Columns = Arc<[(Arc<str>, Oid)]>;
 
 /// The names and types of a plan's columns, and the value that they make up.
@@ -72,7 +74,7 @@ type Output = (Columns, Shape);
 pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     if let Some(stored) = &row.prosqlbody {
         let statement =
-            |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, ready: Mutex::new(None) };
+            |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, ready: <_>::default() };
         return Ok(redoubt_analyze::RoutineBody::statements_of(stored)?.into_iter().map(statement).collect());
     }
     let source = &*tx.standard_source(&row.prosrc, has_escapes(tx, Some(row)))?;
@@ -85,7 +87,7 @@ pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<B
             (None, StatementKind::Utility(utility)) => Action::Utility(utility),
             _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
         };
-        Ok(BodyStatement { action, text: Some(text.unwrap_or(source).into()), ready: Mutex::new(None) })
+        Ok(BodyStatement { action, text: Some(text.unwrap_or(source).into()), ready: <_>::default() })
     };
     statements.into_iter().map(read).collect()
 }
@@ -253,13 +255,15 @@ impl SqlFunction {
     /// The plan of a statement.
     fn plan(
         &self,
-        tx: Transaction<'_>,
+        calling: &StatementScope<'_>,
         callers: Option<&Snapshot>,
         (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
     ) -> PgResult<(Planned, Output)> {
-        let look = || self.scope(tx, callers);
-        let ready = statement.ready.lock().clone();
+        // As in PostgreSQL, USAGE on schemas is checked at a statement's first call only.
+        let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.row.oid));
+        let (look, kept) = (|| self.scope(tx, callers), &statement.ready[usize::from(is_checked)]);
+        let ready = kept.lock().clone();
         if let Some((cached, output)) = ready
             && let Some(planned) = tx.reuse_under(&cached, look)?
         {
@@ -268,8 +272,9 @@ impl SqlFunction {
         let mut output: Output = (Arc::new([]), Shape::Void);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
-            let context =
-                |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+            // Only names that are looked up under the scope's own path need the privilege.
+            let path = if is_checked { &scope.path.clone() } else { &scope.path };
+            let context = |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
             let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
                 // The statement's locks may have waited for a change of the result's row type.
@@ -280,7 +285,7 @@ impl SqlFunction {
             Ok(Planned { only_for: Some(tx.facts.user_oid()), ..tx.plan_by_rows(scope, query, &params)? })
         };
         let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
-        *statement.ready.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
+        *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
         Ok((planned, output))
     }
 }
@@ -403,6 +408,7 @@ fn run(
                 _ => Err(no_rows(&function.declared)),
             };
         };
+        let role = env.facts.user_oid();
         for (at, statement) in function.statements.iter().enumerate() {
             let (depth, name) = (caller.routines.stack.borrow().len(), function.row.proname.clone());
             caller.routines.sql_stack.borrow_mut().push(SqlFrame { depth, name, statement: at + 1 });
@@ -420,6 +426,7 @@ fn run(
             let frame = caller.routines.sql_stack.borrow_mut().pop().expect("it was pushed above");
             done.map_err(|error| in_body(error, &function.row).context(frame.place()))?;
         }
+        env.scope.note_call(function.row.oid, role);
         Ok(())
     })
 }
@@ -466,7 +473,7 @@ fn run_statement(
         }
         _ => Some(&env.scope.snapshot),
     };
-    let (planned, (columns, shape)) = function.plan(tx, callers, statement, is_last)?;
+    let (planned, (columns, shape)) = function.plan(env.scope, callers, statement, is_last)?;
     let plan = &planned.plan;
     if callers.is_some() && !plan.read_only {
         let tag = match plan.command {

@@ -171,7 +171,7 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         .filter_map(|(path, line)| Some((path, line.as_ref().ok()?)))
         .collect();
     let mut rows = Vec::with_capacity(DEFINITIONS.len());
-    for parameter in Parameter::listed() {
+    for parameter in settings.listed() {
         if !env.scope.may_examine(parameter)? {
             continue;
         }

@@ -1,6 +1,6 @@
 //! The lists of libraries to preload. Naming one turns on a part of the server.
 
-use super::value::Value;
+use super::value::{Value, show_raw};
 use super::{Parameter, Settings};
 use redoubt_error::{PgError, PgResult};
 
@@ -9,6 +9,16 @@ impl Settings {
     pub fn preloads(&self, library: &str) -> bool {
         let lists = [Parameter::SharedPreloadLibraries, Parameter::SessionPreloadLibraries];
         lists.into_iter().any(|list| self.text(list).split(',').any(|name| name == library))
+    }
+
+    /// Checks what was assigned to libraries' parameters before they were preloaded.
+    pub(super) fn check_placeholders(&self) -> PgResult<()> {
+        for (name, (value, _)) in &self.custom_reset {
+            if let Some(parameter) = self.defined(name) {
+                self.check(parameter, &show_raw(value))?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Finding parameters and their definitions.
 
+use super::Settings;
 use super::definition::{Definition, Flag};
 use super::table::{ALL, Parameter};
 
@@ -14,21 +15,36 @@ impl Parameter {
         self.definition().flags.contains(&flag)
     }
 
-    /// Those that SHOW ALL and `pg_settings` list, in their order.
-    pub fn listed() -> Vec<Parameter> {
-        let mut listed: Vec<Parameter> = ALL
-            .iter()
-            .copied()
-            .filter(|parameter| parameter.exists() && !parameter.is(Flag::NoShowAll))
-            .collect();
-        listed.sort_by_cached_key(|parameter| parameter.definition().name.to_lowercase());
-        listed
+    /// The library that defines it, if that must be preloaded.
+    fn library(self) -> Option<&'static str> {
+        self.definition().name.starts_with("pgaudit.").then_some("pgaudit")
     }
 
     /// Looks a parameter up by name, whatever the case; `TIME ZONE`-like spellings are the
     /// statement layer's business.
     pub fn by_name(name: &str) -> Option<Parameter> {
         Parameter::named_in(redoubt_version::PostgresVersion::current(), name)
+    }
+}
+
+impl Settings {
+    /// The parameters that SHOW ALL and `pg_settings` list, in their order.
+    pub fn listed(&self) -> Vec<Parameter> {
+        let mut listed = ALL.to_vec();
+        listed.retain(|parameter| {
+            parameter.exists() && self.defines(*parameter) && !parameter.is(Flag::NoShowAll)
+        });
+        listed.sort_by_cached_key(|parameter| parameter.definition().name.to_lowercase());
+        listed
+    }
+
+    /// As [`Parameter::by_name`], but a library's names are custom ones unless it is preloaded.
+    pub(super) fn defined(&self, name: &str) -> Option<Parameter> {
+        Parameter::by_name(name).filter(|parameter| self.defines(*parameter))
+    }
+
+    fn defines(&self, parameter: Parameter) -> bool {
+        parameter.library().is_none_or(|library| self.preloads(library))
     }
 }
 
