@@ -204,3 +204,9 @@ select rulename, bare like '({QUERY %})', regexp_count(bare, '{') = regexp_count
 from pg_rewrite, regexp_replace(ev_action, '\\.', '', 'g') bare where ev_class = 'odd'::regclass order by 1;
 insert into odd values (7);
 table odd;
+
+-- An option's word may be in capitals.
+create table amounts (n int);
+create view credits as select n from amounts where n > 0;
+create view small_credits with (check_option = 'CASCADED') as select n from credits where n < 10;
+insert into small_credits values (-1);

@@ -69,7 +69,7 @@ declare form text; is_last bool; name text = format_type(type, -1);
 begin
   execute format('create domain d as %s; create type r as (f d)', name);
   foreach form in array array['(%s)::%s', 'array[(%s)::%s]', '(%s)::%s::d', 'row((%s)::%s)::r', 'array[(%s)::%s::d]'] loop
-    -- PostgreSQL cannot hash a nested domain over a range. One over oidvector is an array here, with its bounds.
+    -- PostgreSQL cannot hash a nested domain over a range. One over oidvector has the hash of an array here.
     is_last = form like '%::d' and name ~ 'range|oidvector';
     return next compare(array(select format(form, way, name) from unnest(ways) way), not is_last);
     exit when is_last or type in ('xid', 'cid', 'aclitem', 'money', 'bit', 'varbit', 'tsvector', 'tsquery');
@@ -90,6 +90,25 @@ create table shapes (args oidvector primary key);
 insert into shapes values ('23 25');
 insert into shapes values (array[23, 25]::oidvector);
 select array_dims(array[23, 25]::oidvector), array_dims(array[1, 2]::int2vector), array[1, 2]::int2vector = '1 2'::int2vector;
+create domain signature as oidvector;
+create type overload as (args signature);
+create table spelled as select (row(k)::overload) as r, array[k] as a
+from (values ('23 25'::signature), (array[23, 25]::oidvector::signature)) v (k);
+create unique index on spelled (r);
+create unique index on spelled (a);
+create index on spelled (r);
+create index on spelled (a);
+set enable_seqscan = off;
+select count(*) from spelled where r = row(array[23, 25]::oidvector)::overload;
+select count(*) from spelled where a = array[array[23, 25]::oidvector::signature] and a @> array['23 25'::signature];
+reset enable_seqscan;
+select count(distinct r), count(distinct a) from spelled;
+select count(*) from (table spelled union table spelled) u;
+select count(*) from spelled natural join spelled s;
+set enable_hashjoin = off;
+select count(*) from spelled natural full join spelled s;
+reset enable_hashjoin;
+select format_type('bpchar'::regtype, -2);
 create table bin (k jsonb) partition by hash (k);
 create table bin_0 partition of bin for values with (modulus 2, remainder 0);
 create table bin_1 partition of bin for values with (modulus 2, remainder 1);

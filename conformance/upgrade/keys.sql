@@ -18,6 +18,9 @@ INSERT INTO computed TABLE docs;
 INSERT INTO unaffected SELECT ARRAY[k::text] FROM docs;
 CREATE INDEX ON docs USING hash (k);
 CREATE INDEX ON docs (jsonb_hash_extended(k, 1));
+CREATE FUNCTION digest(jsonb) RETURNS bigint IMMUTABLE RETURN jsonb_hash_extended($1, 2);
+CREATE FUNCTION fingerprint(jsonb) RETURNS bigint IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN public.DIGEST($1); END';
+CREATE INDEX ON docs (fingerprint(k));
 CREATE INDEX ON in_array USING hash (k);
 
 CREATE TABLE signatures (k oidvector PRIMARY KEY);

@@ -1,7 +1,7 @@
 //! Indexes and hash partitions that format 4 filled (`upgrade/keys.sql`) find all their rows.
 
 use crate::upgrade::unpack;
-use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
+use redoubt_conformance::{Server, project_path, redoubt_binary, scratch_dir};
 use std::process::Command;
 
 fn assert_all_are_found(server: &Server) {
@@ -15,6 +15,7 @@ fn assert_all_are_found(server: &Server) {
         "unaffected WHERE k = ARRAY[?::text]",
         "docs WHERE k = ?",
         "docs WHERE jsonb_hash_extended(k, 1) = jsonb_hash_extended(?, 1) AND k::text = ?::text",
+        "docs WHERE fingerprint(k) = fingerprint(?) AND k::text = ?::text",
     ] {
         let counts = Vec::from_iter(
             docs.lines().map(|doc| format!("(SELECT count(*) FROM {})", search.replace('?', doc))),
@@ -74,6 +75,21 @@ fn after_the_migration_and_in_a_dump() {
         new.psql_command().args(["-vON_ERROR_STOP=1", "-f"]).arg(&dump).output().expect("psql runs");
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
     assert_all_are_found(&new);
+}
+
+#[test]
+fn in_a_dump_of_that_release() {
+    let server = Server::start(&scratch_dir("dumped-keys").join("data"));
+    let mut psql = server.psql_command();
+    psql.env("PGOPTIONS", "-c redoubt.format_4_partitions=on").args(["-vON_ERROR_STOP=1", "-f"]);
+    let restored =
+        psql.arg(project_path("conformance/upgrade/format-4-keys.dump")).output().expect("psql runs");
+    assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    assert_all_are_found(&server);
+    assert_eq!(server.psql("SELECT pg_get_partkeydef('unaffected'::regclass)"), "HASH (k)");
+    let refusal =
+        server.try_psql("DROP FUNCTION redoubt_format_4.hash(jsonb, bigint)").expect_err("tables need it");
+    assert!(refusal.contains("other objects depend on it"), "{refusal}");
 }
 
 #[test]

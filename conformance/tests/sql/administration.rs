@@ -205,3 +205,16 @@ fn a_new_writer_skips_times_that_are_long_past() {
     wait_for(&server, "SELECT max(jobid) FROM cron.job_run_details", "2");
     assert_eq!(server.psql("SELECT min(jobid) FROM cron.job_run_details"), "2");
 }
+
+#[test]
+fn settings_about_the_machine_take_a_privilege_to_read() {
+    let server = start("hidden-settings", &["--postgres-version=18"]);
+    server.psql("CREATE ROLE plain; CREATE ROLE monitor IN ROLE pg_read_all_settings");
+    for name in ["redoubt.archive_location", "redoubt.tsearch_data", "ssl_tls13_ciphers"] {
+        refused(&server, &format!("SET ROLE plain; SHOW {name}"), "pg_read_all_settings");
+        let listed = |role| {
+            server.psql(&format!("SET ROLE {role}; SELECT count(*) FROM pg_settings WHERE name = '{name}'"))
+        };
+        assert_eq!(["plain", "monitor"].map(listed), ["0", "1"], "{name}");
+    }
+}

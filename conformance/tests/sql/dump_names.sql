@@ -15,8 +15,14 @@ CREATE FUNCTION rank_of(mood) RETURNS int IMMUTABLE RETURN 1;
 CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
 CREATE OPERATOR === (FUNCTION = same, LEFTARG = int, RIGHTARG = int, COMMUTATOR = ===);
 CREATE OPERATOR !! (FUNCTION = abs, RIGHTARG = int);
-CREATE OPERATOR CLASS int4_ops FOR TYPE int USING hash AS OPERATOR 1 ===, FUNCTION 1 hashint4(int);
-ALTER OPERATOR FAMILY int4_ops USING hash ADD FUNCTION 2 hashint4extended(int, bigint);
+CREATE OPERATOR CLASS int4_ops FOR TYPE int USING hash AS OPERATOR 1 ===, FUNCTION 1 hashint4(int), FUNCTION 2 hashint4extended(int, bigint);
+-- Optional members are dumped with the family.
+CREATE OPERATOR CLASS wide_ops FOR TYPE bigint USING btree
+    AS OPERATOR 1 <, OPERATOR 1 < (bigint, int), FUNCTION 1 btint8cmp(bigint, bigint), FUNCTION 1 btint84cmp(bigint, int);
+CREATE FUNCTION alike(oid) RETURNS bool IMMUTABLE RETURN true;
+CREATE OPERATOR CLASS small_ops FOR TYPE smallint USING btree AS FUNCTION 1 btint2cmp(smallint, smallint), FUNCTION 4 alike(oid);
+CREATE OPERATOR CLASS list_ops FOR TYPE int[] USING gin
+    AS OPERATOR 1 && (anyarray, anyarray), FUNCTION 1 btint4cmp(int, int), FUNCTION 2 ginarrayextract(anyarray, internal, internal), STORAGE int;
 CREATE AGGREGATE sum(int) (SFUNC = plus, STYPE = int);
 CREATE TEXT SEARCH DICTIONARY simple (TEMPLATE = simple);
 CREATE TEXT SEARCH CONFIGURATION english (COPY = simple);

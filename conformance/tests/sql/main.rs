@@ -17,6 +17,7 @@ mod extensions;
 mod fuzz;
 mod index_methods;
 mod isolation;
+mod leniencies;
 mod modules;
 mod orders;
 mod psql;

@@ -64,7 +64,7 @@ impl Analyzer<'_> {
             **right = FromItem::Rte(step.rt);
         }
         let option = view.option("check_option");
-        let cascades = cascades || option == Some("cascaded");
+        let cascades = cascades || option.is_some_and(|word| word.eq_ignore_ascii_case("cascaded"));
         let Some(quals) = step.quals else { return Ok(cascades) };
         if (cascades || option.is_some()) && command != CommandType::Delete {
             // The views below check first.

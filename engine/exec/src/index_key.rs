@@ -5,7 +5,7 @@ use redoubt_access::compression::pglz_compress;
 use redoubt_access::value::{self, Values};
 use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, Nearest, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::{ValueOrder, without_nested_padding};
+use redoubt_functions::collation::{ValueOrder, without_loose_parts};
 use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
 
@@ -58,7 +58,7 @@ pub fn encode_key<'v>(
     for (at, (column, value)) in index.columns[..index.key_columns].iter().zip(values).enumerate() {
         has_null |= value.is_null();
         match &index.form {
-            IndexForm::Ordered => encode_column(column, &*without_nested_padding(env, value)?, out)?,
+            IndexForm::Ordered => encode_column(column, &*without_loose_parts(env, value)?, out)?,
             // No value is equal to NULL, and nothing else is looked for.
             IndexForm::Hashed(_) if value.is_null() => return Ok(None),
             IndexForm::Hashed(functions) => {

@@ -5,14 +5,14 @@
 
 mod case;
 mod locale;
+mod nested_domains;
 pub(crate) mod ops;
-mod padding;
 pub(crate) mod search;
 
 pub(crate) use locale::collator;
 pub use locale::{builtin_locale, language_tag};
+pub use nested_domains::{nests_loose_domain, without_loose_parts};
 pub use ops::{greatest, least, stand_in_call};
-pub use padding::{nests_bpchar_domain, without_nested_padding};
 
 use crate::text::bpchar_key;
 use crate::text::unicode::Letters;
@@ -354,7 +354,9 @@ impl ValueOrder {
                         return Ok(order);
                     }
                 }
-                Ok(a.elems.len().cmp(&b.elems.len()).then_with(|| compare::cmp_shapes(a, b)))
+                let shapes =
+                    if self.ignores_bounds(env, a)? { Ordering::Equal } else { compare::cmp_shapes(a, b) };
+                Ok(a.elems.len().cmp(&b.elems.len()).then(shapes))
             }
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
                 Ok(self.of_part(env)?.compare(a, b))
@@ -380,6 +382,12 @@ impl ValueOrder {
             }
             (Datum::Text(text), Some(collator)) => {
                 Some(Datum::Bytea(collator.sort_key(self.unpadded(text)).into()))
+            }
+            (Datum::Array(array), _)
+                if let Some(env) = env
+                    && self.ignores_bounds(env, array)? =>
+            {
+                Some(Datum::Array(ArrayValue::vector(types::OID, array.elems.clone()).into()))
             }
             (Datum::Array(array), _) => {
                 let mut new = None;

@@ -240,7 +240,7 @@ fn encode_bytes(value: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Arrays: elements, then number of dimensions, lengths and lower bounds, as `array_cmp`.
-/// An `oidvector` compares its length first, and not its lower bound.
+/// An `oidvector` compares its length first, and not its dimensions.
 fn encode_array(type_oid: Oid, array: &crate::ArrayValue, out: &mut Vec<u8>) -> PgResult<()> {
     if type_oid == types::OIDVECTOR {
         out.extend_from_slice(&(array.elems.len() as u32).to_be_bytes());
@@ -254,13 +254,14 @@ fn encode_array(type_oid: Oid, array: &crate::ArrayValue, out: &mut Vec<u8>) -> 
         }
     }
     out.push(ARRAY_END);
-    out.push(array.ndim() as u8);
-    for dim in &array.dims {
+    let of_vector = [crate::composite::Dimension { len: array.elems.len() as i32, lower: 0 }];
+    let dims = if type_oid == types::OIDVECTOR { &of_vector[..] } else { &array.dims[..] };
+    out.push(dims.len() as u8);
+    for dim in dims {
         out.extend_from_slice(&(dim.len as u32).to_be_bytes());
     }
-    for dim in &array.dims {
-        let lower = if type_oid == types::OIDVECTOR { 0 } else { dim.lower };
-        out.extend_from_slice(&(lower as u32 ^ 0x8000_0000).to_be_bytes());
+    for dim in dims {
+        out.extend_from_slice(&(dim.lower as u32 ^ 0x8000_0000).to_be_bytes());
     }
     Ok(())
 }

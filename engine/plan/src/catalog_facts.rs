@@ -358,7 +358,7 @@ impl PlanCatalog for CatalogFacts<'_> {
             for column in &facts.columns[..facts.key_columns] {
                 let of_table = || column_type(&relation.desc, column.attno);
                 let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
-                facts.valid &= !collation::nests_bpchar_domain(self.env, indexed.type_oid)?;
+                facts.valid &= !collation::nests_loose_domain(self.env, indexed.type_oid)?;
             }
             all.push(Arc::new(facts));
         }

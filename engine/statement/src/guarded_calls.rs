@@ -29,6 +29,7 @@ pub(crate) fn guarded_calls(scope: &StatementScope<'_>, query: &mut Query) -> Pg
         true
     });
     visit::each_query(query, 0, &mut |level, _| clear_unread_inputs(level));
+    visit::each_query(query, 0, &mut |level, _| clear_unread_of_ctes(level));
     named_or_virtual(scope, query)
 }
 
@@ -84,12 +85,6 @@ fn clear_unread_inputs(level: &mut Query) {
         let read = &all_read[rt];
         match &mut level.rtable[rt].kind {
             RteKind::Subquery(inner) if level.result_relation != Some(rt) => clear_outputs(inner, read),
-            RteKind::Cte { levels_up: 0, index, .. } => {
-                let cte = &mut level.ctes[*index];
-                if cte.references == 1 && !cte.recursive && cte.materialized != Some(true) {
-                    clear_outputs(&mut cte.query, read);
-                }
-            }
             _ => continue,
         }
         if level.rtable[rt].lateral {
@@ -97,6 +92,44 @@ fn clear_unread_inputs(level: &mut Query) {
             all_read = columns_read(level);
         }
     }
+}
+
+/// The same for the WITH queries of a level that are not materialized. The last comes first, as it may read the others.
+fn clear_unread_of_ctes(level: &mut Query) {
+    if level.ctes.is_empty() {
+        return;
+    }
+    let mut ctes = std::mem::take(&mut level.ctes);
+    let mut read = vec![Columns::new(); ctes.len()];
+    note_cte_columns(level, 0, 0, &mut read);
+    for (at, cte) in ctes.iter_mut().enumerate() {
+        // Under RECURSIVE, it may read later ones too.
+        note_cte_columns(&mut cte.query, 1, at, &mut read);
+    }
+    for (at, cte) in ctes.iter_mut().enumerate().rev() {
+        if !cte.recursive && !cte.materialized.unwrap_or(cte.references > 1) {
+            clear_outputs(&mut cte.query, &read[at]);
+            visit::each_query(&mut cte.query, 0, &mut |inner, _| clear_unread_inputs(inner));
+        }
+        note_cte_columns(&mut cte.query, 1, 0, &mut read);
+    }
+    level.ctes = ctes;
+}
+
+/// Adds what a query reads of the WITH queries `depth` levels above it, from number `first` on.
+fn note_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [Columns]) {
+    visit::each_query(query, depth, &mut |level, depth| {
+        let mut of_level = None;
+        for (rt, entry) in level.rtable.iter().enumerate() {
+            if let RteKind::Cte { levels_up, index, .. } = entry.kind
+                && levels_up == depth
+                && index >= first
+                && let Some(columns) = read.get_mut(index)
+            {
+                columns.extend(&of_level.get_or_insert_with(|| columns_read(level))[rt]);
+            }
+        }
+    });
 }
 
 /// Puts NULL in the place of each column that is not read and has no effect on the rows or on anything else.

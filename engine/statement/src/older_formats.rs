@@ -1,14 +1,19 @@
 //! What earlier releases stored otherwise, and how far a volume has been brought up to date. A standby reads its
 //! primary's volume as it is, so statements must be right before a migration too.
 
+use crate::privileges::functions_in;
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
 use redoubt_access::Engine;
+use redoubt_analyze::stored::objects_in;
 use redoubt_buffer::Register;
+use redoubt_catalog::ddl::class;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::{HASH, Index};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, collation, types};
+use redoubt_plan::partition::HASHES_OF_JSONB;
+use std::collections::BTreeSet;
 
 /// One change of what is stored. Its number is its bit in [`Register::Migrations`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +69,10 @@ impl Migration {
                 None => type_holds(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
             };
             let is_changed = match self {
-                Self::BoundDefinitions => collation::nests_bpchar_domain(&scope.env(), column.type_oid)?,
+                Self::BoundDefinitions => {
+                    collation::nests_loose_domain(&scope.env(), column.type_oid)?
+                        && type_holds(scope, column.type_oid, types::BPCHAR)?
+                }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
                 Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
                 Self::JsonbPartitions | Self::ViewOrigins => false,
@@ -86,7 +94,7 @@ impl Migration {
 /// # Errors
 /// Those of reading the catalogs.
 pub fn type_holds(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgResult<bool> {
-    let (catalog, mut open, mut seen) = (scope.catalog(), vec![whole], std::collections::BTreeSet::from([0]));
+    let (catalog, mut open, mut seen) = (scope.catalog(), vec![whole], BTreeSet::from([0]));
     while let Some(oid) = open.pop() {
         if seen.insert(oid)
             && let Some(info) = catalog.type_info(oid)?
@@ -108,16 +116,31 @@ pub(crate) fn may_have_old_keys(scope: &StatementScope<'_>, index: &Index) -> Pg
     })
 }
 
-/// Whether an expression or the predicate calls a function that is such a hash, or names one in its source.
+/// Whether an expression or the predicate may come to call such a hash, through any number of functions. Each word of a
+/// source counts as a call of all functions of that name: to rebuild an index too many does no harm.
 fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
-    let table = scope.relation(index.table)?;
-    let names = redoubt_plan::partition::HASHES_OF_JSONB.map(|name| name.trim_end_matches("_extended"));
+    let (catalog, table) = (scope.catalog(), scope.relation(index.table)?);
+    let (mut open, mut seen) = (Vec::new(), BTreeSet::new());
     for text in index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate) {
-        for function in crate::privileges::functions_in([&read_expression(scope, text, &table)?]) {
-            let source = scope.catalog().proc_by_oid(function)?.map(|row| row.prosrc.to_lowercase());
-            if source.is_some_and(|source| names.iter().any(|name| source.contains(name))) {
-                return Ok(true);
-            }
+        open.extend(functions_in([&read_expression(scope, text, &table)?]));
+    }
+    while let Some(oid) = open.pop() {
+        let Some(function) = catalog.proc_by_oid(oid)?.filter(|_| seen.insert(oid)) else { continue };
+        let source = &*function.prosrc;
+        if HASHES_OF_JSONB.iter().any(|name| [*name, name.trim_end_matches("_extended")].contains(&source)) {
+            return Ok(true);
+        }
+        if oid < FIRST_NORMAL_OID {
+            continue;
+        }
+        let bound = function.prosqlbody.iter().flat_map(|body| objects_in(body));
+        open.extend(bound.filter(|named| named.class == class::PROC).map(|named| named.object));
+        let folded = source.to_ascii_lowercase();
+        let words = folded.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        for name in
+            BTreeSet::from_iter(words.chain(source.split('"')).filter(|name| (1..64).contains(&name.len())))
+        {
+            open.extend(catalog.procs_by_name(name)?.iter().map(|called| called.oid));
         }
     }
     Ok(false)

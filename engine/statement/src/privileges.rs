@@ -188,7 +188,11 @@ impl StatementScope<'_> {
     fn check_may_store(&self, node: &ModifyTable) -> PgResult<()> {
         let rules = &node.rules;
         self.check_may_compute(rules.checks.iter().map(|(_, expr)| expr))?;
-        self.check_may_compute(rules.generated.iter().map(|(_, expr)| expr))?;
+        let computed = rules.generated.iter().filter(|(attno, _)| {
+            let column = &rules.desc.attrs[*attno as usize - 1];
+            !column.is_virtual() || column.not_null
+        });
+        self.check_may_compute(computed.map(|(_, expr)| expr))?;
         self.check_may_compute(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
         self.check_may_compute(&rules.partition)?;
         let tables = node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);

@@ -12,6 +12,7 @@ use redoubt_plan::partition::{FORMAT_4_HASH, HASHES_OF_JSONB};
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::older_formats::{Migration, type_holds};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::stored_text::read_query;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -89,20 +90,30 @@ fn show_view_origins(tx: Transaction<'_>) -> PgResult<()> {
 /// instead, which a dump takes along.
 fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
     let tables = StatementScope::current(tx)?.catalog().scan::<PgPartitionedTable>()?;
-    for table in tables.iter().filter(|table| table.partstrat == 'h').map(|table| table.partrelid) {
-        for (at, class_type) in columns_hashing_jsonb(tx, table)? {
-            let kept = format_4_class(tx, class_type)?;
-            let scope = StatementScope::current(tx)?;
-            let ddl = Ddl::new(scope.store(), &scope.path);
-            ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
-                row.partclass[at] = kept
-            })?;
-            ddl.record_dependency(
-                ObjectAddress::relation(table),
-                ObjectAddress::new(class::OPCLASS, kept),
-                DependencyKind::Normal,
-            )?;
-        }
+    tables
+        .iter()
+        .filter(|table| table.partstrat == 'h')
+        .try_for_each(|table| keep_partition_hash(tx, table.partrelid))
+}
+
+/// A dump fills each partition by its name, so a table from an older one has to place rows as its original did.
+pub(super) fn choose_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if tx.settings.bool(Parameter::Format4Partitions) { keep_partition_hash(tx, table) } else { Ok(()) }
+}
+
+fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    for (at, class_type) in columns_hashing_jsonb(tx, table)? {
+        let kept = format_4_class(tx, class_type)?;
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
+            row.partclass[at] = kept
+        })?;
+        ddl.record_dependency(
+            ObjectAddress::relation(table),
+            ObjectAddress::new(class::OPCLASS, kept),
+            DependencyKind::Normal,
+        )?;
     }
     Ok(())
 }

@@ -108,7 +108,7 @@ impl Firing<'_> {
             let at = key.referenced_columns.iter().position(|attno| *attno == column.attno);
             let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
             let Some(value) = with_width_of(key_type(column), &values[at]) else { return Ok(None) };
-            let value = redoubt_functions::collation::without_nested_padding(self.ctx.env, &value)?;
+            let value = redoubt_functions::collation::without_loose_parts(self.ctx.env, &value)?;
             encode_column(column, &value, &mut search)?;
         }
         Ok(Some(search))

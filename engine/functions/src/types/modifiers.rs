@@ -199,9 +199,6 @@ fn interval_out(typmod: i32) -> PgResult<String> {
 ///
 /// # Errors
 /// `XX000` for an interval modifier that cannot be.
-///
-/// # Errors
-/// `XX000` for a modifier that cannot be.
 pub fn modifier_text(type_oid: crate::Oid, typmod: i32) -> PgResult<String> {
     use crate::types;
     Ok(match type_oid {

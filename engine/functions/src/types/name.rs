@@ -32,7 +32,7 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
 /// Whether the grammar has a name for the type, which no schema's type can hide.
 pub fn has_standard_name(type_oid: Oid, typmod: Option<i32>) -> bool {
     standard_name(type_oid).is_some()
-        && !(matches!(type_oid, types::BIT | types::BPCHAR) && typmod == Some(-1))
+        && !(matches!(type_oid, types::BIT | types::BPCHAR) && matches!(typmod, Some(..0)))
 }
 
 /// Names a type out of its parts: `name` is the quoted (and, where needed, qualified) name of a

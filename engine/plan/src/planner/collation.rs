@@ -80,9 +80,11 @@ impl Builder<'_> {
 
     /// Whether values of this type may need a collator, their own or one of a field, or the catalog to be compared.
     pub(crate) fn may_be_collated(&self, ty: ColumnType) -> PgResult<bool> {
+        if collation::nests_loose_domain(self.ctx.env, ty.type_oid)? {
+            return Ok(true);
+        }
         if ty.collation != 0 {
-            return Ok(!self.is_by_code_point(ty.collation)
-                || collation::nests_bpchar_domain(self.ctx.env, ty.type_oid)?);
+            return Ok(!self.is_by_code_point(ty.collation));
         }
         let mut type_oid = ty.type_oid;
         while type_oid != 0

@@ -14,7 +14,7 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_functions::collation::nests_bpchar_domain;
+use redoubt_functions::collation::nests_loose_domain;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -79,7 +79,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether a constraint is true of the rows that once passed it. `expires > now()` need not be.
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
         let is_exact =
-            |var: &Var| matches!(nests_bpchar_domain(self.builder.ctx.env, var.type_oid), Ok(false));
+            |var: &Var| matches!(nests_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
         redoubt_analyze::is_immutable(constraint)
             && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }

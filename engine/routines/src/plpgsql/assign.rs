@@ -461,10 +461,10 @@ impl Machine<'_> {
             VariableType::Value(ty) => self.row_under_domain(ty.type_oid)?,
             VariableType::Record | VariableType::Tested => None,
         };
-        // Where PostgreSQL fails because the first field cannot take a row, one column of a composite type is the whole.
+        // Unlike in PostgreSQL, one column is the whole row if it is of the variable's type, or the first field cannot take it.
         if let (Some([record @ Datum::Record(_)]), [(_, ty)], Some((type_oid, desc))) =
             (row, &columns[..], &wanted)
-            && !self.first_field_takes_row(desc, ty.type_oid == *type_oid)?
+            && (ty.type_oid == *type_oid || !self.first_field_takes_row(desc)?)
         {
             return self.set(slot, Value { datum: record.clone(), ty: *ty });
         }
@@ -496,11 +496,11 @@ impl Machine<'_> {
         self.set(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN } })
     }
 
-    fn first_field_takes_row(&mut self, desc: &TupleDesc, is_own_type: bool) -> PgResult<bool> {
+    fn first_field_takes_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
         let Some(first) = desc.attrs.iter().find(|attribute| !attribute.dropped) else { return Ok(false) };
         let base = self.null_type(column_type(first))?.type_oid;
         let info = self.kept_access()?.catalog().type_info_must(base)?;
-        Ok(info.category == 'S' || info.typtype == 'c' && !is_own_type)
+        Ok(info.category == 'S' || info.typtype == 'c')
     }
 
     /// The columns of a composite type, which this call or another session may have altered since it was compiled.

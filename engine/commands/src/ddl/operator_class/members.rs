@@ -10,6 +10,7 @@ use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
 use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
+use redoubt_plan::partition::FORMAT_4_HASH;
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
@@ -150,8 +151,13 @@ impl Family<'_, '_> {
     }
 
     fn store(&self, slot: Slot, object: Oid, member: &FamilyMember) -> PgResult<()> {
-        if self.occupant(slot)?.is_some() {
-            return Err(PgError::new(code::DUPLICATE_OBJECT, self.about(slot, "already exists")?));
+        let ddl = Ddl::new(self.scope.store(), &self.scope.path);
+        if let Some(occupant) = self.occupant(slot)? {
+            if !self.has_only_new_class()? {
+                return Err(PgError::new(code::DUPLICATE_OBJECT, self.about(slot, "already exists")?));
+            }
+            // A dropped class has left it behind. Unlike in PostgreSQL, the class can be made again.
+            ddl.drop_objects(&[occupant], Behavior::Restrict)?;
         }
         let btree = Method { oid: BTREE, name: "btree" };
         let sort_family = member
@@ -165,14 +171,13 @@ impl Family<'_, '_> {
             ObjectAddress::new(class::OPFAMILY, self.oid),
         ];
         let ties = match self.class {
-            Some(whole) => ObjectTies {
+            Some(whole) if self.is_required(whole, slot, object)? => ObjectTies {
                 needs: &used[..2],
                 part_of: Some(ObjectAddress::new(class::OPCLASS, whole.oid)),
                 ..ObjectTies::default()
             },
-            None => ObjectTies { goes_with: &used, ..ObjectTies::default() },
+            _ => ObjectTies { goes_with: &used, ..ObjectTies::default() },
         };
-        let ddl = Ddl::new(self.scope.store(), &self.scope.path);
         let (oid, [left, right]) = (ddl.allocate_oid()?, slot.operands);
         if !slot.is_operator {
             let row = PgAmproc {
@@ -197,6 +202,29 @@ impl Family<'_, '_> {
             amopsortfamily: sort_family.unwrap_or(0),
         };
         ddl.create_object(&row, oid, &ties)
+    }
+
+    /// Whether a class cannot do without a member. The others belong to the family, and can be dropped from it.
+    fn is_required(&self, class: &PgOpclass, slot: Slot, object: Oid) -> PgResult<bool> {
+        let is_own_type = slot.operands == [class.opcintype; 2];
+        Ok(match (IndexMethod::behind(self.method.oid), slot.is_operator) {
+            (HASH, false) if slot.number == 2 => &*self.proc(object)?.prosrc == FORMAT_4_HASH,
+            (BTREE | HASH, is_operator) => is_own_type && (is_operator || slot.number == 1),
+            (GIST | GIN | SPGIST, true) => false,
+            (GIST, false) => matches!(slot.number, 1 | 2 | 5..=7),
+            (GIN, false) => matches!(slot.number, 2 | 3),
+            (SPGIST, false) => slot.number <= 5,
+            _ => true,
+        })
+    }
+
+    /// Whether a class is being made, and no other of the family is for its type.
+    fn has_only_new_class(&self) -> PgResult<bool> {
+        let Some(new) = self.class.filter(|_| self.oid >= FIRST_NORMAL_OID) else { return Ok(false) };
+        let classes = self.scope.catalog().opclasses_of(self.method.oid)?;
+        Ok(classes
+            .iter()
+            .all(|row| row.oid == new.oid || (row.opcfamily, row.opcintype) != (self.oid, new.opcintype)))
     }
 
     fn occupant(&self, slot: Slot) -> PgResult<Option<ObjectAddress>> {

@@ -1,0 +1,32 @@
+//! What earlier releases took and PostgreSQL does not, so that no script recorded there can show it.
+
+use redoubt_conformance::{Server, scratch_dir};
+
+fn answer(sql: &str) -> String {
+    Server::start(&scratch_dir("leniency").join("data")).psql(sql)
+}
+
+#[test]
+fn a_row_of_the_variables_type_is_selected_into_it_whole() {
+    let sql = "CREATE TABLE notes AS SELECT 'first' AS body, 1 AS rank;
+               CREATE FUNCTION f() RETURNS notes LANGUAGE plpgsql
+                   AS 'DECLARE n notes; BEGIN SELECT t INTO n FROM notes t; RETURN n; END';
+               SELECT * FROM f()";
+    assert_eq!(answer(sql), "first|1");
+}
+
+#[test]
+fn a_dropped_operator_class_can_be_made_again() {
+    let create = "CREATE OPERATOR CLASS seeded FOR TYPE int USING hash AS OPERATOR 1 =, FUNCTION 2 hashint4extended(int, bigint)";
+    let count =
+        "SELECT count(*) FROM pg_amproc JOIN pg_opclass ON opcfamily = amprocfamily WHERE opcname = 'seeded'";
+    assert_eq!(answer(&format!("{create}; DROP OPERATOR CLASS seeded USING hash; {create}; {count}")), "1");
+}
+
+#[test]
+fn an_index_finds_an_oidvector_without_dimensions() {
+    let sql =
+        "CREATE TABLE t (k oidvector PRIMARY KEY); INSERT INTO t VALUES (trim_array('1'::oidvector, 1));
+               SET enable_seqscan = off; SELECT count(*) FROM t WHERE k = ''";
+    assert_eq!(answer(sql), "1");
+}
