@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 mod settings;
 
-pub use redoubt_catalog::memory::FIRST_NORMAL_OID;
 pub use settings::{ConstraintExclusion, PlannerSettings};
 
 /// How big a relation is.

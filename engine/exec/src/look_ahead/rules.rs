@@ -82,7 +82,7 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
 
 fn returns_users_type(site: &CallSite) -> bool {
     let columns = site.result_desc.iter().flat_map(|desc| desc.attrs.iter().map(|column| column.type_oid));
-    columns.chain([site.result_type]).any(|type_oid| type_oid >= redoubt_plan::facts::FIRST_NORMAL_OID)
+    columns.chain([site.result_type]).any(|type_oid| type_oid >= redoubt_plan::FIRST_NORMAL_OID)
 }
 
 /// Whether all rows of a node are asked for as soon as one is.
