@@ -18,16 +18,20 @@ const EXTENSIONS: &[&str] = &[
     "btree_gist",
     "citext",
     "cube",
+    "dblink",
     "earthdistance",
     "file_fdw",
     "fuzzystrmatch",
     "hstore",
     "intarray",
     "isn",
+    "lo",
     "ltree",
+    "pg_buffercache",
     "pg_stat_statements",
     "pg_trgm",
     "pgcrypto",
+    "pgrowlocks",
     "pgstattuple",
     "plpgsql",
     "tablefunc",
@@ -36,12 +40,17 @@ const EXTENSIONS: &[&str] = &[
     "uuid-ossp",
 ];
 
+/// These use several connections, whose messages the proxy may reorder. Their files are judged, and not their statements.
+const UNRECORDED: &[&str] = &["dblink", "pgrowlocks"];
+
 /// One extension's suite.
 pub struct Contrib {
     /// The extension.
     pub name: &'static str,
     /// In the order of its Makefile.
     files: Vec<String>,
+    /// Those for the isolation tester.
+    specs: Vec<String>,
 }
 
 impl Contrib {
@@ -49,9 +58,15 @@ impl Contrib {
     pub fn all(suite: &Suite) -> Result<Vec<Contrib>, String> {
         let of = |name| {
             let makefile = read(&directory(suite, name).join("Makefile"))?;
-            Ok(Contrib { name, files: listed_files(&makefile) })
+            Ok(Contrib {
+                name,
+                files: listed(&makefile, "REGRESS = "),
+                specs: listed(&makefile, "ISOLATION = "),
+            })
         };
-        EXTENSIONS.iter().copied().map(of).collect()
+        let mut all = EXTENSIONS.iter().copied().map(of).collect::<Result<Vec<_>, String>>()?;
+        all.retain(|contrib| !contrib.files.is_empty() || !contrib.specs.is_empty());
+        Ok(all)
     }
 
     /// Runs it on a new Redoubt. Also returns the differences that pg_regress has found.
@@ -66,6 +81,9 @@ impl Contrib {
 
     /// PostgreSQL's answers, file by file. They are recorded once and kept.
     pub fn expected(&self, suite: &Suite) -> Result<Vec<Vec<Expected>>, String> {
+        if UNRECORDED.contains(&self.name) {
+            return Ok(self.files.iter().chain(&self.specs).map(|_| Vec::new()).collect());
+        }
         let kept = suite.kept().join(format!("contrib-{}", suite.version)).join(self.name);
         let path = |file: &str| kept.join(format!("{file}.jsonl"));
         if !self.files.iter().all(|file| path(file).exists()) {
@@ -93,8 +111,19 @@ impl Contrib {
             target.settings = &["shared_preload_libraries=pg_stat_statements"];
         }
         let mut run = Run::start(suite, target, home.join("output"), "contrib_regression")?;
-        let directory = directory(suite, self.name);
-        let runs = self.files.iter().map(|file| run.file_in(&directory, file)).collect::<Result<_, _>>()?;
+        if UNRECORDED.contains(&self.name) {
+            run = run.direct();
+        }
+        let mut directory = directory(suite, self.name);
+        if self.name == "dblink" {
+            directory = without_service_files(&directory, home.join("dblink"))?;
+        }
+        let mut runs: Vec<_> =
+            self.files.iter().map(|file| run.file_in(&directory, file)).collect::<Result<_, _>>()?;
+        for spec in &self.specs {
+            run.sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
+            runs.push(run.spec_in(&directory, spec)?);
+        }
         Ok((runs, run.differences()))
     }
 }
@@ -103,9 +132,24 @@ fn directory(suite: &Suite, extension: &str) -> PathBuf {
     if extension == "plpgsql" { suite.plpgsql() } else { suite.contrib().join(extension) }
 }
 
-/// The value of `REGRESS`, for a build with zlib.
-fn listed_files(makefile: &str) -> Vec<String> {
+/// Copies the suite of `dblink` without the test of libpq's service files, which asks an LDAP server that is not ours.
+fn without_service_files(original: &Path, copy: PathBuf) -> Result<PathBuf, String> {
+    for file in ["sql/dblink.sql", "expected/dblink.out"] {
+        let (mut text, path) = (read(&original.join(file))?, copy.join(file));
+        for (first, last) in [("CREATE FUNCTION setenv", ":'fnbody';\n"), ("DO $pl$", "$pl$;\n")] {
+            let (start, end) =
+                text.find(first).zip(text.find(last)).ok_or_else(|| format!("{file} has no {first}"))?;
+            text.replace_range(start..end + last.len(), "");
+        }
+        let written = fs::create_dir_all(path.with_file_name("")).and_then(|()| fs::write(&path, text));
+        written.map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    Ok(copy)
+}
+
+/// The words after the beginning of an assignment, for a build with zlib.
+fn listed(makefile: &str, assignment: &str) -> Vec<String> {
     let text = makefile.replace("\\\n", " ").replace("$(CF_PGP_TESTS)", "pgp-compression");
-    let list = text.lines().find_map(|line| line.strip_prefix("REGRESS = "));
+    let list = text.lines().find_map(|line| line.strip_prefix(assignment));
     list.unwrap_or_default().split_whitespace().map(str::to_string).collect()
 }

@@ -1,50 +1,7 @@
-//! `dblink`, `lo`, `pg_buffercache` and `pgrowlocks` under PostgreSQL's suites, and what no script can show of them.
+//! What neither their suites nor a script can show of `dblink` and `pg_buffercache`.
 
-use redoubt_conformance::{
-    OpenSession, Run, Server, Suite, Target, redoubt_binary, scratch_dir, unused_port,
-};
+use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
 use std::fs;
-use std::path::{Path, PathBuf};
-
-#[test]
-fn the_suites_of_15_pass() {
-    check_suites(15);
-}
-
-#[test]
-fn the_suites_of_18_pass() {
-    check_suites(18);
-}
-
-fn check_suites(major: u32) {
-    let Some(suite) = Suite::or_skip(major, "the suites of dblink and others") else { return };
-    let (home, contrib) = (scratch_dir("contrib"), suite.contrib());
-    let target = Target::redoubt(&suite, redoubt_binary(), home.join("server"), unused_port());
-    let mut run =
-        Run::start(&suite, target, home.join("output"), "contrib_regression").expect("a server").direct();
-    let mut runs =
-        vec![run.file_in(&contrib.join("lo"), "lo"), run.file_in(&dblink_suite(&contrib, &home), "dblink")];
-    // These two have no suite in 15.
-    if major >= 18 {
-        runs.push(run.file_in(&contrib.join("pg_buffercache"), "pg_buffercache"));
-        run.sql("CREATE EXTENSION pgrowlocks").expect("it is built in");
-        runs.push(run.spec_in(&contrib.join("pgrowlocks"), "pgrowlocks"));
-    }
-    assert!(runs.into_iter().all(|file| file.expect("it runs").passed), "{}", run.differences());
-}
-
-/// A copy without the test of libpq's service files, which asks an LDAP server that is not ours.
-fn dblink_suite(contrib: &Path, home: &Path) -> PathBuf {
-    for file in ["sql/dblink.sql", "expected/dblink.out"] {
-        let mut text = fs::read_to_string(contrib.join("dblink").join(file)).expect("the suite has it");
-        for (first, last) in [("CREATE FUNCTION setenv", ":'fnbody';\n"), ("DO $pl$", "$pl$;\n")] {
-            text.replace_range(text.find(first).expect(first)..text.find(last).expect(last) + last.len(), "");
-        }
-        let copy = home.join("dblink").join(file);
-        fs::create_dir_all(copy.with_file_name("")).and_then(|()| fs::write(&copy, text)).expect("written");
-    }
-    home.join("dblink")
-}
 
 #[test]
 fn dblink_lets_a_user_in_only_by_a_password_that_is_asked_for() {
