@@ -30,4 +30,5 @@ mod tasks;
 mod upgrade;
 mod upgrade_copies;
 mod upgrade_keys;
+mod upgrade_slots;
 mod wire;

@@ -10,13 +10,14 @@ fn tables_go_to_s3_and_back() {
     let Some(store) = &Store::start() else { return };
     for version in ["--postgres-version=15", "--postgres-version=18"] {
         let (home, (url, set_link)) = (Home::new("aws_s3"), store.location(""));
-        let server = &start(&home.0, &[version]);
+        let server = &start(&home.0, &[version, "-cshared_preload_libraries=pgaudit"]);
         only_an_administrator_opens_the_way(
             server,
             url.to_string_lossy().split_once("endpoint=").expect("it has one").1,
         );
         formats_and_columns_are_copys(server, store);
         arguments_stay_in_their_places(server);
+        the_audit_shows_what_is_copied(server);
         a_large_object_appears_whole_or_not_at_all(server, store);
         set_link(Link::Silent);
         check_refusal(
@@ -110,11 +111,22 @@ fn arguments_stay_in_their_places(server: &Server) {
         (import("'t', '', ''", "absent"), "does not exist"),
         (import("'t', 'v, id', ''", "one"), "COPY t, line 1, column id"),
         (format!("BEGIN READ ONLY; {}", import("'t', '', ''", "one")), "read-only transaction"),
+        (export("SELECT 1", "one/", ""), "invalid value for file_path"),
         (export("SELECT 1; SELECT 2", "one", ""), "invalid value for query"),
         (export("SELECT 1", "one", "format parquet"), "not supported"),
     ] {
         check_refusal(server, &sql, refusal);
     }
+}
+
+fn the_audit_shows_what_is_copied(server: &Server) {
+    let (export, import) = (export("TABLE t", "audited", ""), import("'t', '', ''", "audited"));
+    server.psql(&format!("SET pgaudit.log = 'read, write'; {export}; {import}"));
+    let log = Server::log(&server.dir);
+    assert!(
+        log.contains("READ,COPY,,,TABLE t,") && log.contains("WRITE,COPY,,,COPY public.t FROM STDIN,"),
+        "{log}"
+    );
 }
 
 fn a_large_object_appears_whole_or_not_at_all(server: &Server, store: &Store) {

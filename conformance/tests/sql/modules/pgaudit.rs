@@ -1,8 +1,8 @@
 //! Audit entries.
 
 use super::{assert_same_lines, output_of, postgres, redoubt};
-use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{Server, scratch_dir, unused_port};
 
 const CONFIGURATIONS: &[&[&str]] = &[
     &["log = 'all'"],
@@ -66,4 +66,48 @@ fn a_portal_is_logged_once_however_it_is_fetched() {
     client.send(b'S', b"");
     assert_eq!(client.until_ready().iter().filter(|message| message.kind == b'D').count(), 4);
     assert_eq!(Server::log(&server.dir).matches("READ,SELECT,,,\"VALUES").count(), 2);
+}
+
+#[test]
+fn the_actions_of_foreign_keys_are_logged() {
+    let server = redoubt(15);
+    server.psql(
+        "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1), (2);
+         CREATE TABLE child (id int REFERENCES parent ON DELETE CASCADE ON UPDATE SET NULL); INSERT INTO child TABLE parent;
+         CREATE ROLE auditor; GRANT UPDATE, DELETE ON child TO auditor; SET pgaudit.role = auditor;
+         DELETE FROM parent WHERE id = 1; UPDATE parent SET id = 3",
+    );
+    let log = Server::log(&server.dir);
+    for entry in
+        ["OBJECT,1,1,WRITE,DELETE,TABLE,public.child,", "OBJECT,2,1,WRITE,UPDATE,TABLE,public.child,"]
+    {
+        assert!(log.contains(entry), "{log}");
+    }
+}
+
+#[test]
+fn its_settings_are_placeholders_until_it_is_preloaded() {
+    let dir = scratch_dir("placeholders").join("data");
+    let server = Server::start_with(&dir, unused_port(), &["-cpgaudit.log_rows=anything"]);
+    let listed = "SELECT count(*) FROM pg_settings WHERE name LIKE 'pgaudit.%'";
+    assert_eq!(
+        server.psql(&format!("{listed}; SELECT current_setting('pgaudit.log', true) IS NULL")),
+        "0\nt"
+    );
+    server.psql(
+        "CREATE ROLE app LOGIN;
+         CREATE FUNCTION quiet() RETURNS text SET pgaudit.log = 'none' RETURN current_setting('pgaudit.log')",
+    );
+    let script = r#"\connect -reuse-previous=on "user=app options=-cpgaudit.role=me"
+        SET pgaudit.log = 'mine'; SELECT quiet(), current_setting('pgaudit.log'), current_setting('pgaudit.role');"#;
+    assert_eq!(output_of(server.port, script), "none|mine|me\n");
+    // This would hold later too.
+    let stored = server.try_psql("SET ROLE app; ALTER ROLE app SET pgaudit.log = 'none'");
+    assert!(stored.unwrap_err().contains("permission denied"));
+
+    let preloading = ["-cpgaudit.log=ddl", "-cshared_preload_libraries=pgaudit"];
+    let server = Server::start_with(&server.kill(), unused_port(), &preloading);
+    assert_eq!(server.psql(&format!("{listed}; SHOW pgaudit.log")), "11\nddl");
+    assert!(server.try_psql("SET ROLE app; SELECT quiet()").unwrap_err().contains("permission denied"));
+    assert!(server.try_psql("ALTER SYSTEM SET pgaudit.log = 'mine'").unwrap_err().contains("invalid value"));
 }

@@ -151,3 +151,13 @@ fn a_replication_client_gets_valid_json_of_a_dropped_table_after_a_crash() {
     assert_eq!(json["change"][0]["columnvalues"], serde_json::json!(["NaN", "\""]));
     assert_eq!(json["change"][0]["columndefaults"], serde_json::json!([null, "'\"'::text"]));
 }
+
+#[test]
+fn the_time_of_a_commit_is_in_iso_style_under_any_datestyle() {
+    let script = r"CREATE TABLE t (d date);
+        SELECT FROM unnest('{wal2json, test_decoding}'::name[]) plugin, pg_create_logical_replication_slot(plugin, plugin);
+        INSERT INTO t VALUES ('2020-02-03'); SET datestyle = german; SET timezone = 'Asia/Tokyo';
+        SELECT bool_or(data ~ '\d{4}-\d\d-\d\d [\d:.]+\+09'), bool_or(data LIKE '%03.02.2020%')
+        FROM pg_replication_slots, pg_logical_slot_get_changes(slot_name, NULL, NULL, 'include-timestamp', 'on') GROUP BY plugin;";
+    assert_eq!(output_of(redoubt(15).port, script).trim(), "t|t\nt|t");
+}

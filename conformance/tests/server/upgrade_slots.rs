@@ -1,0 +1,19 @@
+//! Changes that format 4 left unread in slots (`upgrade/slots.sql`).
+
+use crate::upgrade::unpack;
+use redoubt_conformance::{Server, unused_port};
+
+#[test]
+fn they_are_decoded_as_before_and_new_ones_follow() {
+    let server = Server::start_with(&unpack("format-4-slots"), unused_port(), &["-cwal_level=logical"]);
+    let rows_of = |view| server.psql(&format!("TABLE {view} ORDER BY reading, ordinality"));
+    assert_eq!(rows_of("unread"), rows_of("decoded_by_release"));
+
+    server.psql(
+        "SELECT pg_replication_origin_session_setup('elsewhere'); INSERT INTO t VALUES (5, 'replayed')",
+    );
+    server.psql("INSERT INTO t VALUES (6, 'local')");
+    let inserted = r"SELECT reading, string_agg(substring(data, 'INSERT: id\[integer\]:(\d)'), ' ' ORDER BY ordinality)
+        FROM unread WHERE reading <> 'bytes' GROUP BY 1 ORDER BY 1";
+    assert_eq!(server.psql(inserted), "all|1 2 3 5 6\nlocal|1 3 6");
+}
