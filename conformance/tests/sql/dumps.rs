@@ -32,7 +32,7 @@ fn round_trip(suite: &Suite, name: &str) -> [Target; 2] {
             .filter(|line| !IN_OWN_WORDS.iter().any(|start| line.starts_with(start)))
             .collect::<String>()
     };
-    let schema = std::fs::read_to_string(project_path(&format!("conformance/tests/sql/{name}.sql")))
+    let schema = std::fs::read_to_string(project_path(format!("conformance/tests/sql/{name}.sql")))
         .expect("the schema");
     let original = restore_and_dump(&theirs, "original", &schema);
     let moved = restore_and_dump(&ours, "moved", &original);

@@ -269,6 +269,7 @@ mod tests {
 
     fn options(format: CopyFormat) -> CopyOptions {
         CopyOptions {
+            freeze: false,
             format,
             delimiter: b',',
             null: String::new(),
