@@ -101,7 +101,7 @@ fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
 
 fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     let outcome = upgrade_catalogs(volume, to)?;
-    branch::open(volume, Source::Ended).map(|()| outcome)
+    branch::open(volume, Source::Same).map(|()| outcome)
 }
 
 fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {

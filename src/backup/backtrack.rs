@@ -18,6 +18,7 @@ use std::path::Path;
 
 /// Holds the log before the target, sorted by pages.
 const SCRATCH: &str = "backtrack.tmp";
+const REHEARSAL_SCRATCH: &str = "backtrack-rehearsal.tmp";
 
 /// What a backtrack has done.
 pub(crate) struct Backtracked {
@@ -49,8 +50,17 @@ pub(crate) fn run(
 
 /// Reads all that a backtrack would need now, while the cluster runs.
 pub(crate) fn rehearse(place: &str, target: &RecoveryTarget) -> Result<()> {
-    let scratch = tempfile::Builder::new().prefix(SCRATCH).tempdir_in(place)?;
-    read(place, target, None, scratch.path()).map(drop)
+    // Under one name, so that each attempt clears away what a killed one has left.
+    let folder = Path::new(place).join(REHEARSAL_SCRATCH);
+    std::fs::create_dir_all(&folder)?;
+    let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH));
+    if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
+        return Err("another backtrack or upgrade is under way".into());
+    }
+    let _absent = std::fs::remove_dir_all(&scratch);
+    let rehearsed = read(place, target, None, &scratch).map(drop);
+    let _in_vain = std::fs::remove_dir_all(&folder);
+    rehearsed
 }
 
 /// The old images of the pages that have changed up to `end`, or else up to the archive's end.
@@ -80,7 +90,6 @@ fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver
     let pages = progress::show("writing", |progress| {
         backtrack.put_back(volume, archiver, &meanwhile, afterwards, progress)
     })?;
-    branch::open(volume, Source::MayHaveGoneOn)
-        .context(format!("backtracked from LSN {}", Position(origin)))?;
+    branch::open(volume, Source::Same).context(format!("backtracked from LSN {}", Position(origin)))?;
     Ok(Backtracked { pages, to: cloning::describe(&backtrack.past), from: origin })
 }

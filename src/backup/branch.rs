@@ -4,7 +4,9 @@
 use crate::error::{Context, Result};
 use crate::instance::rehearsal;
 use crate::instance::server::open_engine;
+use redoubt_access::Engine;
 use redoubt_archive::{Archive, Kind};
+use redoubt_buffer::Register;
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_session::Instance;
@@ -15,17 +17,23 @@ use std::path::Path;
 /// What became of the history that a volume was taken from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// It was stopped cleanly just there, so the volume continues it.
-    Ended,
+    /// The volume is the same one. If it has gone back, its control page says so already.
+    Same,
+    /// It was stopped cleanly here, and the volume takes its place.
+    Replaced(Lsn),
+    /// It was stopped cleanly here, and may well be started again.
+    Stopped(Lsn),
     MayHaveGoneOn,
 }
 
 impl Source {
     pub(crate) fn at(archive: &Archive, lsn: Lsn) -> Self {
         let last = archive.catalog.of(Kind::Log).next_back();
-        let has_ended =
-            archive.departure().is_none() && last.is_some_and(|last| last.is_final() && last.upto == lsn);
-        if has_ended { Self::Ended } else { Self::MayHaveGoneOn }
+        let stop = last.filter(|last| last.is_final() && last.upto == lsn);
+        let has_ended = archive.departure().is_none()
+            && archive.lost_end().is_none()
+            && stop.zip(archive.owner_epoch()).is_some_and(|(stop, owner)| owner <= stop.epoch);
+        if has_ended { Self::Stopped(lsn) } else { Self::MayHaveGoneOn }
     }
 }
 
@@ -39,21 +47,39 @@ pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
         wait_for_all_records(volume)?;
         let instance = Instance::offline(&engine);
         instance.check_logins()?;
-        if source == Source::MayHaveGoneOn {
-            engine.txns().branch_slots()?;
+        match source {
+            Source::Same => {}
+            Source::Replaced(lsn) => engine.txns().continue_slots(lsn)?,
+            Source::Stopped(lsn) => {
+                engine.txns().continue_slots(lsn)?;
+                instance.branch_subscriptions()?;
+            }
+            Source::MayHaveGoneOn => engine.space().set_register(Register::NewBranch, 1)?,
+        }
+        if matches!(source, Source::Stopped(_)) || engine.space().register(Register::NewBranch) != 0 {
             for slot in engine.txns().slots() {
                 tracing::warn!(
                     "replication slot \"{}\" refuses a client that may have later commits",
                     slot.definition.name
                 );
             }
-            for name in instance.branch_subscriptions()? {
+            for name in instance.subscription_names()? {
                 tracing::warn!("subscription \"{name}\" is held; the server's log will say how to go on");
             }
         }
-        Ok(())
+        wait_for_all_records(volume)
     };
     open().context("the resulting volume does not open")
+}
+
+/// For a writer, before anything is replicated: marks slots and subscriptions if it is the first on a branch.
+pub(crate) fn mark_if_new(engine: &Engine, instance: &Instance) -> Result<()> {
+    if engine.space().register(Register::NewBranch) != 0 {
+        engine.txns().branch_slots()?;
+        instance.branch_subscriptions()?;
+        engine.space().set_register(Register::NewBranch, 0)?;
+    }
+    Ok(())
 }
 
 /// After [`open`], for the finished directory. It is kept, since an editor can mend it.

@@ -200,7 +200,7 @@ fn become_primary(
     following.catch_up()?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
     origin.save()?;
-    let source = if stopped_at.is_some() { Source::Ended } else { Source::MayHaveGoneOn };
+    let source = if stopped_at.is_some() { Source::Replaced(origin.lsn()) } else { Source::MayHaveGoneOn };
     let has_joined = Machine::read(dir)?.is_some();
     if has_joined {
         // Other machines cannot read this one's origin, so the nodes get all pages first.

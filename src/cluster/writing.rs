@@ -1,6 +1,6 @@
 //! What runs on the writer alone, in every topology.
 
-use crate::backup::{archiving, cloning};
+use crate::backup::{archiving, branch, cloning};
 use crate::datadir::control::Control;
 use crate::datadir::options::Start;
 use crate::error::{Context, Error, Result};
@@ -33,6 +33,7 @@ impl Writing {
         let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
+        branch::mark_if_new(engine, instance)?;
         let swept =
             if volume.is_recovering() { instance.withhold_temporary() } else { instance.sweep_temporary() };
         if let Err(error) = swept {

@@ -91,6 +91,45 @@ fn a_slot_goes_on_by_itself_only_after_a_clean_stop() {
 }
 
 #[test]
+fn a_source_that_was_stopped_cleanly_may_start_again() {
+    let [home, restored] = ["publisher", "restored"].map(Home::new);
+    let server = publisher(&home);
+    server.psql("CREATE SUBSCRIPTION sub CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)");
+    insert(&server, 1);
+    let (_planned_home, planned) = standby_of(&home.0, &LOGICAL);
+    let shared = server.psql("SELECT pg_current_wal_flush_lsn()");
+    assert_eq!(server.stop(), Some(0));
+    redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
+    let said = restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
+    let foreign = insert(&start(&home.0, &LOGICAL), 2);
+    for branch in [planned, start(&restored.0, &LOGICAL)] {
+        let branch = start(&branch.kill(), &LOGICAL);
+        branch.psql("INSERT INTO t VALUES (3)");
+        assert_eq!(branch.psql(&format!("SELECT pg_current_wal_lsn() > '{foreign}'")), "t");
+        assert_eq!([&foreign, &shared].map(|lsn| streams_from(&branch, lsn)), [false, true]);
+    }
+    assert!(said.contains("is held"), "{said}");
+}
+
+#[test]
+fn a_backtrack_leaves_the_marks_to_the_first_writer_alone() {
+    const PROCESSES: [&str; 3] = ["--processes", "--copies=1", "wal_level=logical"];
+    let home = Home::new("publisher");
+    let server = start(&home.0, &PROCESSES);
+    for sql in [SLOT, "SELECT pg_switch_wal()", "SELECT pg_create_restore_point('p')"] {
+        server.psql(sql);
+    }
+    let left_by_a_kill = home.0.join("backtrack-rehearsal.tmp");
+    fs::create_dir_all(left_by_a_kill.join("backtrack.tmp")).expect("made");
+    redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
+    assert!(!left_by_a_kill.exists());
+    assert!(server.try_psql(INSERTS).expect_err("refused").contains("another branch"));
+    server.psql("SELECT pg_replication_slot_advance('s', confirmed_flush_lsn) FROM pg_replication_slots");
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!(start(&home.0, &PROCESSES).psql(INSERTS), "0");
+}
+
+#[test]
 fn a_subscription_that_went_back_skips_nothing_unasked() {
     let [home, other] = ["publisher", "subscriber"].map(Home::new);
     let (server, subscriber) = (publisher(&home), start(&other.0, &LOGICAL));

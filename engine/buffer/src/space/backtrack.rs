@@ -5,7 +5,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page, apply_op};
 
 use crate::fields::u64_at;
-use crate::space::control::{AT_BACKTRACK_ORIGIN, AT_TOUCHED_PAGES, patch_u64};
+use crate::space::control::{AT_BACKTRACK_ORIGIN, AT_NEW_BRANCH, AT_TOUCHED_PAGES, patch_u64};
 
 /// Where the volume was last whole, if this control page is of the middle of a backtrack.
 ///
@@ -19,14 +19,17 @@ pub fn backtrack_origin(control: &Page) -> PgResult<Option<Lsn>> {
 }
 
 /// Says in an image of the control page whether a backtrack is under way, and that any page below `touched_pages` may have
-/// had records, although its extent is fresh again.
+/// had records, although its extent is fresh again. The history branches with the same record.
 ///
 /// # Panics
 /// When it is no control page.
 pub fn note_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u64) {
-    for (at, value) in [(AT_BACKTRACK_ORIGIN, origin.map_or(0, Lsn::get)), (AT_TOUCHED_PAGES, touched_pages)]
-    {
-        apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for both");
+    for (at, value) in [
+        (AT_BACKTRACK_ORIGIN, origin.map_or(0, Lsn::get)),
+        (AT_TOUCHED_PAGES, touched_pages),
+        (AT_NEW_BRANCH, 1),
+    ] {
+        apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for them");
     }
 }
 

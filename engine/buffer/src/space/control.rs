@@ -28,6 +28,7 @@ const AT_REGISTERS: usize = 72;
 const REGISTERS: usize = 8;
 /// In the place of register 1.
 const AT_EXCLUSIVE_COMMITS: usize = AT_REGISTERS + 8;
+pub(super) const AT_NEW_BRANCH: usize = AT_REGISTERS + Register::NewBranch as usize * 8;
 /// In the places of registers 6 and 7.
 pub(super) const AT_BACKTRACK_ORIGIN: usize = AT_REGISTERS + 6 * 8;
 pub(super) const AT_TOUCHED_PAGES: usize = AT_REGISTERS + 7 * 8;
@@ -51,8 +52,8 @@ pub enum Ceiling {
 pub enum Register {
     /// Which version of the bootstrap facts the catalog was made from; 0 while it is not complete.
     CatalogVersion = 0,
-    /// Free for the session layer.
-    Session = 2,
+    /// 1 from a branch of the history until a writer has marked slots and subscriptions.
+    NewBranch = 2,
     /// A checksum of the facts that the catalogs were last compared with; 0 if they never were.
     CatalogFacts = 3,
     /// A bit for each migration from older formats that is complete in all databases.

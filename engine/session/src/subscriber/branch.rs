@@ -10,14 +10,22 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::replication::{format_lsn, parse_lsn};
 
 impl Instance {
-    /// Holds all subscriptions until an operator lets them go on. Returns their names. No session may run.
+    /// Holds all subscriptions until an operator lets them go on. No worker may run.
     ///
     /// # Errors
     /// Those of reading and writing pages.
-    pub fn branch_subscriptions(&self) -> PgResult<Vec<String>> {
+    pub fn branch_subscriptions(&self) -> PgResult<()> {
         let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
-        let txns = self.shared.engine.txns();
-        rows.iter().map(|row| txns.branch_origin(row.oid).map(|()| row.subname.to_string())).collect()
+        rows.iter().try_for_each(|row| self.shared.engine.txns().branch_origin(row.oid))
+    }
+
+    /// Those of all databases.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn subscription_names(&self) -> PgResult<Vec<String>> {
+        let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
+        Ok(rows.iter().map(|row| row.subname.to_string()).collect())
     }
 }
 

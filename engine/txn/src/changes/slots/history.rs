@@ -13,6 +13,8 @@ use crate::TxnManager;
 pub(super) struct History {
     /// Commits up to here are shared with another branch, and no client has been admitted since.
     branch_lsn: Option<u64>,
+    /// The volume was made from one that had stopped here, and no client has been admitted since.
+    stop_lsn: Option<u64>,
     /// An operator vouches for a client that names no position.
     is_accepted: bool,
     /// The last position that was refused. It stays refused when this volume's LSNs have passed it.
@@ -25,10 +27,25 @@ impl TxnManager {
     /// # Errors
     /// What the volume says.
     pub fn branch_slots(&self) -> PgResult<()> {
+        let end = self.space().pool().vdl();
+        self.mark_slots(|history| {
+            history.branch_lsn.get_or_insert(end.get());
+            history.is_accepted = false;
+        })
+    }
+
+    /// Notes in all slots that the volume's source stopped at `lsn`. Its clients get further only if it is started again.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn continue_slots(&self, lsn: Lsn) -> PgResult<()> {
+        self.mark_slots(|history| history.stop_lsn = history.stop_lsn.or(Some(lsn.get())))
+    }
+
+    fn mark_slots(&self, mark: impl Fn(&mut History)) -> PgResult<()> {
         let (space, mut written) = (self.space(), Lsn::ZERO);
         for slot in self.inner.changes.state.lock().slots.values_mut() {
-            slot.history.branch_lsn.get_or_insert(space.pool().vdl().get());
-            slot.history.is_accepted = false;
+            mark(&mut slot.history);
             if let Some(block) = slot.block {
                 written = Record::Slot(slot.clone()).write(space, block)?;
             }
@@ -69,7 +86,9 @@ impl HeldSlot {
     }
 
     fn has_position(&self, start: Lsn, history: History) -> PgResult<bool> {
-        if history.foreign_lsn == Some(start.get()) {
+        let is_after_stop =
+            history.stop_lsn.is_some_and(|lsn| start > Lsn::new(lsn).max(self.confirmed_lsn()).next());
+        if is_after_stop || history.foreign_lsn == Some(start.get()) {
             return Ok(false);
         }
         let end = self.log_end()?;
