@@ -1,20 +1,32 @@
 //! A bucket of S3, or of a store that speaks its protocol.
 
 mod credentials;
+mod upload;
 
 use std::collections::BTreeMap;
-use std::io;
+use std::error::Error as _;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use std::{io, iter};
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
-use object_store::{ClientOptions, RetryConfig, StaticCredentialProvider};
+use object_store::client::{HttpError, HttpErrorKind};
+use object_store::{ClientOptions, Error, RetryConfig, StaticCredentialProvider};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
 /// Enough for a busy store's passing errors. The archiver tries again by itself, and long jobs do in `store/retrying.rs`.
 const RETRIES: usize = 4;
 const RETRY_LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_LIMIT: Duration = Duration::from_secs(30);
+
+/// What a client fixes for all its requests. Only uploads depart from the default.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestOptions {
+    has_checksum: bool,
+    /// How often the time limit is doubled.
+    doublings: u32,
+}
 
 /// What a URL says of a bucket. It holds no secret, so that it can be shown and archived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +37,6 @@ pub(crate) struct Bucket {
     region: Option<String>,
     endpoint: Option<String>,
     credentials: Credentials,
-    omits_checksums: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,10 +64,9 @@ impl Bucket {
                 }
                 ("credentials", "role") => bucket.credentials = Credentials::Role,
                 ("credentials", "file") => bucket.credentials = Credentials::File,
-                ("checksums", "off") => bucket.omits_checksums = true,
                 (key, _) => {
                     return Err(format!(
-                        "invalid option \"{key}\"; expected region=NAME, endpoint=http[s]://HOST[:PORT], credentials=role, credentials=file or checksums=off"
+                        "invalid option \"{key}\"; expected region=NAME, endpoint=http[s]://HOST[:PORT], credentials=role or credentials=file"
                     ));
                 }
             }
@@ -67,17 +77,18 @@ impl Bucket {
         Ok(bucket)
     }
 
-    /// The process has one client, and so one pool of connections, for each bucket.
-    pub(crate) fn client(&self) -> io::Result<Arc<AmazonS3>> {
-        static CLIENTS: Mutex<BTreeMap<Bucket, Arc<AmazonS3>>> = Mutex::new(BTreeMap::new());
-        let mut clients = CLIENTS.lock();
-        if !clients.contains_key(self) {
-            clients.insert(self.clone(), Arc::new(self.builder()?.build()?));
+    /// The process has one client, and so one pool of connections, for each bucket and set of options.
+    pub(crate) fn client(&self, options: RequestOptions) -> io::Result<Arc<AmazonS3>> {
+        static CLIENTS: Mutex<BTreeMap<(Bucket, RequestOptions), Arc<AmazonS3>>> =
+            Mutex::new(BTreeMap::new());
+        let (mut clients, key) = (CLIENTS.lock(), (self.clone(), options));
+        if !clients.contains_key(&key) {
+            clients.insert(key.clone(), Arc::new(self.builder(options)?.build()?));
         }
-        Ok(clients[self].clone())
+        Ok(clients[&key].clone())
     }
 
-    fn builder(&self) -> io::Result<AmazonS3Builder> {
+    fn builder(&self, options: RequestOptions) -> io::Result<AmazonS3Builder> {
         // A builder without credentials would ask the machine's metadata service, which only `credentials=role` may do.
         let builder = match self.credentials {
             Credentials::Role => AmazonS3Builder::from_env(),
@@ -87,13 +98,13 @@ impl Bucket {
             Credentials::Environment => AmazonS3Builder::new()
                 .with_credentials(Arc::new(StaticCredentialProvider::new(credentials::in_environment()?))),
         };
-        // A bucket with Object Lock takes no upload without one.
         let builder =
-            if self.omits_checksums { builder } else { builder.with_checksum_algorithm(Checksum::SHA256) };
+            if options.has_checksum { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder };
+        let limit = REQUEST_LIMIT * (1 << options.doublings);
         let is_plain_http = self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
         let builder = builder
             .with_bucket_name(&self.name)
-            .with_client_options(ClientOptions::new().with_allow_http(is_plain_http))
+            .with_client_options(ClientOptions::new().with_allow_http(is_plain_http).with_timeout(limit))
             .with_retry(RetryConfig {
                 max_retries: RETRIES,
                 retry_timeout: RETRY_LIMIT,
@@ -118,6 +129,17 @@ pub(crate) fn runtime() -> io::Result<&'static Runtime> {
             .build()
     });
     RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
+}
+
+/// The client gives the status of an answer only as text.
+pub(crate) fn status_of(error: &Error) -> Option<u16> {
+    error.to_string().split_once("status code: ")?.1.get(..3)?.parse().ok()
+}
+
+/// Why there was no answer.
+pub(crate) fn transport_error(error: &Error) -> Option<HttpErrorKind> {
+    iter::successors(error.source(), |cause| (*cause).source())
+        .find_map(|cause| cause.downcast_ref().map(HttpError::kind))
 }
 
 fn is_http(text: &str) -> bool {

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
 use redoubt_crypto::{KeyId, MasterKeys};
 use redoubt_page::Lsn;
@@ -76,7 +76,9 @@ impl Store {
                 Place::Directory(path) => {
                     (Arc::new(LocalFileSystem::new_with_prefix(path)?), ObjectPath::default(), None)
                 }
-                Place::S3(bucket, prefix) => (bucket.client()?, prefix.clone(), Some(s3::runtime()?)),
+                Place::S3(bucket, prefix) => {
+                    (bucket.client(s3::RequestOptions::default())?, prefix.clone(), Some(s3::runtime()?))
+                }
             })
         };
         let (objects, prefix, runtime) = connect().map_err(|error| location.failed(error))?;
@@ -340,9 +342,14 @@ impl Store {
 
     fn write(&self, name: &Name, object: Vec<u8>) -> Result<()> {
         let path = self.path(&name.to_string());
-        let Some(root) = self.location.directory() else {
-            let payload = PutPayload::from(object);
-            return self.ask(async || self.objects.put(&path, payload.clone()).await).map(drop);
+        let root = match &self.location.0 {
+            Place::Directory(root) => root,
+            Place::S3(bucket, _) => {
+                let payload = PutPayload::from(object);
+                return self
+                    .ask(async || bucket.upload(&path, payload.clone(), PutMode::Overwrite).await)
+                    .map(drop);
+            }
         };
         let write = || -> io::Result<()> {
             let folder = root.join(name.kind.folder());

@@ -18,7 +18,8 @@ fn with_seaweedfs() {
             a_restore_waits_for_a_store_that_throttles,
             a_download_may_take_longer_than_a_request,
             a_restore_goes_on_with_what_it_has_fetched,
-            uploads_have_checksums,
+            an_upload_may_take_longer_than_a_request,
+            uploads_have_checksums_where_the_store_wants_them,
             renewed_keys_are_read,
             the_endpoint_of_the_url_counts,
         ] {
@@ -77,19 +78,32 @@ fn a_restore_goes_on_with_what_it_has_fetched(store: &Store) {
     link(Link::RefusingSome("/log/", "403 Access Denied"));
     assert!(restore(&url, &[], &home.0).expect_err("no log").contains("repeat the command"));
     assert!(verify(&url).expect_err("no log").contains("is unverified"));
+    link(Link::RefusingSome("/bases/", "403 Access Denied"));
+    restore(&url, &["--copies=1"], &home.0).expect_err("the manifest is read anew");
     link(Link::RefusingSome("/images/", "403 Access Denied"));
     restore(&url, &["--copies=1"], &home.0).expect("it has the images");
     assert!(!home.0.join("restore-downloads").exists());
     assert_eq!(ask_new(&home, &[], ROWS), "100");
 }
 
-fn uploads_have_checksums(store: &Store) {
-    let (home, (url, link)) = (Home::new("locked"), store.location("locked"));
-    link(Link::Locking);
-    fill(&url);
+fn an_upload_may_take_longer_than_a_request(store: &Store) {
+    let (home, (url, link)) = (Home::new("crawling"), store.location("crawling"));
+    link(Link::Crawling);
+    let server = start(&home.0, &["--copies=1", &archived_at(&url)]);
+    wait_until("it has a base backup", || server.try_psql("SELECT pg_switch_wal()").is_ok());
     verify(&url).expect("a sound archive");
-    let server = start(&home.0, &["--copies=1", &(archived_at(&url) + "&checksums=off")]);
-    assert!(server.try_psql("SELECT pg_switch_wal()").expect_err("none").contains("400 Bad Request"));
+}
+
+fn uploads_have_checksums_where_the_store_wants_them(store: &Store) {
+    let (home, (url, link)) = (Home::new("locked"), store.location("locked"));
+    link(Link::RefusingChecksums("501 Not Implemented"));
+    let server = start(&home.0, &["--copies=1", &archived_at(&url)]);
+    server.psql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
+    for rule in [Link::Locking, Link::RefusingChecksums("400 Bad Request")] {
+        link(rule);
+        server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
+    }
+    assert_eq!(ask_restored(&url, &["--copies=1"], ROWS), "2");
 }
 
 fn renewed_keys_are_read(store: &Store) {

@@ -41,6 +41,10 @@ pub(super) enum Link {
     RefusingSome(&'static str, &'static str),
     /// Uploads need a checksum, as with Object Lock.
     Locking,
+    /// Uploads with a checksum get this status.
+    RefusingChecksums(&'static str),
+    /// The upload of a base backup's first part takes 32 s, and is lost if the client gives up.
+    Crawling,
     /// A download of images stands still after its first bytes, until the client gives up. One of a range goes through.
     Stalling,
     /// Conditional writes are not implemented.
@@ -213,6 +217,15 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
                 && !head.contains("\ncontent-md5:") =>
         {
             return write!(client, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n").map(|()| 0);
+        }
+        Link::RefusingChecksums(status) if is_upload && head.contains("\nx-amz-checksum-") => {
+            return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
+        }
+        Link::Crawling if is_upload && request.contains("/images/") && request.contains("-0-0 ") => {
+            client.set_read_timeout(Some(Duration::from_secs(32)))?;
+            if client.peek(&mut [0]).is_ok() {
+                return Ok(0);
+            }
         }
         Link::Tearing if is_upload => body.truncate(body.len() / 2),
         _ => {}

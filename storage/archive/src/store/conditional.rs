@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::Store;
 use crate::error::{ArchiveError, Result};
+use crate::location::Place;
 
 /// How a store refuses conditional writes. Its client gives the status only as text.
 const NOT_IMPLEMENTED: &str = "501 Not Implemented";
@@ -45,11 +46,14 @@ impl Store {
         content: Vec<u8>,
     ) -> Result<Version> {
         let conflict = || ArchiveError::Conflict(self.location.to_string());
-        if let Some(root) = self.location.directory() {
-            let is_done =
-                replace_file(root, name, expected, &content).map_err(|error| self.location.failed(error))?;
-            return is_done.then_some(Version(content)).ok_or_else(conflict);
-        }
+        let bucket = match &self.location.0 {
+            Place::S3(bucket, _) => bucket,
+            Place::Directory(root) => {
+                let is_done = replace_file(root, name, expected, &content)
+                    .map_err(|error| self.location.failed(error))?;
+                return is_done.then_some(Version(content)).ok_or_else(conflict);
+            }
+        };
         let is_conditional = !UNCONDITIONAL.lock().contains(&self.location.to_string());
         let mode = if is_conditional {
             expected.map_or(PutMode::Create, |Version(tag)| {
@@ -63,7 +67,7 @@ impl Store {
         } else {
             return Err(conflict());
         };
-        match self.wait(self.objects.put_opts(&self.path(name), content.clone().into(), mode.into())) {
+        match self.wait(bucket.upload(&self.path(name), content.clone().into(), mode)) {
             Ok(put) => Ok(Version(put.e_tag.unwrap_or_default().into())),
             Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => Err(conflict()),
             Err(error) if is_conditional && error.to_string().contains(NOT_IMPLEMENTED) => {

@@ -1,18 +1,18 @@
 //! Requests of long jobs, which outlast a bucket that throttles or is away, and downloads that go on where they broke off.
 
-use std::error::Error as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use std::{fs, iter, thread};
+use std::{fs, thread};
 
 use futures_util::TryStreamExt;
-use object_store::client::{HttpError, HttpErrorKind};
+use object_store::client::HttpErrorKind;
 use object_store::{Error, GetOptions, GetRange, ObjectMeta, Result};
 
 use super::{ENCRYPTED_MAGIC, Store, check_room, checked, make_directory};
-use crate::name::Name;
+use crate::name::{Kind, Name};
+use crate::s3::{status_of, transport_error};
 
 /// A request is given up when it has failed for so long.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -56,7 +56,8 @@ impl Store {
 
     /// An object of a bucket, as it is stored.
     pub(super) fn download(&self, name: &Name) -> Result<Vec<u8>> {
-        let kept = self.kept_path(name);
+        // A manifest is read also to learn that it has not expired; README, rule 14.
+        let kept = self.kept_path(name).filter(|_| matches!(name.kind, Kind::Images | Kind::Log));
         if let Some(object) = kept.iter().flat_map(fs::read).find(|object| checked(name, object).is_ok()) {
             return Ok(object);
         }
@@ -124,13 +125,10 @@ impl Store {
 
 fn may_pass(error: &Error) -> bool {
     let (text, has_answered) = (error.to_string(), HAS_ANSWERED.load(Relaxed));
-    // The client gives the status only as text.
-    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
-    let mut causes = iter::successors(error.source(), |cause| (*cause).source());
-    match (status, causes.find_map(|cause| cause.downcast_ref::<HttpError>())) {
+    match (status_of(error), transport_error(error)) {
         (Some(408 | 429 | 500 | 502..=504), _) => true,
         (Some(_), _) => text.contains("RequestTimeout") || has_answered && text.contains("ExpiredToken"),
-        (None, Some(cause)) => has_answered || cause.kind() != HttpErrorKind::Connect,
+        (None, Some(cause)) => has_answered || cause != HttpErrorKind::Connect,
         (None, None) => has_answered && matches!(error, Error::Generic { .. }),
     }
 }
