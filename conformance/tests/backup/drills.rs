@@ -34,6 +34,16 @@ fn assert_caught(dir: &Path, reason: &str) {
     assert_eq!(archiver(dir)["warnings"], serde_json::json!([]));
 }
 
+/// Cuts an object of images down to its first pages, and leaves it well formed.
+fn keep_pages(folder: &Path, path: &Path, count: fn(usize) -> usize) {
+    let sound = fs::read(path).expect("an object");
+    let pages = zstd::decode_all(&sound[12..]).expect("a frame");
+    let packed = zstd::bulk::compress(&pages[..count(pages.len() / 8192) * 8192], 1).expect("a frame");
+    let name = path.strip_prefix(folder).expect("within").as_os_str().as_encoded_bytes();
+    let checksum = crc32c::crc32c(&[name, &packed].concat()).to_le_bytes();
+    fs::write(path, [&sound[..8], &checksum, &packed].concat()).expect("written");
+}
+
 #[test]
 fn a_gap_and_a_damaged_object_are_caught() {
     let home = Home::new("drill");
@@ -68,12 +78,7 @@ fn pages_that_differ_from_the_volume_are_caught() {
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     let folder = folder(&home.0);
     let path = objects(&folder, "images").into_iter().nth_back(1).expect("an object");
-    let sound = fs::read(&path).expect("an object");
-    let pages = zstd::decode_all(&sound[12..]).expect("a frame");
-    let packed = zstd::bulk::compress(&pages[..pages.len() - 8192], 1).expect("a frame");
-    let name = path.strip_prefix(&folder).expect("within").as_os_str().as_encoded_bytes();
-    let checksum = crc32c::crc32c(&[name, &packed].concat()).to_le_bytes();
-    fs::write(&path, [&sound[..8], &checksum, &packed].concat()).expect("written");
+    keep_pages(&folder, &path, |count| count - 1);
     assert_caught(&home.0, "differs from the volume's");
 }
 
@@ -158,4 +163,16 @@ fn the_loss_of_the_last_objects_is_noticed() {
     log.iter().filter(|path| **path >= first_lost).for_each(|path| fs::remove_file(path).expect("removed"));
     assert!(verify(&home.0).expect_err("cut").contains("is missing"));
     assert!(restore(&home.0, &["--copies=1"], &new.0).expect("what is left").contains("has lost its end"));
+}
+
+#[test]
+fn a_restore_whose_volume_does_not_open_fails_and_leaves_nothing() {
+    let home = Home::new("hollow");
+    let server = start(&home.0, &QUIET);
+    server.psql("SELECT pg_switch_wal()");
+    redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    let folder = folder(&server.kill());
+    objects(&folder, "images").iter().for_each(|path| keep_pages(&folder, path, |count| count.min(1)));
+    let said = crate::refusal(&home.0, &["--copies=1"]);
+    assert!(said.contains("does not open"), "{said}");
 }

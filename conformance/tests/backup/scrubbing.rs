@@ -91,3 +91,21 @@ fn the_scrub_keeps_to_its_rate() {
     });
     assert!(begun.elapsed().as_millis() >= 1900);
 }
+
+#[test]
+fn a_damaged_head_is_made_again() {
+    let home = Home::new("rotten-head");
+    let server = start_unscrubbed(&home, unused_port());
+    set(&server, "redoubt.archive_head_lag", "64kB");
+    server.psql("CREATE TABLE t AS SELECT generate_series(1, 20000); COMMIT; SELECT pg_switch_wal()");
+    let heads = folder(&home.0).join("head");
+    let checkpointed =
+        || Some(fs::read_dir(&heads).ok()?.next()?.ok()?.path()).filter(|head| head.join("index").exists());
+    wait_until("there is a checkpoint", || checkpointed().is_some());
+    let path = objects(&checkpointed().expect("a head"), "changes").remove(0);
+    fs::write(&path, "rotten").expect("written");
+    set(&server, "redoubt.archive_scrub_rate", "8MB");
+    wait_until("it is gone", || !fs::read(&path).is_ok_and(|content| content == b"rotten"));
+    wait_until("there is a new checkpoint", || checkpointed().is_some());
+    assert_eq!(crate::ask_cloned(&home.0, &["--copies=1"], "SELECT count(*) FROM t"), "20000");
+}

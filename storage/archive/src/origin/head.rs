@@ -21,7 +21,7 @@ use crate::retention::Limits;
 use crate::store::Store;
 
 const FOLDER: &str = "head";
-const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
+pub(crate) const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
 /// A move may write an object for each part. So much log for each is waited for, however small the setting;
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
 /// and so much where each request has a price.
@@ -37,7 +37,7 @@ const COMPRESSION: u64 = 4;
 static MOVING: Mutex<()> = Mutex::new(());
 
 /// Where the head of a base backup or a hold is.
-pub(super) fn location(archive: &Location, base: &Name) -> Location {
+pub(crate) fn location(archive: &Location, base: &Name) -> Location {
     archive.join(FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
 
@@ -70,16 +70,22 @@ pub(crate) struct HeadKeeper {
     behind_bytes: u64,
     /// The base backups that were to have heads then.
     bases: Option<Vec<Name>>,
+    /// Those whose heads the next move removes first.
+    damaged: Vec<Name>,
     moving: Option<JoinHandle<()>>,
 }
 
 impl HeadKeeper {
     pub(crate) fn new(archive: Location, commit_time: CommitTime) -> Self {
-        Self { archive, commit_time, behind_bytes: 0, bases: None, moving: None }
+        Self { archive, commit_time, behind_bytes: 0, bases: None, damaged: Vec::new(), moving: None }
     }
 
     pub(crate) fn on_log(&mut self, bytes: usize) {
         self.behind_bytes += bytes as u64;
+    }
+
+    pub(crate) fn on_damage(&mut self, base: Name) {
+        self.damaged.push(base);
     }
 
     /// Does what is due, for an archive whose end can be restored.
@@ -91,11 +97,12 @@ impl HeadKeeper {
         let per_part = self.archive.directory().map_or(LOG_BYTES_PER_PART_IN_BUCKET, |_| LOG_BYTES_PER_PART);
         let lag_bytes = bases.last().map_or(u64::MAX, |base| limits.head_lag_bytes.max(base.part * per_part));
         let (is_due, has_other_bases) = (self.behind_bytes >= lag_bytes, self.bases.as_ref() != Some(&bases));
-        if !is_due && !has_other_bases {
+        if !is_due && !has_other_bases && self.damaged.is_empty() {
             return;
         }
         let next = Move {
             bases: bases.clone(),
+            damaged: std::mem::take(&mut self.damaged),
             commit_time: self.commit_time,
             // How far behind an earlier writer has left the head, only the stored sizes tell.
             least_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION },
@@ -121,6 +128,7 @@ impl HeadKeeper {
 
 struct Move {
     bases: Vec<Name>,
+    damaged: Vec<Name>,
     commit_time: CommitTime,
     /// Less log than this, as stored, is left for later.
     least_bytes: u64,
@@ -130,7 +138,8 @@ struct Move {
 
 impl Move {
     fn run(&self, archive: &Archive) -> Result<()> {
-        let removed = remove_others(&archive.store, &self.bases);
+        let sound: Vec<_> = self.bases.iter().filter(|base| !self.damaged.contains(base)).copied().collect();
+        let removed = remove_others(&archive.store, &sound);
         let Some(newest) = self.bases.last().map(|base| location(archive.location(), base)) else {
             return removed;
         };

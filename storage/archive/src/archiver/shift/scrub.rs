@@ -1,4 +1,4 @@
-//! The scrub reads every object of the archive and of its snapshots back, at a bounded rate, and replaces the damaged ones.
+//! The scrub reads every object of the archive, its heads and its snapshots back, at a bounded rate, and replaces the damaged ones.
 //!
 //! A *pass* goes once through the names that the archiver knows, so it also misses an object that was deleted. It begins at a
 //! random one, so writers that live shorter than a pass cover the archive between them.
@@ -10,6 +10,7 @@ use super::{Shift, review_interval};
 use crate::base::{pages_of, read_images};
 use crate::error::{ArchiveError, Result};
 use crate::name::{Kind, Name};
+use crate::origin::head;
 use crate::retention::Limits;
 use crate::snapshot;
 use crate::store::Store;
@@ -20,8 +21,14 @@ const REQUEST_BYTES: u64 = 64 << 10;
 const REST_PER_PASS: u32 = 20;
 const LONGEST_REST: Duration = Duration::from_secs(86_400);
 
-/// A snapshot's name, or nothing for the archive itself.
-type Folder = Option<String>;
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Folder {
+    #[default]
+    Archive,
+    Snapshot(String),
+    /// That of a base backup.
+    Head(Name),
+}
 
 /// How far the scrub has come. It outlives a shift.
 #[derive(Default)]
@@ -79,7 +86,11 @@ impl Shift<'_> {
                 Err(error) => scrub.error = Some(error),
             }
         }
-        scrub.unrepaired.entry(None).or_default().retain(|name| self.folder.catalog.contains(name));
+        scrub
+            .unrepaired
+            .entry(Folder::Archive)
+            .or_default()
+            .retain(|name| self.folder.catalog.contains(name));
         worker.status.lock().unrepaired_count =
             scrub.unrepaired.values().map(|names| names.len() as u64).sum();
         Ok(scrub.due(limits).saturating_sub(worker.started.elapsed()))
@@ -89,17 +100,23 @@ impl Shift<'_> {
         let Some(folder) = scrub.folders.pop() else {
             (scrub.pass_bytes, scrub.error) = (0, None);
             let snapshots = self.folder.store.folders(snapshot::FOLDER)?;
-            scrub.folders = from_random_start(snapshots.into_iter().map(Some).collect());
-            scrub.folders.push(None);
+            let heads = self.folder.catalog.of(Kind::Base).copied().map(Folder::Head);
+            scrub.folders =
+                from_random_start(snapshots.into_iter().map(Folder::Snapshot).chain(heads).collect());
+            scrub.folders.push(Folder::Archive);
             scrub.unrepaired.retain(|folder, _| scrub.folders.contains(folder));
             return Ok(());
         };
-        let mut catalog = self.folder.catalog.clone();
-        if let Some(name) = &folder {
-            let Some(store) = self.snapshot_store(name)? else { return Ok(()) };
-            catalog = store.list_by_manifests()?;
-            catalog.absorb(store.list_kinds(&[Kind::Log])?);
-        }
+        let Some(store) = self.store_of(&folder)? else { return Ok(()) };
+        let catalog = match folder {
+            Folder::Archive => self.folder.catalog.clone(),
+            Folder::Head(_) => store.list_kinds(&head::KINDS)?,
+            Folder::Snapshot(_) => {
+                let mut catalog = store.list_by_manifests()?;
+                catalog.absorb(store.list_kinds(&[Kind::Log])?);
+                catalog
+            }
+        };
         scrub.unrepaired.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
         scrub.objects =
             from_random_start(catalog.names().map(|name| (*name, catalog.bytes_of(name))).collect());
@@ -108,35 +125,36 @@ impl Shift<'_> {
     }
 
     fn scrub_object(&mut self, scrub: &mut Scrub, name: Name) -> Result<()> {
-        let store = match &scrub.folder {
-            Some(snapshot) => self.snapshot_store(snapshot)?,
-            None => self.folder.catalog.contains(&name).then(|| self.folder.store.clone()),
+        let Some(store) = self.store_of(&scrub.folder)? else { return Ok(()) };
+        let is_snapshot = match scrub.folder {
+            Folder::Head(base) => return self.scrub_head(&store, base, &name),
+            Folder::Archive if !self.folder.catalog.contains(&name) => return Ok(()),
+            Folder::Archive => false,
+            Folder::Snapshot(_) => true,
         };
-        let Some(store) = store else { return Ok(()) };
         let unrepaired = scrub.unrepaired.entry(scrub.folder.clone()).or_default();
         let error = match store.check(&name) {
             Err(error @ ArchiveError::Damaged { .. }) => error,
             checked => return checked.map(|()| unrepaired.retain(|other| *other != name)),
         };
-        match scrub.folder {
-            // It may have been dropped, or made anew, since it was listed.
-            Some(_) if !store.has(&name)? && !store.list_by_manifests()?.contains(&name) => return Ok(()),
-            Some(_) => {}
+        if !is_snapshot {
             // Where the disk is away, every object seems to be missing.
-            None => drop(self.folder.confirm()?),
+            self.folder.confirm()?;
+        } else if !store.has(&name)? && !store.list_by_manifests()?.contains(&name) {
+            // It was dropped, or made anew, since it was listed.
+            return Ok(());
         }
         if unrepaired.insert(name) {
-            tracing::error!(archive = %store.location, %error, "the scrub has found damage");
-            self.worker.status.lock().damaged_count += 1;
+            self.note_damage(&store, &error);
         }
-        let sound = match scrub.folder.as_ref().and_then(|_| self.folder.store.get(&name).ok()) {
+        let sound = match is_snapshot.then(|| self.folder.store.get(&name)).and_then(Result::ok) {
             None => self.read_from_volume(&name)?,
             sound => sound,
         };
-        match (sound, &scrub.folder) {
-            (Some(content), Some(_)) => drop(store.put(&name, &content)?),
-            (Some(content), None) => self.folder.put_again(name, &content)?,
-            (None, None) if self.is_needed_for_present(&name) => {
+        match (sound, is_snapshot) {
+            (Some(content), true) => drop(store.put(&name, &content)?),
+            (Some(content), false) => self.folder.put_again(name, &content)?,
+            (None, false) if self.is_needed_for_present(&name) => {
                 tracing::warn!(%name, "the volume no longer has what the object held; making a full base backup");
                 self.copying = None;
                 return self.renew();
@@ -148,6 +166,26 @@ impl Shift<'_> {
         unrepaired.remove(&name);
         self.worker.status.lock().repaired_count += 1;
         Ok(())
+    }
+
+    /// A damaged head is removed, unless a clone holds it. The newest is made again from the log.
+    fn scrub_head(&mut self, head: &Store, base: Name, name: &Name) -> Result<()> {
+        match head.get(name) {
+            Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
+                self.folder.confirm()?;
+                self.note_damage(head, &error);
+                self.head.on_damage(base);
+                Ok(())
+            }
+            // Its keeper deletes objects at any time.
+            Ok(_) | Err(ArchiveError::Damaged { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn note_damage(&self, store: &Store, error: &ArchiveError) {
+        tracing::error!(archive = %store.location, %error, "the scrub has found damage");
+        self.worker.status.lock().damaged_count += 1;
     }
 
     /// A content that serves every restore which the object served, if the volume still has one.
@@ -189,8 +227,13 @@ impl Shift<'_> {
         })
     }
 
-    fn snapshot_store(&self, name: &str) -> Result<Option<Store>> {
-        Store::existing(self.folder.store.location.join(snapshot::FOLDER).join(name))
+    fn store_of(&self, folder: &Folder) -> Result<Option<Store>> {
+        let archive = &self.folder.store;
+        match folder {
+            Folder::Archive => Ok(Some(archive.clone())),
+            Folder::Snapshot(name) => Store::existing(archive.location.join(snapshot::FOLDER).join(name)),
+            Folder::Head(base) => Store::existing(head::location(&archive.location, base)),
+        }
     }
 }
 
