@@ -93,11 +93,14 @@ fn nothing_expires_by_a_jump_and_nothing_stays_for_one() {
     clock.shift_for(&server, MONTH_S);
     back_up();
     assert_eq!(oldest(), first);
-    assert_eq!(server.stop(), Some(0));
-    clock.shift(2 * MONTH_S);
-    let server = start(&home, &clock);
-    back_up();
-    assert_eq!(oldest(), first);
+    let server = (2..=4).fold(server, |server, months| {
+        assert_eq!(server.stop(), Some(0));
+        clock.shift(months * MONTH_S);
+        let server = start(&home, &clock);
+        back_up();
+        assert_eq!(oldest(), first);
+        server
+    });
 
     clock.shift_for(&server, 0);
     server.psql("SELECT redoubt_snapshot('s')");
@@ -107,4 +110,18 @@ fn nothing_expires_by_a_jump_and_nothing_stays_for_one() {
     }
     set(&server, "redoubt.archive_retention", "1s");
     wait_until("backups of the future expire", || count(&home.0, "base_backups") == 1);
+}
+
+#[test]
+fn a_time_in_a_long_stop_is_found_although_the_clock_was_adjusted_after_it() {
+    let (home, clock) = (Home::new("adjusted"), ShiftedClock::right());
+    let server = start(&home, &clock);
+    insert(&server, "before");
+    let stopped = server.psql("SELECT now() + '1h'");
+    assert_eq!(server.stop(), Some(0));
+    clock.shift(2 * HOUR_S);
+    let server = start(&home, &clock);
+    clock.shift_for(&server, 2 * HOUR_S - 30);
+    insert(&server, "after");
+    assert_eq!(ask_restored(&home.0, &["--copies=1", "--time", &stopped], ROWS), "before");
 }

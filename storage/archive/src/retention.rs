@@ -35,7 +35,8 @@ impl Limits {
         let Some(base) = catalog.of(Kind::Base).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
         // One too many does no harm, so either clock may call for it.
-        let is_old = catalog.age_of(base, now).max(Time(now.time_us).since(base.time)) >= self.retention / 2;
+        let is_old = catalog.age_of(base, now, self.retention).max(Time(now.time_us).since(base.time))
+            >= self.retention / 2;
         log_bytes >= catalog.base_bytes(&base.full()).max(self.size_bytes / 6) || (is_old && log_bytes > 0)
     }
 
@@ -56,7 +57,7 @@ impl Limits {
         let bases: Vec<_> = catalog.of(Kind::Base).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };
         let is_too_large = catalog.bytes() > self.size_bytes && !newer.is_empty();
-        if !is_too_large && catalog.age_of(next, now) < self.retention {
+        if !is_too_large && catalog.age_of(next, now, self.retention) < self.retention {
             return Vec::new();
         }
         let files = catalog.of(Kind::Files).rfind(|files| files.sequence() < next.images(0).sequence());

@@ -13,6 +13,8 @@ use crate::restore::{Archive, Target};
 
 /// A commit's time may be so much later than that of its object, by a steady clock.
 const COMMIT_LEAD: Duration = Duration::from_secs(1);
+/// A time without a writer counts as this part of the retention time at most.
+const STOPS_PER_RETENTION: u32 = 4;
 
 impl Archive {
     pub(crate) fn locate(&self, time: Time) -> Result<Crossing> {
@@ -71,11 +73,12 @@ impl Archive {
 
 impl Catalog {
     /// How much time is known to have passed since a base backup. The log must have the marks of all jumps before `now`.
-    pub(crate) fn age_of(&self, base: &Name, now: Stamp) -> Duration {
+    pub(crate) fn age_of(&self, base: &Name, now: Stamp, retention: Duration) -> Duration {
         let mut log = self.of(Kind::Log).filter(|log| log.sequence() > base.sequence()).peekable();
         // An object of the log is written as a base backup ends. Once that is merged, the manifest stands in for it.
         let first = log.peek().filter(|log| log.level() > 0).map(|_| base);
-        Duration::from_micros(elapsed_us(first.into_iter().chain(log).map(Name::stamp).chain([now])))
+        let stamps = first.into_iter().chain(log).map(Name::stamp).chain([now]);
+        Duration::from_micros(elapsed_us(stamps, (retention / STOPS_PER_RETENTION).as_micros() as u64))
     }
 }
 

@@ -11,6 +11,8 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 /// The two clocks may disagree by so much between two readings.
 const TOLERANCE_US: u64 = 250_000;
+/// A clock that is set back by no more than this was adjusted, or is another machine's. That casts no doubt on a whole stop.
+const ADJUSTMENT_US: i64 = 60_000_000;
 /// While nothing can be archived, further jumps are joined to the last one.
 const MAX_OWED: usize = 192;
 
@@ -109,22 +111,44 @@ pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Loc
     let divides = |at: usize, below_us: i64, above_us: i64| {
         (0..at).all(|at| time(at) <= below_us) && (at..readings.len()).all(|at| time(at) >= above_us)
     };
+    let is_skipped_rightly = |at: usize| {
+        let slack_us = |at: usize| {
+            if time(at).abs_diff(time_us) > ADJUSTMENT_US.unsigned_abs() { ADJUSTMENT_US } else { 0 }
+        };
+        let (below_us, above_us) = (time(at - 1) + slack_us(at - 1), time(at) - slack_us(at));
+        divides(at, below_us, above_us)
+            && time_us <= time(at).saturating_sub(taken_back_us(&readings[at - 1..]))
+    };
     let all: Vec<_> =
         (1..readings.len()).filter(|at| time(at - 1) < time_us && time_us <= time(*at)).collect();
     let shown: Vec<_> = all.iter().copied().filter(|at| readings[*at].0 == Interval::Steady).collect();
     match (&shown[..], &all[..]) {
         (_, []) => Located::Outside,
         (&[at], _) => Located::At { crossing: crossing(at), is_disputed: !divides(at, time_us, time_us) },
-        ([], &[at]) if divides(at, time(at - 1), time(at)) => {
-            Located::At { crossing: crossing(at), is_disputed: false }
-        }
+        ([], &[at]) if is_skipped_rightly(at) => Located::At { crossing: crossing(at), is_disputed: false },
         _ => Located::Ambiguous(all.into_iter().map(crossing).collect()),
     }
 }
 
+/// How much of the first interval was the clock's error, to judge by later corrections. A step back is charged to the last
+/// stop or jump before it that was long enough to hide it.
+fn taken_back_us(readings: &[(Interval, Stamp)]) -> i64 {
+    let unwatched = readings.windows(2).filter(|pair| pair[1].0 != Interval::Steady);
+    let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
+    let (first_us, mut longest_us, mut sum_us) = (steps_us.next().unwrap_or(0), 0, 0_i64);
+    for step_us in steps_us {
+        longest_us = longest_us.max(step_us);
+        if (-first_us..-longest_us).contains(&step_us) {
+            sum_us = sum_us.saturating_sub(step_us);
+        }
+    }
+    sum_us
+}
+
 /// How much time is known to have passed from the first of these stamps to the last. Jumps do not count, nor does time that
 /// the clock has taken back. Neither does the longest time without a writer: the next may have started with a wrong clock.
-pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>) -> u64 {
+/// So may others, and each further such time counts up to `most_per_stop_us`.
+pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, most_per_stop_us: u64) -> u64 {
     let (mut sum_us, mut longest_us, mut end_us) = (0_u64, 0, i64::MAX);
     for pair in readings(stamps).windows(2).rev() {
         let ((_, from), (interval, to)) = (pair[0], pair[1]);
@@ -133,8 +157,10 @@ pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>) -> u64 {
         let counted_us = match interval {
             Interval::Steady => length_us,
             Interval::Jump => 0,
-            Interval::Restart if length_us > longest_us => core::mem::replace(&mut longest_us, length_us),
-            Interval::Restart => length_us,
+            Interval::Restart if length_us > longest_us => {
+                core::mem::replace(&mut longest_us, length_us).min(most_per_stop_us)
+            }
+            Interval::Restart => length_us.min(most_per_stop_us),
         };
         sum_us = sum_us.saturating_add(counted_us);
     }
@@ -168,4 +194,39 @@ fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
         is_marked = false;
     }
     readings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stamps are pairs of an epoch and seconds.
+    fn is_found(stamps: &[(u64, i64)], time_s: i64) -> bool {
+        let stamps = (1..).zip(stamps).map(|(lsn, (epoch, time_s))| Stamp {
+            lsn: Lsn::new(lsn),
+            time_us: time_s * 1_000_000,
+            epoch: VolumeEpoch::new(*epoch),
+        });
+        matches!(locate_time(stamps, time_s * 1_000_000), Located::At { .. })
+    }
+
+    #[test]
+    fn a_late_correction_shows_that_a_stop_ended_earlier() {
+        // The second writer really began at 2000.
+        let stamps = [(1, 1), (1, 1000), (2, 5000), (2, 20_000), (2, 17_000)];
+        assert!(is_found(&stamps, 1500));
+        assert!(!is_found(&stamps, 3000));
+    }
+
+    #[test]
+    fn a_correction_of_a_later_jump_says_nothing_of_a_stop() {
+        assert!(is_found(&[(1, 1), (1, 1000), (2, 5000), (2, 6000), (2, 0), (2, 9001), (2, 6002)], 3000));
+    }
+
+    #[test]
+    fn small_steps_cast_doubt_only_on_the_ends_of_a_stop() {
+        let stamps = [(1, 1), (1, 1002), (2, 1000), (3, 5000), (4, 4998)];
+        assert!(is_found(&stamps, 3000));
+        assert!(!is_found(&stamps, 4990));
+    }
 }

@@ -9,6 +9,7 @@ use crate::rng::Rng;
 
 const TICKS: usize = 300;
 const TICK_US: i64 = 1_000_000;
+const MOST_PER_STOP_US: i64 = 100 * TICK_US;
 const START_US: i64 = 1 << 50;
 
 /// A mistake in the use of the clock, which the checks must notice.
@@ -140,10 +141,11 @@ impl World {
         };
         let age_us = match bug {
             Some(ClockBug::WallAge) => (self.wall_us() - stamps[0].time_us).max(0),
-            _ => elapsed_us(stamps.iter().copied()).cast_signed(),
+            _ => elapsed_us(stamps.iter().copied(), MOST_PER_STOP_US.cast_unsigned()).cast_signed(),
         };
-        let is_knowable = self.wrong_starts_us.iter().filter(|at_us| *at_us > then_us).count() <= 1;
-        ensure(!is_knowable || age_us <= self.true_us - then_us, "something expires early")?;
+        let further_wrong_starts = self.wrong_starts_us.iter().filter(|at_us| *at_us > then_us).skip(1);
+        let error_us: i64 = further_wrong_starts.map(|_| MOST_PER_STOP_US).sum();
+        ensure(age_us <= self.true_us - then_us + error_us, "something expires early")?;
         ensure(
             age_us + TICK_US >= self.true_us - self.steady_since_us.max(*then_us),
             "something does not age",
