@@ -312,6 +312,10 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
         Datum::Range(value) => return range::io::output(value, env, out),
         Datum::Multirange(value) => return range::io::multirange_output(value, env, out),
         Datum::Enum(_) => return write_enum(datum, env, out),
+        // A domain over `oidvector` or `int2vector` is not written as an array.
+        Datum::Array(array)
+            if matches!(array.elem_type, types::OID | types::INT2)
+                && env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd') => {}
         Datum::Array(array) => {
             let delim = env.type_info(array.elem_type)?.map_or(',', |elem| elem.delim);
             let elem = ElementType { oid: array.elem_type, delim };

@@ -99,7 +99,6 @@ pub(super) fn make_table(
     tx.state.temporary.at_commit(table, create.on_commit);
     if let Some(spec) = &create.partition_by {
         set_partition_key(tx, table, spec)?;
-        super::older_formats::choose_partition_hash(tx, table)?;
     }
     if let Some(partition) = &partition {
         join_parent(tx, table, &place.name, partition)?;

@@ -86,7 +86,8 @@ pub(super) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
         let column = ObjectAddress::column(table, attnum);
         ddl.record_dependency(column, ObjectAddress::relation(table), DependencyKind::Internal)?;
     }
-    ddl.record_dependencies(ObjectAddress::relation(table), &objects, DependencyKind::Normal)
+    ddl.record_dependencies(ObjectAddress::relation(table), &objects, DependencyKind::Normal)?;
+    super::older_formats::choose_partition_hash(tx, table)
 }
 
 /// Refuses a change of a column that a table is cut by.

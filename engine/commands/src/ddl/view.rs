@@ -235,7 +235,7 @@ pub(crate) fn view_options(options: &[DefElem], check: Option<CheckOption>) -> P
                 return Err(invalid(message));
             }
             "security_barrier" | "security_invoker" => {}
-            "check_option" if !matches!(value.as_str(), "local" | "cascaded") => {
+            "check_option" if !matches!(value.to_lowercase().as_str(), "local" | "cascaded") => {
                 let message = format!("invalid value for enum option \"check_option\": {value}");
                 return Err(invalid(message).detail("Valid values are \"local\" and \"cascaded\"."));
             }
