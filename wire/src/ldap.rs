@@ -51,8 +51,8 @@ impl Directory {
         user: &str,
         password: &str,
     ) -> PgResult<String> {
-        // A bind without a password is anonymous, and succeeds under any name.
-        if password.is_empty() {
+        // A bind without a password is anonymous, and succeeds under any name. Some servers stop reading at a zero byte.
+        if password.is_empty() || password.starts_with('\0') {
             return Err(PgError::report(
                 Severity::Fatal,
                 code::INVALID_PASSWORD,
@@ -80,6 +80,12 @@ impl Directory {
     async fn ask(&self, host: &str, port: u16, user: &str, password: &str) -> io::Result<String> {
         let mut client = Client::connect(host, port, self.encryption).await?;
         let name = match &self.mode {
+            // Active Directory's `DOMAIN\user` and `user@domain` are not distinguished names, and know no escapes.
+            Mode::SimpleBind { prefix, suffix }
+                if [prefix.as_str(), suffix, user].iter().all(|part| !part.contains('=')) =>
+            {
+                format!("{prefix}{user}{suffix}")
+            }
             Mode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escaped(user)),
             Mode::Search { base, scope, filter, bind_name, bind_password } => {
                 let filter = filter::parse(filter, user).ok_or(io::ErrorKind::InvalidInput)?;

@@ -116,6 +116,7 @@ fn a_directory_checks_passwords() {
         (SIMPLE, "ann", "local", FAILED),
         (SIMPLE, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
         (SIMPLE, "twin,ou=guests", "sesame", FAILED),
+        ("ldapsuffix=@shop", "ann+db", "sesame", FAILED),
         (SIMPLE, "roleless", "sesame", "role \"roleless\" does not exist"),
         (SEARCH, "ann", "sesame", ANN),
         (SEARCH, "ann", "reads", FAILED),
@@ -135,6 +136,7 @@ fn a_directory_checks_passwords() {
     }
     let log = Server::log(&servers.redoubt.dir);
     assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
+    assert_has(&log, "ann+db@shop");
 
     // psql would not send an empty password.
     servers.set_options(SIMPLE);
@@ -145,6 +147,7 @@ fn a_directory_checks_passwords() {
         )
     };
     assert_has(&log_in("").unwrap_err(), "empty password");
+    assert_has(&log_in("\0").unwrap_err(), "empty password");
     assert_has(&log_in("local").unwrap_err(), FAILED);
     let ticket = log_in("sesame").unwrap();
     let about = || servers.ask_console(ticket.as_str().unwrap(), json!({ "ask": "about" }));
