@@ -8,12 +8,14 @@ mod dump;
 mod jobs;
 mod journal;
 mod large_objects;
+mod padding;
 mod rehearsal;
 mod replication;
 mod report;
 mod roles;
 mod schema;
 mod settings;
+mod spelling;
 mod stuck;
 mod tables;
 mod way_back;
@@ -132,10 +134,13 @@ fn add_way_back(options: &Options) -> Result<Option<cutover::Verified>> {
         return import.target.run("SELECT pg_advisory_unlock_all()").map(|()| None);
     }
     let schema = Schema::read(options, &mut import.source, &mut import.target, &import.journal)?;
-    let compared =
-        import.verify_again(&schema).context("the target database is neither empty nor the source's copy")?;
+    import.verify_again(&schema).context("the target database is neither empty nor the source's copy")?;
     let mut report = import.new_report(&schema);
     report.lines.extend(import.open_way_back(&schema)?);
+    // The cluster may be in use, and the slot lacks what was written before it was made.
+    let compared = import
+        .verify_again(&schema)
+        .context("the way back is open, but may lack rows until --go-back --recopy; --abort closes it")?;
     Ok(Some(compared.summary(report)))
 }
 

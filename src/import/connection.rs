@@ -135,9 +135,7 @@ impl Connection {
 
     pub(super) fn target_at(info: &ConnectionInfo) -> Result<Self> {
         let mut target = Self::open("target", info, &[])?;
-        if !target
-            .holds("to_regproc('redoubt_subscription_errors') IS NOT NULL AND NOT pg_is_in_recovery()")?
-        {
+        if !target.holds("to_regproc('redoubt_mark_table_copied') IS NOT NULL AND NOT pg_is_in_recovery()")? {
             return Err("the target is not the writer of a Redoubt cluster of this version".into());
         }
         if !target.holds("current_setting('is_superuser')::bool")? {
@@ -160,6 +158,11 @@ impl Connection {
     /// Whether the target's cluster has a behavior.
     pub(super) fn has(&self, behavior: Behavior) -> bool {
         self.major_version() >= behavior.since()
+    }
+
+    /// Whether its subscriptions keep their errors and take settings. Those of PostgreSQL and of older clusters do not.
+    pub(super) fn has_subscription_extras(&mut self) -> Result<bool> {
+        self.holds("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
     }
 
     pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Remote) -> PgResult<T>) -> Result<T> {

@@ -11,7 +11,7 @@ use super::{Import, check, jobs, refusal};
 use crate::error::{Context, Error, Result};
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The source database's open and prepared transactions that have changed something. Any role may see these columns.
 /// Autovacuum's workers have no user.
@@ -290,31 +290,36 @@ impl Import<'_> {
         Ok(values)
     }
 
-    /// Those that are populated on the source, in the dump's order. Gives those that fail.
+    /// Those that are populated on the source, in the dump's order and under their owners' settings. Gives those that fail.
     pub(super) fn refresh_views(&mut self, schema: &Schema) -> Result<Vec<(String, Error)>> {
-        let views = self.source.column(&format!(
-            "SELECT oid::regclass FROM unnest({}) WITH ORDINALITY v (oid, at) JOIN pg_class USING (oid) WHERE relispopulated ORDER BY at",
+        let views = self.source.rows(&format!(
+            "SELECT oid::regclass, relowner FROM unnest({}) WITH ORDINALITY v (oid, at) JOIN pg_class USING (oid) WHERE relispopulated ORDER BY at",
             schema.oids("MATERIALIZED VIEW")
         ))?;
+        let mut environments = BTreeMap::new();
+        for owner in views.iter().map(|[_, owner]| owner).collect::<BTreeSet<_>>() {
+            environments
+                .insert(owner.clone(), self.settings.of_role(&mut self.source, owner)?.on(&mut self.target)?);
+        }
         self.target.run("SET LOCAL row_security = on")?;
         if self.options.is_reversed {
             // No view may be filled from the old rows of another.
-            for view in &views {
+            for [view, _] in &views {
                 self.environment
                     .evaluate(&mut self.target, &format!("REFRESH MATERIALIZED VIEW {view} WITH NO DATA"))?;
             }
         }
         let (mut queue, mut postponed, mut failed) = (VecDeque::from(views), 0, Vec::new());
-        while let Some(view) = queue.pop_front() {
+        while let Some([view, owner]) = queue.pop_front() {
             let sql = format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}");
-            match self.target.savepoint(|target| self.environment.evaluate(target, &sql))?.err() {
+            match self.target.savepoint(|target| environments[&owner].evaluate(target, &sql))?.err() {
                 None => postponed = 0,
                 // It reads one that is not populated yet, for example through a function.
                 Some(error)
                     if state_of(&error) == Some(code::OBJECT_NOT_IN_PREREQUISITE_STATE)
                         && postponed < queue.len() =>
                 {
-                    queue.push_back(view);
+                    queue.push_back([view, owner]);
                     postponed += 1;
                 }
                 Some(error) => failed.push((view, error)),

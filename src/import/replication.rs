@@ -152,6 +152,14 @@ impl Import<'_> {
     /// Gives the subscription's next worker the source database's settings, or takes them away. Others' are kept.
     pub(super) fn configure_worker(&mut self, is_wanted: bool) -> Result<()> {
         const SETTING: &str = "redoubt.subscription_settings";
+        if !self.target.has_subscription_extras()? {
+            if is_wanted {
+                tracing::warn!(
+                    "the cluster is of an older release, and applies changes without the database's search path"
+                );
+            }
+            return Ok(());
+        }
         let [database, present] =
             self.target.row(&format!("SELECT current_database(), current_setting('{SETTING}')"))?;
         let mut all: BTreeMap<String, BTreeMap<String, String>> = if present.is_empty() {

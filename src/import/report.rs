@@ -6,7 +6,7 @@ use super::connection::Connection;
 use super::journal::Journal;
 use super::schema::Schema;
 use super::settings::Settings;
-use super::{Import, roles, tables};
+use super::{Import, roles, spelling, tables};
 use crate::error::Result;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,8 @@ const NEVER_MOVED: &str = "
     FROM pg_user_mappings WHERE umoptions IS NULL;
     SELECT format('index %s, which is invalid', oid::regclass) FROM pg_index JOIN pg_class ON oid = indexrelid
     WHERE NOT indisvalid AND relkind = 'i';
+    SELECT format('the access method %I of %s (its rows are moved)', amname, c.oid::regclass)
+    FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relkind IN ('r', 'p', 'm') AND amname <> 'heap';
     SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
 /// Objects that a dump lacks because of their schema or their extension: description, name of the extension.
 /// Extensions' functions in C are left out, because the servers implement them differently.
@@ -58,7 +60,10 @@ const PROPERTIES: &str = "
     FROM pg_database WHERE datname = current_database();
     SELECT '', 'the privileges on the database', string_agg(item::text, ' ' ORDER BY item::text COLLATE \"C\")
     FROM pg_database, unnest(coalesce(datacl, acldefault('d', datdba))) item WHERE datname = current_database();
-    SELECT '', 'the version of EXTENSION ' || extname, extversion FROM pg_extension";
+    SELECT '', 'the version of EXTENSION ' || extname, extversion FROM pg_extension;
+    SELECT '', 'the owner of EXTENSION ' || extname, rolname FROM pg_extension JOIN pg_roles r ON r.oid = extowner WHERE NOT rolsuper;
+    SELECT '', format('the disabled triggers of CONSTRAINT %I on %s', conname, tgrelid::regclass), ''
+    FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE tgisinternal AND tgenabled IN ('D', 'R')";
 const PASSWORDS: &str = "SELECT rolname, 'the password of ROLE ' || rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL";
 const PARAMETER_PRIVILEGES: &str =
     "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
@@ -136,6 +141,12 @@ impl Import<'_> {
                 texts.iter_mut().for_each(|texts| drop(texts.remove(&entry.name)));
             }
         }
+        let [old, new] = &mut texts;
+        for (name, text) in new {
+            if let Some(same) = old.get(name).filter(|old| spelling::means_the_same(old, text)) {
+                text.clone_from(same);
+            }
+        }
         report.compare_all("definitions", &texts);
     }
 
@@ -154,7 +165,10 @@ impl Import<'_> {
         let read = |server: &mut Connection| -> Result<BTreeMap<String, String>> {
             let mut rows = server.rows(&query)?;
             rows.retain(|[role, name, _]| {
-                roles.contains(role) && !schema.excluded.contains(name.trim_start_matches("the version of "))
+                roles.contains(role)
+                    && !schema.excluded.contains(
+                        name.trim_start_matches("the version of ").trim_start_matches("the owner of "),
+                    )
             });
             let locale = ("the database's locale".into(), super::database::Locale::of(server)?.clause());
             Ok(rows.into_iter().map(|[_, name, value]| (name, value)).chain([locale]).collect())
@@ -175,9 +189,15 @@ impl Import<'_> {
             "SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
              WHERE setrole = 0 AND setdatabase = d.oid AND datname = current_database()",
         )?;
-        for (name, value) in self.settings.0.iter().filter(|(name, _)| !of_database.contains(name)) {
+        for (name, value) in self.settings.values.iter().filter(|(name, _)| !of_database.contains(name)) {
+            if self.settings.unknown.contains(name) || present.unknown.contains(name) {
+                report.lines.push(format!(
+                    "Not compared: the server's SETTING {name}, which the role's own setting hides"
+                ));
+                continue;
+            }
             let values =
-                [Some(value), present.0.get(name)].map(|value| value.map(|value| usual_spelling(value)));
+                [Some(value), present.values.get(name)].map(|value| value.map(|value| usual_spelling(value)));
             report.compare(
                 "settings",
                 &format!("the server's SETTING {name}"),
@@ -189,7 +209,9 @@ impl Import<'_> {
         let mut others =
             Connection::with_own_settings(source, &self.options.source)?.rows::<2>(CONFIGURED)?;
         others.retain(|row| {
-            !all.contains(row) && !self.settings.0.contains_key(&row[0]) && !of_database.contains(&row[0])
+            !all.contains(row)
+                && !self.settings.values.contains_key(&row[0])
+                && !of_database.contains(&row[0])
         });
         let names: Vec<_> =
             ["pg_hba.conf".into()].into_iter().chain(others.into_iter().map(|[name, _]| name)).collect();

@@ -8,7 +8,7 @@ use crate::error::Result;
 use redoubt_commands::remote::ConnectionInfo;
 use redoubt_functions::quote_literal;
 use redoubt_session::settings::split_identifiers;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// They can change a result, and leave the meaning of a dump and of copied rows alone.
 const EVALUATION: &str = "search_path,timezone,timezone_abbreviations,datestyle,intervalstyle,extra_float_digits,\
@@ -24,13 +24,20 @@ const OF_SERVER: &str = "
     ) THEN 'hidden' END, reset_val, boot_val FROM pg_settings WHERE context = 'user' AND (name !~ '[.]' OR source <> 'default')";
 const READS_FILES: &str = "has_table_privilege('pg_file_settings', 'SELECT')
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
+const PRIVILEGED: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
 const OF_FILES: &str = "SELECT lower(name), setting FROM pg_file_settings WHERE error IS NULL ORDER BY seqno";
-const OF_DATABASE: &str = "
+/// Those of the role 0 hold for all.
+const OF_ROLE: &str = "
     SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
-    WHERE setrole = 0 AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
+    WHERE setrole = $role AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
 
 /// What a new session in a database has, of the settings above and of those with a dot in their names.
-pub(super) struct Settings(pub BTreeMap<String, String>);
+#[derive(Clone)]
+pub(super) struct Settings {
+    pub values: BTreeMap<String, String>,
+    /// Those whose values are only the built-in defaults, because the server's could not be read.
+    pub unknown: BTreeSet<String>,
+}
 
 /// Those of them that a server accepts.
 #[derive(Default)]
@@ -43,39 +50,49 @@ pub(super) struct Environment {
 impl Settings {
     pub(super) fn read(side: &'static str, info: &ConnectionInfo) -> Result<Settings> {
         let mut server = Connection::with_own_settings(side, info)?;
-        let mut values = BTreeMap::new();
-        if server.holds(READS_FILES)? {
+        let (mut values, mut unknown, reads_files) =
+            (BTreeMap::new(), BTreeSet::new(), server.holds(READS_FILES)?);
+        if reads_files {
             values.extend(server.rows::<2>(OF_FILES)?.into_iter().map(<(_, _)>::from));
+            // A module may keep a key there, and every role can read what the subscription's worker is given.
+            let privileged = server.column(PRIVILEGED)?;
+            values.retain(|name, _| !privileged.contains(name));
         }
         for [name, hidden, value, default] in server.rows(OF_SERVER)? {
             if hidden.is_empty() {
                 values.insert(name, value);
             } else {
+                unknown.extend((!reads_files).then(|| name.clone()));
                 values.entry(name).or_insert(default);
             }
         }
-        values.extend(server.rows::<2>(OF_DATABASE)?.into_iter().map(<(_, _)>::from));
-        values.retain(|name, _| {
-            is_in(EVALUATION, name)
-                || is_in(PARSING, name)
-                || name.contains('.') && !name.starts_with("redoubt.")
-        });
-        Ok(Settings(values))
+        values.extend(server.rows::<2>(&OF_ROLE.replace("$role", "0"))?.into_iter().map(<(_, _)>::from));
+        values.retain(|name, _| affects_results(name));
+        Ok(Settings { values, unknown })
+    }
+
+    /// What a role has once it has logged in.
+    pub(super) fn of_role(&self, server: &mut Connection, role_oid: &str) -> Result<Settings> {
+        let own = server.rows::<2>(&OF_ROLE.replace("$role", role_oid))?.into_iter().map(<(_, _)>::from);
+        let mut settings = self.clone();
+        settings.values.extend(own.filter(|(name, _)| affects_results(name)));
+        Ok(settings)
     }
 
     /// The statement that sets the search path for reading a table: planning that inlines the functions of its indexes.
     /// Without `$user` the path means the same on both servers, so values such as `regclass` are written alike.
     pub(super) fn for_reading(&self) -> String {
-        let schemas = self.0.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();
+        let schemas =
+            self.values.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();
         let schemas = schemas.iter().filter(|schema| *schema != "$user").map(|schema| quote_literal(schema));
         schemas.fold("SET LOCAL search_path = pg_catalog".into(), |sql, schema| format!("{sql}, {schema}"))
     }
 
     /// Tries each in the caller's transaction. The cutover's report names those that the target lacks.
     pub(super) fn on(&self, server: &mut Connection) -> Result<Environment> {
-        let privileged = server.column("SELECT lower(name) FROM pg_settings WHERE context <> 'user'")?;
+        let privileged = server.column(PRIVILEGED)?;
         let mut environment = Environment::default();
-        for (name, value) in self.0.iter().filter(|(name, _)| !privileged.contains(name)) {
+        for (name, value) in self.values.iter().filter(|(name, _)| !privileged.contains(name)) {
             let [own] = server.row(&format!("SELECT current_setting({}, true)", quote_literal(name)))?;
             if server.attempt(&set_locally([(name, value), (name, &own)]))?.is_none() {
                 environment.wanted.insert(name.clone(), value.clone());
@@ -135,6 +152,10 @@ fn set_locally<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -
         format!("pg_catalog.set_config({}, {}, true)", quote_literal(name), quote_literal(value))
     };
     format!("SELECT {}", values.into_iter().map(call).collect::<Vec<_>>().join(", "))
+}
+
+fn affects_results(name: &str) -> bool {
+    is_in(EVALUATION, name) || is_in(PARSING, name) || name.contains('.') && !name.starts_with("redoubt.")
 }
 
 fn is_in(list: &str, name: &str) -> bool {

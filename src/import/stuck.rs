@@ -125,7 +125,8 @@ impl Import<'_> {
              FROM redoubt_subscription_errors(), pg_subscription s WHERE subid = s.oid AND subname = '{}'",
             self.journal.slot()
         );
-        let known = if self.options.is_reversed { None } else { self.target.rows(&query)?.pop() };
+        let known =
+            if self.target.has_subscription_extras()? { self.target.rows(&query)?.pop() } else { None };
         Ok(known.unwrap_or_else(|| ["", "", "the subscriber's log has the reason"].map(String::from)))
     }
 }

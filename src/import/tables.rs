@@ -4,6 +4,7 @@ use super::Import;
 use super::connection::{Connection, number};
 use super::jobs::{self, Job};
 use super::journal::{self, Phase, Record};
+use super::padding::PaddedTypes;
 use super::replication::Snapshot;
 use super::schema::Schema;
 use super::settings::Environment;
@@ -25,12 +26,9 @@ pub(super) const HAS_IDENTITY: &str = "
          AND CASE c.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
          AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY (indkey) AND attgenerated <> '')))";
 
-/// The types whose text has that of a `char(n)` in it.
-const PADDED_TYPES: &str = "
-    WITH RECURSIVE padded (oid) AS (SELECT 'bpchar'::regtype::oid UNION SELECT whole FROM padded JOIN (
-        SELECT oid, unnest(ARRAY[typbasetype, typelem]) FROM pg_type
-        UNION ALL SELECT reltype, atttypid FROM pg_attribute JOIN pg_class ON oid = attrelid WHERE reltype <> 0
-    ) parts (whole, part) ON part = padded.oid) TABLE padded";
+/// Whether a row of `pg_attribute` is a column with data of the relation `c`.
+pub(super) const IS_COLUMN: &str =
+    "attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')";
 /// For the table `$table`: statements that set aside what would act on copied rows or refuse them, and that put it back.
 const OBSTACLES: &str = "
     SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
@@ -119,21 +117,12 @@ pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table
 
 /// `relations` follows FROM, and gives `c` and `condition`.
 pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
-    let list = |item: &str| {
-        format!(
-            "SELECT string_agg({item}, ', ' ORDER BY attnum) FROM pg_attribute
-             WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')"
-        )
-    };
-    let padded = if schema.ignores_padding { source.column(PADDED_TYPES)?.join(",") } else { String::new() };
-    // Within an array or a row, padding also brings quotes.
-    let compared = list(&format!(
-        r#"format(CASE WHEN atttypid <> ALL ('{{{padded}}}') THEN '%I' WHEN atttypid = 'bpchar'::regtype THEN '%I::text'
-                       ELSE 'pg_catalog.translate(%I::text, '' "\'', '''')' END, attname)"#
-    ));
-    let columns = list("quote_ident(attname)");
+    let padded = schema.ignores_padding.then(|| PaddedTypes::read(source)).transpose()?;
+    let columns = format!(
+        "SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute WHERE {IS_COLUMN}"
+    );
     let rows = source.rows(&format!(
-        "SELECT c.oid, c.oid::regclass, greatest(pg_table_size(c.oid), 1), condition, ({compared}), ({columns} AND attgenerated = ''),
+        "SELECT c.oid, c.oid::regclass, greatest(pg_table_size(c.oid), 1), condition, ({columns}), ({columns} AND attgenerated = ''),
             CASE WHEN condition IS NOT NULL THEN 'configuration' WHEN relpersistence <> 'p' THEN 'unlogged'
                  WHEN NOT pg_has_role(relowner, 'USAGE') THEN 'not owned' WHEN {HAS_IDENTITY} THEN 'identity'
                  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN 'unique' END
@@ -157,7 +146,7 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
             following,
             is_configuration,
             filter,
-            columns,
+            columns: padded.as_ref().map_or(Ok(columns), |padded| padded.columns(source, &oid, ""))?,
             copied_columns,
             set_path: schema.set_path.clone(),
         })

@@ -20,6 +20,10 @@ const CLUSTER_PROBLEMS: &str = "
 const POSTGRES_PROBLEMS: &str = "
     SELECT 'the source has no free worker; raise max_logical_replication_workers'
     WHERE current_setting('max_logical_replication_workers')::int <= (SELECT count(*) FROM pg_subscription WHERE subenabled)";
+const NARROW_ENCODING: &str = "
+    SELECT format('On the way back, the source stops following at the first %s',
+        CASE e WHEN 'SQL_ASCII' THEN 'text with more bytes than its column allows' ELSE 'character that ' || e || ' lacks' END)
+    FROM current_setting('server_encoding') e WHERE e <> 'UTF8'";
 /// Whether applying a change to the table `c` would repeat what a trigger has done already, or call a function that may need a
 /// search path. PostgreSQL's workers have none.
 const RUNS_USERS_CODE: &str = "
@@ -112,7 +116,7 @@ impl<'a> Import<'a> {
         }
         let line =
             |table: &Table| Some(format!("On the way back, {} {}", table.name, table.following.limit()?));
-        Ok(tables.iter().filter_map(line).collect())
+        Ok(tables.iter().filter_map(line).chain(back.target.column(NARROW_ENCODING)?).collect())
     }
 
     /// Its name follows from the two databases, so that nothing has to remember it.
@@ -155,7 +159,7 @@ impl<'a> Import<'a> {
         let present = BTreeSet::from_iter(self.target.column(
             "SELECT concat_ws(' ', nspname, relname) FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace",
         )?);
-        let is_missing = |name: &str, kind: &str| !present.contains(name[kind.len()..].trim_start());
+        let is_missing = |name: &str, kind: &str| !present.contains(&name[kind.len() + 1..]);
         let relations = schema
             .entries
             .iter()
@@ -174,14 +178,16 @@ impl<'a> Import<'a> {
 /// Follows less of a table if PostgreSQL could not apply all of its changes.
 fn limit_following(postgres: &mut Connection, table: &mut Table) -> Result<()> {
     let facts = postgres.rows(&format!(
-        "SELECT {RUNS_USERS_CODE}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate)
+        "SELECT {RUNS_USERS_CODE}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),
+            row_security_active(oid) OR NOT (SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{{INSERT,UPDATE,DELETE,TRUNCATE}}'::text[]) p)
          FROM pg_class c WHERE oid = to_regclass({})",
         quote_literal(&table.name)
     ))?;
     let reason = match facts.first().map(|facts| facts.each_ref().map(|fact| fact == "t")) {
         None => "the source lacks it",
-        Some([true, _]) => "its changes would run a trigger, or a function without a search path",
-        Some([_, true])
+        Some([_, _, true]) => "the source's role may not write it, which --go-back needs too",
+        Some([true, _, _]) => "its changes would run a trigger, or a function without a search path",
+        Some([_, true, _])
             if postgres.run(&format!("SELECT DISTINCT * FROM {} LIMIT 0", table.name)).is_err() =>
         {
             "it has no key, and a column without equality"

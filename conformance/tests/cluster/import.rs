@@ -1,6 +1,7 @@
 //! `redoubt import` from a real PostgreSQL.
 
 mod accounting;
+mod comparing;
 mod random;
 
 use crate::replication::Postgres;
