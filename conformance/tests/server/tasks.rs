@@ -34,7 +34,9 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
     let mut holder = RawClient::session(port);
     holder.query("BEGIN; LOCK t");
     let mut waiters: Vec<_> = (0..crowd).map(|_| RawClient::session(port)).collect();
-    assert!(waiters.iter_mut().all(|waiter| waiter.send(b'Q', b"TABLE t\0")));
+    let stubborn =
+        b"DO 'BEGIN LOOP BEGIN PERFORM FROM t; EXIT; EXCEPTION WHEN OTHERS THEN END; END LOOP; END'\0";
+    assert!(waiters.iter_mut().all(|waiter| waiter.send(b'Q', stubborn)));
     assert_eq!(server.psql("SELECT 1"), "1");
     metrics(metrics_port, ["redoubt_sessions"]).expect("it is still monitored");
     assert_eq!(holder.query("COMMIT")[0].kind, b'C');

@@ -116,7 +116,7 @@ impl Remote {
             Ok(remote)
         };
         open().map_err(|error: PgError| match error.code() {
-            code::QUERY_CANCELED | code::ADMIN_SHUTDOWN => error,
+            found if found == code::ADMIN_SHUTDOWN || redoubt_txn::Interrupt::has_canceled(&error) => error,
             _ => failure(format!("connection to server {address} failed: {}", error.message())),
         })
     }
@@ -136,7 +136,7 @@ impl Remote {
     /// Whether the server no longer answers an empty query.
     pub(crate) fn is_closed(&mut self) -> PgResult<bool> {
         match self.query("") {
-            Err(error) if error.code() == code::QUERY_CANCELED => Err(error),
+            Err(error) if redoubt_txn::Interrupt::has_canceled(&error) => Err(error),
             answer => interrupts::check().map(|()| answer.is_err()),
         }
     }

@@ -18,6 +18,7 @@ impl Session {
         let interrupts = self.facts.backend.interrupts();
         let all = [
             Interrupt::Cancel,
+            Interrupt::OutOfThreads,
             Interrupt::StatementTimeout,
             Interrupt::Terminate,
             Interrupt::IdleInTransactionTimeout,

@@ -32,6 +32,16 @@ pub enum Interrupt {
     OutOfThreads = 512,
 }
 
+const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
+
+impl Interrupt {
+    /// Whether an error is an order to end the statement. Who handles errors of all kinds must pass it on.
+    pub fn has_canceled(error: &PgError) -> bool {
+        error.code() == code::QUERY_CANCELED
+            || error.code() == code::INSUFFICIENT_RESOURCES && error.message() == OUT_OF_THREADS
+    }
+}
+
 /// One connection's pending interrupts. Anyone may raise one; the connection's own thread checks.
 #[derive(Default)]
 pub struct Interrupts {
@@ -111,8 +121,7 @@ impl Interrupts {
         }
         if is(Interrupt::OutOfThreads) {
             self.clear(Interrupt::OutOfThreads);
-            let message = "canceling statement because the server cannot start another thread";
-            return Err(PgError::new(code::INSUFFICIENT_RESOURCES, message)
+            return Err(PgError::new(code::INSUFFICIENT_RESOURCES, OUT_OF_THREADS)
                 .hint("Raise the limit on tasks (TasksMax, pids.max, ulimit -u) above max_connections."));
         }
         for (interrupt, message) in [

@@ -4,7 +4,7 @@
 use super::fields::Fields;
 use super::former::Former;
 use super::lines::Lines;
-use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_error::{PgError, PgResult, Severity};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -106,7 +106,8 @@ impl Ahead {
                 }
                 // These are not about the data, and must not wait behind rows that may wait for a lock.
                 Err(error)
-                    if error.code() == code::QUERY_CANCELED || error.fields().severity != Severity::Error =>
+                    if redoubt_txn::Interrupt::has_canceled(&error)
+                        || error.fields().severity != Severity::Error =>
                 {
                     return Err(error);
                 }

@@ -501,7 +501,7 @@ impl Caught {
     fn catches(self, error: &PgError) -> bool {
         let found = error.code();
         match self {
-            Caught::Others => ![code::QUERY_CANCELED, code::ASSERT_FAILURE].contains(&found),
+            Caught::Others => found != code::ASSERT_FAILURE && !redoubt_txn::Interrupt::has_canceled(error),
             Caught::Code(wanted) if wanted.as_str().ends_with("000") => {
                 found.as_str()[..2] == wanted.as_str()[..2]
             }
