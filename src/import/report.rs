@@ -183,7 +183,10 @@ impl Import<'_> {
     /// Settings that can change a result get a line each, and the others share one.
     pub(super) fn compare_server_settings(&mut self, report: &mut Report) -> Result<()> {
         let ([source, target], mut info) = (report.sides, self.options.target.clone());
-        info.set("dbname", &self.target.row::<1>("SELECT current_database()")?[0]);
+        // A check may run in another database. PostgreSQL's answer would be garbled if its encodings are mixed.
+        if !self.options.is_reversed {
+            info.set("dbname", &self.target.row::<1>("SELECT current_database()")?[0]);
+        }
         let present = Settings::read(target, &info)?;
         let of_database = self.source.column(
             "SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d

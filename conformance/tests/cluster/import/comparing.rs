@@ -131,3 +131,12 @@ fn the_way_back_passes_over_what_its_role_may_not_write() {
     old.run("ALTER TABLE theirs OWNER TO app");
     servers.succeeds(&[&program, "--go-back"], &["2 tables with 2 rows"]);
 }
+
+#[test]
+fn the_way_back_finds_a_database_whose_name_is_in_another_encoding() {
+    let (mut servers, mut old, _) = Servers::start();
+    old.run("CREATE DATABASE köln TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'");
+    servers.source = uri(servers.postgres.target.port, "k%C3%B6ln");
+    servers.succeeds(&["--cutover", "--way-back"], &["character that LATIN1 lacks"]);
+    servers.succeeds(&["--go-back"], &[]);
+}
