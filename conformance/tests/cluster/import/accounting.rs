@@ -88,6 +88,7 @@ fn definitions_keep_their_operators_and_functions() {
     );
     servers.succeeds(&["--cutover"], &[]);
     new.check("TABLE v", "|t|1");
+    new.check("SELECT pg_get_viewdef('v') LIKE '%OPERATOR(ext.<) ROW%'", "t");
 }
 
 #[test]

@@ -349,11 +349,13 @@ impl Printer<'_> {
     fn row_compare(&mut self, calls: &[Call]) -> PgResult<()> {
         self.text("(ROW(");
         self.list(calls, |p, call| p.top_level(&call.args[0], true))?;
-        // Each column has an operator of its own, so the name has no schema.
+        // Each column has an operator of its own, so the name has a schema only if they all share it.
         let CallForm::Operator { symbol, .. } = &calls[0].form else {
             return Err(redoubt_error::PgError::internal("rows are compared by operators"));
         };
-        self.text(&format!(") {symbol} ROW("));
+        let names = calls.iter().map(|call| self.call_operator(call)).collect::<PgResult<Vec<_>>>()?;
+        let name: &str = if names.iter().all(|name| *name == names[0]) { &names[0] } else { symbol };
+        self.text(&format!(") {name} ROW("));
         self.list(calls, |p, call| p.top_level(&call.args[1], true))?;
         self.text("))");
         Ok(())
