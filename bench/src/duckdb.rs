@@ -33,6 +33,8 @@ pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f
 
 /// Installs packages into a directory, and returns what a program prints there.
 pub fn run_python(dir: &Path, packages: &[&str], program: &str, argument: &str) -> Result<String, String> {
-    output_of(Command::new("python3").args(["-m", "pip", "install", "--quiet", "--target"]).arg(dir).args(packages))?;
+    output_of(
+        Command::new("python3").args(["-m", "pip", "install", "--quiet", "--target"]).arg(dir).args(packages),
+    )?;
     output_of(Command::new("python3").args(["-c", program, argument]).current_dir(dir))
 }

@@ -35,7 +35,8 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
     let dir = redoubt_conformance::scratch_dir("tpcds");
     let texts = generate(&dir, 0.0);
     std::fs::remove_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-    let [tables, definitions, queries]: [Vec<String>; 3] = serde_json::from_str(&texts?).map_err(|error| format!("TPC-DS's texts: {error}"))?;
+    let [tables, definitions, queries]: [Vec<String>; 3] =
+        serde_json::from_str(&texts?).map_err(|error| format!("TPC-DS's texts: {error}"))?;
     Ok(Workload {
         name: format!("TPC-DS {scale_factor}"),
         schema: definitions.concat(),

@@ -117,6 +117,18 @@ behaviors! {
         DenialsSayWhoMay,
         /// The role in a user name map may be `all`, a `+group` or a regular expression.
         IdentMapRoleSets,
+        /// GET DIAGNOSTICS takes PG_ROUTINE_OID.
+        RoutineOidDiagnostic,
+        /// XMLSERIALIZE takes INDENT and NO INDENT.
+        XmlSerializeIndent,
+        /// A subquery in FROM needs no alias.
+        SubqueriesWithoutAlias,
+        /// SYSTEM_USER is a keyword.
+        SystemUser,
+        /// CREATE STATISTICS needs no name.
+        StatisticsWithoutName,
+        /// A column's definition takes STORAGE, and the mode may be DEFAULT.
+        ColumnStorageClause,
     }
     17 {
         /// Constructors, predicates and query functions of SQL/JSON, JSON_TABLE, and more methods in `jsonpath`.
@@ -181,6 +193,14 @@ behaviors! {
         SessionAuthorizationRechecksRole,
         /// The error about a parameter's range gives the limits with their unit.
         ParameterRangesShowUnits,
+        /// PL/pgSQL declares arrays of `%TYPE` and `%ROWTYPE`.
+        ArraysOfDeclaredTypes,
+        /// AT LOCAL converts to the session's time zone.
+        AtLocal,
+        /// SET ACCESS METHOD takes DEFAULT.
+        DefaultAccessMethod,
+        /// SET STATISTICS takes DEFAULT.
+        DefaultStatisticsTarget,
     }
     18 {
         /// RETURNING can name OLD and NEW.
@@ -213,8 +233,6 @@ behaviors! {
         SkipScans,
         /// Protocol 3.2, and TLS without an SSLRequest.
         ExtendedHandshake,
-        /// Smaller additions to the grammar, such as AT LOCAL and subqueries without an alias.
-        AddedClauses,
         /// EXPLAIN prints subplans, row counts and disabled nodes differently.
         RevisedExplain,
         /// COPY TO reads populated materialized views.
@@ -295,6 +313,10 @@ behaviors! {
         AlterConstraintNotValidError,
         /// The error about an attribute that a constraint cannot have has a position.
         ConstraintAttributePositions,
+        /// ALTER DEFAULT PRIVILEGES takes LARGE OBJECTS.
+        LargeObjectDefaultPrivileges,
+        /// CREATE FOREIGN TABLE takes LIKE.
+        ForeignTableLike,
     }
 }
 

@@ -66,7 +66,7 @@ impl Printer<'_> {
             ) => {
                 self.between(option(kind), value, " AS ")?;
                 self.type_name(datum(type_oid).as_oid()?, *typmod)?;
-                if Behavior::AddedClauses.is_on() {
+                if Behavior::XmlSerializeIndent.is_on() {
                     self.text(if indent.is_empty() { " NO INDENT" } else { " INDENT" });
                 }
             }

@@ -13,7 +13,7 @@ use redoubt_version::Behavior;
 pub(super) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
     let letter = match &*mode.name.to_ascii_lowercase() {
         "plain" => return Ok('p'),
-        "default" if Behavior::AddedClauses.is_on() => {
+        "default" if Behavior::ColumnStorageClause.is_on() => {
             return Ok(scope.catalog().type_must(type_oid)?.typstorage);
         }
         "external" => 'e',

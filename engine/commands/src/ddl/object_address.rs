@@ -109,7 +109,7 @@ pub fn object_address(
         "default acl" => {
             let ([objects], user) = (exactly(args, "argument")?, at_least(names, 1)?[0]);
             let letter = objects.chars().next().unwrap_or(' ');
-            if !Behavior::AddedClauses.choose("rSfTnL", "rSfTn").contains(letter) {
+            if !Behavior::LargeObjectDefaultPrivileges.choose("rSfTnL", "rSfTn").contains(letter) {
                 return Err(invalid(format!("unrecognized default ACL object type \"{letter}\"")));
             }
             let key = (

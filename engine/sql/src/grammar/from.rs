@@ -133,7 +133,7 @@ impl Cursor<'_> {
 
     fn subquery(&mut self, query: Query, lateral: bool, pos: usize) -> PgResult<TableRef> {
         let alias = self.optional_alias()?;
-        if alias.is_none() && !redoubt_version::Behavior::AddedClauses.is_on() {
+        if alias.is_none() && !redoubt_version::Behavior::SubqueriesWithoutAlias.is_on() {
             let (what, example) = match query.body {
                 QueryBody::Values { .. } => ("VALUES", "VALUES"),
                 _ => ("subquery", "SELECT"),

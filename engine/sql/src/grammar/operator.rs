@@ -81,7 +81,7 @@ pub(crate) fn infix_level(c: &Cursor<'_>, mode: Mode) -> Option<Level> {
             }
             "operator" if *c.peek_nth(1) == Token::LParen => Level::Operator,
             "at" if full && c.at_nth(1, "time") => Level::At,
-            "at" if full && c.at_nth(1, "local") && Behavior::AddedClauses.is_on() => Level::At,
+            "at" if full && c.at_nth(1, "local") && Behavior::AtLocal.is_on() => Level::At,
             "collate" if full => Level::Collate,
             _ => return None,
         },

@@ -37,7 +37,7 @@ impl Cursor<'_> {
     }
 
     pub(super) fn at_system_user(&self) -> bool {
-        self.at("system_user") && redoubt_version::Behavior::AddedClauses.is_on()
+        self.at("system_user") && redoubt_version::Behavior::SystemUser.is_on()
     }
 
     /// COLLATION FOR (x).

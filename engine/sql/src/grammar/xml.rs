@@ -66,7 +66,7 @@ impl Cursor<'_> {
         let mut args = self.document_or_content(pos)?;
         self.expect("as")?;
         args.push(null_of(self.type_name()?));
-        if Behavior::AddedClauses.is_on() && !self.eat_seq(&["no", "indent"]) && self.eat("indent") {
+        if Behavior::XmlSerializeIndent.is_on() && !self.eat_seq(&["no", "indent"]) && self.eat("indent") {
             args.push(flag(Some(true), pos));
         }
         Ok(system_call("xmlserialize", args, pos))

@@ -119,7 +119,7 @@ impl Cursor<'_> {
             "unlogged" => C::SetUnlogged,
             "access" => {
                 self.expect("method")?;
-                let is_default = Behavior::AddedClauses.is_on() && self.eat("default");
+                let is_default = Behavior::DefaultAccessMethod.is_on() && self.eat("default");
                 C::SetAccessMethod(if is_default { None } else { Some(self.col_id()?) })
             }
             _ => match self.expect_one(&["oids", "cluster"])? {
@@ -226,7 +226,11 @@ impl Cursor<'_> {
 
     /// Behind SET STATISTICS; DEFAULT is -1.
     pub(super) fn statistics_target(&mut self) -> PgResult<i32> {
-        if Behavior::AddedClauses.is_on() && self.eat("default") { Ok(-1) } else { self.signed_integer() }
+        if Behavior::DefaultStatisticsTarget.is_on() && self.eat("default") {
+            Ok(-1)
+        } else {
+            self.signed_integer()
+        }
     }
 
     fn alter_constraint(&mut self) -> PgResult<AlterTableCommand> {

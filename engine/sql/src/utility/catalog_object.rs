@@ -73,7 +73,7 @@ impl Cursor<'_> {
 
     pub(super) fn create_statistics(&mut self) -> PgResult<UtilityStatement> {
         self.expect("statistics")?;
-        let is_unnamed = Behavior::AddedClauses.is_on()
+        let is_unnamed = Behavior::StatisticsWithoutName.is_on()
             && (self.at("on") || *self.peek() == sqlparser::tokenizer::Token::LParen);
         let if_not_exists = self.if_not_exists()?;
         let name = if is_unnamed { None } else { Some(self.any_name()?) };

@@ -172,7 +172,7 @@ impl Cursor<'_> {
         let name = self.col_id()?;
         let pos = name.pos;
         let type_name = Some(self.type_name()?);
-        let has_storage = Behavior::AddedClauses.is_on() && self.eat("storage");
+        let has_storage = Behavior::ColumnStorageClause.is_on() && self.eat("storage");
         let storage = if has_storage { Some(self.storage_mode()?) } else { None };
         let compression = if self.eat("compression") { Some(self.compression_method()?) } else { None };
         let options = self.foreign_options(false)?;
@@ -182,7 +182,11 @@ impl Cursor<'_> {
 
     /// What follows STORAGE.
     pub(super) fn storage_mode(&mut self) -> PgResult<Ident> {
-        if Behavior::AddedClauses.is_on() && self.at("default") { self.col_label() } else { self.col_id() }
+        if Behavior::ColumnStorageClause.is_on() && self.at("default") {
+            self.col_label()
+        } else {
+            self.col_id()
+        }
     }
 
     /// A compression method, or DEFAULT.

@@ -204,7 +204,9 @@ impl Cursor<'_> {
         let option = self.option_for(is_grant)?;
         let privileges = self.privileges()?;
         self.expect("on")?;
-        let object = if Behavior::AddedClauses.is_on() && self.eat_phrase(&["large", "objects"])? {
+        let object = if Behavior::LargeObjectDefaultPrivileges.is_on()
+            && self.eat_phrase(&["large", "objects"])?
+        {
             O::LargeObject
         } else {
             match self.expect_one(&["tables", "functions", "routines", "sequences", "types", "schemas"])? {
