@@ -129,7 +129,7 @@ fn insist(servers: &Servers, arguments: &[&str]) -> String {
     }
 }
 
-/// The sorted lines of each object in a plain dump, by the name that the import has for it. Definitions lose their indentation.
+/// The words or the sorted rows of each object in a plain dump, by the name that the import has for it.
 fn objects(uri: &str) -> BTreeMap<String, Vec<String>> {
     let (mut objects, mut name) = (BTreeMap::<String, Vec<String>>::new(), String::new());
     for line in printed(Command::new("pg_dump").arg(uri), true, &[]).lines() {
@@ -140,10 +140,11 @@ fn objects(uri: &str) -> BTreeMap<String, Vec<String>> {
         } else if !line.is_empty()
             && !["--", "SET ", "\\restrict", "\\unrestrict"].iter().any(|start| line.starts_with(start))
         {
-            let line = if name.starts_with("TABLE DATA") { line } else { line.trim_start() };
-            objects.entry(name.clone()).or_default().push(line.into());
+            let pieces =
+                line.split(|c| c == ' ' && !name.starts_with("TABLE DATA")).filter(|piece| !piece.is_empty());
+            objects.entry(name.clone()).or_default().extend(pieces.map(String::from));
         }
     }
-    objects.values_mut().for_each(|lines| lines.sort());
+    objects.iter_mut().filter(|(name, _)| name.starts_with("TABLE DATA")).for_each(|(_, rows)| rows.sort());
     objects
 }
