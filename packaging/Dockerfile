@@ -2,7 +2,7 @@
 FROM debian:bookworm-slim
 COPY redoubt_*.deb /tmp/
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends /tmp/redoubt_*.deb ca-certificates postgresql-client \
+    && apt-get install --yes --no-install-recommends /tmp/redoubt_*.deb ca-certificates postgresql-client xz-utils zstd \
     && rm -rf /tmp/redoubt_*.deb /var/lib/apt/lists/*
 COPY container-start /usr/local/bin/
 USER redoubt

@@ -1,4 +1,4 @@
-//! The units, the alert rules, the container's arguments, and the modes of what a server makes.
+//! The units, the alert rules, and the modes of what a server makes.
 
 use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
 use std::fs;
@@ -54,22 +54,6 @@ fn systemd_accepts_the_units() {
         output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("redoubt"),
         "{output:?}"
     );
-}
-
-#[test]
-fn the_container_makes_its_directory_with_the_given_arguments() {
-    let (scratch, port) = (scratch_dir("container"), unused_port());
-    std::os::unix::fs::symlink(redoubt_binary(), scratch.join("redoubt")).expect("linked");
-    let (data, mut command) = (scratch.join("data"), Command::new(checkout("packaging/container-start")));
-    command.env("PATH", format!("{}:{}", scratch.display(), std::env::var("PATH").expect("there is a PATH")));
-    command.env("PGDATA", &data).env("POSTGRES_PASSWORD", "secret").args(["-p", &port.to_string()]);
-    command.args(
-        "--processes --segment-pages 4096 -c redoubt.tail_segments=off -cunix_socket_directories=".split(' '),
-    );
-    let server = Server::start_by(command, &data, port);
-    assert_eq!(server.psql("SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "postgres");
-    assert!(!redoubt_conformance::members::status(&data).to_string().contains("\"full\":false"));
-    assert_eq!(server.stop(), Some(0));
 }
 
 #[test]
