@@ -64,23 +64,25 @@ fn scripts_run_once_and_wholly_as_the_given_role_in_its_database() {
     container.write("init/1.sql", "CREATE TABLE t AS SELECT current_user::text");
     container.write("init/2.sql", "INSERT INTO t VALUES ('compressed')");
     assert!(Command::new("gzip").arg(container.home.join("init/2.sql")).status().expect("it runs").success());
-    container.write("init/3.sh", "psql -c 'SELECT 1 / 0'\ntrue");
+    container.write("init/3.sh", "psql -c 'SELECT 1 / 0' | cat\ntrue");
     let failed = container.server_command("start", &variables).output().expect("bash runs");
     assert!(String::from_utf8_lossy(&failed.stderr).contains("division by zero"), "{failed:?}");
     assert!(!failed.status.success() && !container.data.exists());
 
-    container.write("init/3.sh", "psql -c \"INSERT INTO t VALUES ('shell')\"");
+    container.write("init/3.sh", "docker_process_sql -c \"INSERT INTO t VALUES ('shell')\"");
     container.write("init/4.sh", "echo host all all all scram-sha-256 >$PGDATA/pg_hba.conf");
+    container.write("init/5.sh", "echo \"my.path = '$PGDATA'\" >>$PGDATA/postgresql.conf");
     for _start in 0..2 {
-        let server = container.start("start", &variables);
+        let server = container.start("postgres -clog_statement=all", &variables);
         let rows = |password: &str| {
             let mut psql = server.psql_command();
-            psql.args(["-U", role, "-d", &format!("dbname='{database}'"), "-Atc", "TABLE t"]);
+            psql.args(["-U", role, "-d", &format!("dbname='{database}'"), "-Atc", "TABLE t; SHOW my.path"]);
             String::from_utf8(psql.env("PGPASSWORD", password).output().expect("psql runs").stdout)
                 .expect("text")
         };
-        assert_eq!(rows("it's $ecret"), format!("{role}\ncompressed\nshell\n"));
+        assert_eq!(rows("it's $ecret"), format!("{role}\ncompressed\nshell\n{}\n", container.data.display()));
         assert_eq!(rows("another"), "");
+        assert!(!Server::log(&container.data).contains("$ecret"));
         assert_eq!(server.stop(), Some(0));
     }
 }
