@@ -6,7 +6,7 @@ use redoubt_buffer::RelNode;
 use redoubt_txn::{LockWait, Snapshot, Xid};
 use std::sync::Arc;
 
-const ROWS: usize = 2000;
+const ROWS: usize = 4000;
 
 fn filled(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
     let index = engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap();
