@@ -20,9 +20,9 @@ fn a_hung_reader_lags_and_probes_fail_without_storage() {
     });
     let (writer, reader) = (cluster.server.port + 30, cluster.server.port + 31);
     let rules = include_str!("../../../packaging/prometheus/alerts.yml");
-    for name in
-        rules.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| word.starts_with("redoubt_"))
-    {
+    let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');
+    let only_with_etcd = "redoubt_metadata_writable";
+    for name in words.filter(|word| word.starts_with("redoubt_") && *word != only_with_etcd) {
         wait(name, || metrics(writer, [name]).is_ok());
     }
 
