@@ -75,6 +75,7 @@ fn queries() -> Vec<String> {
     let others = [
         "SELECT md5(string_agg(t::text || ctid || xmin, '')) FROM t WHERE i > 0",
         "SELECT sum(length(s)), sum(a[1]), sum(late) FROM t",
+        "SELECT sum(length(s)) FROM (SELECT s FROM t WHERE i > 0 ORDER BY k LIMIT 500) first",
         "SELECT sum(k) FROM parent WHERE i < 10 AND k > 500",
         "SET plan_cache_mode = force_generic_plan; PREPARE p AS SELECT sum(k) FROM t WHERE i > $2 AND c = $1; EXECUTE p('a', 5)",
         "EXECUTE p('b', -5)",

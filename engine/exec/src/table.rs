@@ -23,6 +23,8 @@ pub(crate) struct TableReader {
     pub desc: TupleDesc,
     /// The row delivered last.
     pub last: Cell<Option<TableRow>>,
+    /// Storage aggregates the rows. They cannot be fetched again by their places, so no value is late.
+    pub has_folded_rows: bool,
 }
 
 impl TableReader {
@@ -32,7 +34,7 @@ impl TableReader {
             return Err(PgError::internal("a table scan needs a table"));
         };
         let table = x.ctx.storage.relations.open(*relid)?;
-        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None) })
+        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), has_folded_rows: false })
     }
 
     /// Writes the columns that are wanted of a row into their slots.
@@ -45,12 +47,10 @@ impl TableReader {
         frame: &mut [Datum],
     ) -> PgResult<()> {
         self.last.set(Some((scan.relid, tid)));
+        let is_late = |slot| !self.has_folded_rows && scan.late.contains(slot);
         let is_wanted = |column: usize| {
             scan.whole_row.is_some()
-                || scan
-                    .columns
-                    .iter()
-                    .any(|(attno, slot)| *attno as usize == column + 1 && !scan.late.contains(*slot))
+                || scan.columns.iter().any(|(attno, slot)| *attno as usize == column + 1 && !is_late(*slot))
         };
         let mut scratch = Vec::new();
         let tuple = self.table.heap.with_long_values(tuple, is_wanted, &mut scratch)?;

@@ -77,11 +77,12 @@ impl Node for SeqScanState {
             {
                 return self.foreign.next(x, self.id, &node.scan, desc);
             }
-            let reader = TableReader::open(x, node.scan.range)?;
+            let mut reader = TableReader::open(x, node.scan.range)?;
             let mut scan =
                 HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone()).keeping_references();
             self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
             self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
+            reader.has_folded_rows = self.pushdown.as_ref().is_some_and(Pushdown::folds);
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
             self.tally.scans += 1;
             self.open = Some((reader, scan));
