@@ -70,7 +70,10 @@ fn scripts_run_once_and_wholly_as_the_given_role_in_its_database() {
     assert!(!failed.status.success() && !container.data.exists());
 
     container.write("init/3.sh", "docker_process_sql -c \"INSERT INTO t VALUES ('shell')\"");
-    container.write("init/4.sh", "echo host all all all scram-sha-256 >$PGDATA/pg_hba.conf");
+    container.write(
+        "init/4.sh",
+        "echo 'host all postgres all trust\nhost all all all scram-sha-256' >$PGDATA/pg_hba.conf",
+    );
     container.write("init/5.sh", "echo \"my.path = '$PGDATA'\" >>$PGDATA/postgresql.conf");
     for _start in 0..2 {
         let server = container.start("postgres -clog_statement=all", &variables);

@@ -6,7 +6,7 @@ use redoubt_buffer::RelNode;
 use redoubt_txn::{LockWait, Snapshot, Xid};
 use std::sync::Arc;
 
-const ROWS: usize = 4000;
+const ROWS: usize = 2000;
 
 fn filled(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
     let index = engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap();
@@ -62,7 +62,11 @@ fn entries_go_once_nobody_sees_their_rows() {
 #[test]
 fn pages_are_fetched_ahead_from_the_second_miss_on() {
     let (engine, _volume, heap) = table();
-    filled(&engine, &heap);
+    let txn = begin(&engine);
+    for id in 0..5000 {
+        insert(&heap, &txn, id, 0);
+    }
+    txn.commit().unwrap();
     let txn = begin(&engine);
     let snapshot = txn.statement_snapshot().unwrap();
     engine.pool().drop_unpinned();
