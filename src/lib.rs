@@ -17,6 +17,6 @@ mod signals;
 pub fn run(version: &'static str) -> std::process::ExitCode {
     program::set_version(version);
     program::raise_open_file_limit();
-    redoubt_extensions::register();
+    redoubt_extensions::register(&[redoubt_postgis::EXTENSION]);
     cli::run()
 }

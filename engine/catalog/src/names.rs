@@ -6,7 +6,10 @@ use crate::index_oids as index;
 use crate::rows::PgConstraint;
 use crate::view::CatalogView;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, has_standard_name, modifier_text, type_name, types as t};
+use redoubt_functions::extension::{self, Code};
+use redoubt_functions::{
+    CallContext, Datum, Oid, PlainEnv, Settings, has_standard_name, modifier_text, type_name, types as t,
+};
 
 /// The identifier as SQL needs it written: quoted unless it is plain lower case and no key word.
 pub fn quote_identifier(name: &str) -> String {
@@ -73,7 +76,13 @@ impl CatalogView<'_> {
             redoubt_functions::builtin_type(*like).is_some_and(|info| info.modout == found.typmodout)
         });
         if let Some(typmod @ 0..) = typmod {
-            name.push_str(&modifier_text(like.unwrap_or(oid), typmod)?);
+            match self.proc_by_oid(found.typmodout)?.and_then(|row| extension::code(&row.prosrc)) {
+                Some(Code::Scalar(output)) => {
+                    let env = PlainEnv::new(Settings::default(), 0);
+                    name.push_str(output(&CallContext::new(&env), &[Datum::Int4(typmod)])?.as_str()?);
+                }
+                _ => name.push_str(&modifier_text(like.unwrap_or(oid), typmod)?),
+            }
         }
         Ok(name)
     }

@@ -8,9 +8,10 @@ use redoubt_functions::{
 use std::sync::Arc;
 
 /// A `ScalarFn` of a closure with typed arguments: `scalar!(|a: &str| ...)`, or `scalar!(ctx, |a: &str| ...)`.
+#[macro_export]
 macro_rules! scalar {
     (|| $body:expr) => { |_, _| redoubt_functions::extension::IntoDatum::into_datum($body) };
-    (|$($name:ident: $type:ty),+| $body:expr) => { scalar!(_ctx, |$($name: $type),+| $body) };
+    (|$($name:ident: $type:ty),+| $body:expr) => { $crate::scalar!(_ctx, |$($name: $type),+| $body) };
     ($ctx:ident, |$($name:ident: $type:ty),+| $body:expr) => {
         |$ctx, args| {
             let mut positions = 0..;
@@ -19,42 +20,41 @@ macro_rules! scalar {
         }
     };
 }
-pub(crate) use scalar;
+pub(crate) use crate::scalar;
 
 /// Calls a built-in function by its symbol.
-pub(crate) fn call(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
+pub fn call(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
     let function = builtin(symbol).ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?;
     function(ctx, args)
 }
 
 /// An array of one dimension.
-pub(crate) fn array(elem_type: Oid, elems: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<ArrayValue> {
+pub fn array(elem_type: Oid, elems: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<ArrayValue> {
     let elems = elems.into_iter().map(IntoDatum::into_datum).collect::<PgResult<_>>()?;
     Ok(ArrayValue::from_elems(elem_type, elems))
 }
 
 /// The result of a set-returning function.
-pub(crate) fn rows(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Rows> {
+pub fn rows(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Rows> {
     let values: Vec<Datum> = values.into_iter().map(IntoDatum::into_datum).collect::<PgResult<_>>()?;
     Ok(Box::new(values.into_iter().map(Ok)))
 }
 
 /// Rows of the text columns `key` and `value`.
-pub(crate) fn key_value_rows<'a>(
-    pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
-) -> PgResult<Rows> {
+pub fn key_value_rows<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> PgResult<Rows> {
     let desc = TupleDesc::new(["key", "value"].map(|name| Attribute::new(name, types::TEXT)));
     let row =
         |(key, value): (&str, Option<&str>)| vec![Datum::text(key), value.map_or(Datum::Null, Datum::text)];
     rows(pairs.into_iter().map(|pair| record(types::RECORD, &desc, row(pair))))
 }
 
-pub(crate) fn record(type_oid: Oid, desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
+/// A row of a type.
+pub fn record(type_oid: Oid, desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields: fields.into() }))
 }
 
 /// The elements of an array that may have no NULLs.
-pub(crate) fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
+pub fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
     if array.has_nulls() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls"));
     }
@@ -62,24 +62,27 @@ pub(crate) fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
 }
 
 /// Text inside a stored value.
-pub(crate) fn stored_text(bytes: &[u8]) -> PgResult<&str> {
+pub fn stored_text(bytes: &[u8]) -> PgResult<&str> {
     std::str::from_utf8(bytes).map_err(|_| damaged())
 }
 
-pub(crate) fn damaged() -> PgError {
+/// `XX001`, for stored bytes that no input makes.
+pub fn damaged() -> PgError {
     PgError::new(code::DATA_CORRUPTED, "a value of an extension's type is damaged")
 }
 
-pub(crate) fn invalid_parameter(message: impl Into<String>) -> PgError {
+/// `22023`.
+pub fn invalid_parameter(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-pub(crate) fn syntax_error(message: impl Into<String>) -> PgError {
+/// `42601`.
+pub fn syntax_error(message: impl Into<String>) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message)
 }
 
 /// Bytes from the operating system's generator.
-pub(crate) fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
+pub fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|_| PgError::internal("could not generate random values"))?;
     Ok(bytes)

@@ -3,6 +3,8 @@
 //! Types are named as in `pg_type`, with `[]` for arrays. A signature reads
 //! `each(hs hstore, out key text, out value text) setof record`; `name type = 0` gives a default.
 
+#![allow(missing_docs, reason = "most names are those of CREATE FUNCTION and its kin")]
+
 use crate::Extension;
 use crate::calls::{call, scalar};
 use redoubt_catalog::{BTREE, GIN, GIST, HASH};
@@ -14,16 +16,19 @@ use redoubt_functions::{
 use redoubt_version::PostgresVersion;
 
 /// The operators of a B-tree class in the order of their strategies, as most types call them.
-pub(crate) const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
+pub const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 
 #[derive(Default)]
-pub(crate) struct Definition {
+pub struct Definition {
     /// Whose version of the extension this is. An upgraded cluster may have an earlier one than its own.
     pub postgres: PostgresVersion,
     /// The extensions whose objects it uses.
     pub requires: &'static [&'static str],
     /// Whether a release has installed this version with fewer functions and operator classes.
     pub has_grown: bool,
+    /// SQL that runs once the declared objects exist, for tables, views and PL/pgSQL. `@extschema@` is the extension's
+    /// schema, which it then cannot leave.
+    pub scripts: Vec<&'static str>,
     pub types: Vec<BaseType>,
     pub domains: Vec<Domain>,
     /// Assignment casts that keep the value as it is: source and target.
@@ -38,28 +43,30 @@ pub(crate) struct Definition {
     pub access_methods: Vec<(&'static str, Oid, &'static str)>,
 }
 
-pub(crate) struct BaseType {
+pub struct BaseType {
     pub name: &'static str,
     /// Of the string category, and collatable.
     pub is_string: bool,
+    /// What separates the elements of its arrays.
+    pub delimiter: char,
     pub comment: Option<&'static str>,
 }
 
-pub(crate) struct Domain {
+pub struct Domain {
     pub name: &'static str,
     pub base: &'static str,
     /// Names, and conditions in SQL as for [`Definition::sql_function`].
     pub checks: &'static [(&'static str, &'static str)],
 }
 
-pub(crate) struct Argument {
+pub struct Argument {
     pub name: String,
     pub type_name: String,
     pub is_output: bool,
     pub default: Option<String>,
 }
 
-pub(crate) struct Function {
+pub struct Function {
     pub name: String,
     pub arguments: Vec<Argument>,
     pub result: String,
@@ -72,6 +79,10 @@ pub(crate) struct Function {
     pub revision: &'static str,
     pub volatility: char,
     pub strict: bool,
+    /// `pg_proc.procost`, if not that of its language.
+    pub cost: Option<f32>,
+    /// The name of its planner support function, which is declared before it.
+    pub support: Option<&'static str>,
     pub operators: Vec<Operator>,
     /// `pg_cast.castcontext`, if it casts its first argument to its result.
     pub cast: Option<char>,
@@ -80,11 +91,13 @@ pub(crate) struct Function {
     pub view: Option<&'static str>,
     /// Whether everybody may call it.
     pub is_public: bool,
+    /// False if it only answers `0A000`.
+    pub is_built: bool,
 }
 
 /// An operator over its function's arguments. Empty names stand for none.
 #[derive(Default)]
-pub(crate) struct Operator {
+pub struct Operator {
     pub name: String,
     pub commutator: String,
     pub negator: &'static str,
@@ -93,14 +106,14 @@ pub(crate) struct Operator {
 }
 
 /// An aggregate by the names of its functions. The state is the transition function's result.
-pub(crate) struct Aggregate {
+pub struct Aggregate {
     pub transition: &'static str,
     pub last: Option<&'static str>,
     pub initial: Option<&'static str>,
 }
 
 /// An operator class.
-pub(crate) struct OperatorClass {
+pub struct OperatorClass {
     pub name: String,
     /// Its family, unless it is alone in one of its own name.
     pub family: Option<&'static str>,
@@ -117,33 +130,39 @@ pub(crate) struct OperatorClass {
 
 impl Definition {
     /// A function: immutable and strict, unless the caller goes on to say otherwise.
-    pub(crate) fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
+    pub fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
         self.declare(signature, Some(Code::Scalar(code)))
     }
 
     /// A function that returns an SQL expression, in which `@name` is the schema of the extension `name`. The arguments of its
     /// calls must have exactly the declared types, so that nobody's overload in such a schema fits better.
-    pub(crate) fn sql_function(&mut self, signature: &str, body: &'static str) {
-        self.declare(signature, None).body = Some(body);
+    pub fn sql_function(&mut self, signature: &str, body: &'static str) -> &mut Function {
+        let function = self.declare(signature, None);
+        function.body = Some(body);
+        function
     }
 
-    pub(crate) fn set_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
+    pub fn set_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
         self.declare(signature, Some(Code::Set(code)))
     }
 
     /// A function that answers `0A000`, so that what refers to it can be restored all the same.
-    pub(crate) fn not_built(&mut self, signature: &str) -> &mut Function {
-        self.function(signature, |ctx, _| {
+    pub fn not_built(&mut self, signature: &str) -> &mut Function {
+        fn refuse<T>(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<T> {
             let name = ctx.env.reg_name(RegKind::Procedure, ctx.function)?.unwrap_or_default();
             Err(PgError::unsupported(format!("function {name}")))
-        })
+        }
+        let function = self.declare(signature, None);
+        function.code = Some(if function.returns_set { Code::Set(refuse) } else { Code::Scalar(refuse) });
+        function.is_built = false;
+        function
     }
 
-    pub(crate) fn aggregate(&mut self, signature: &str, aggregate: Aggregate) {
+    pub fn aggregate(&mut self, signature: &str, aggregate: Aggregate) {
         self.declare(signature, None).called_on_null().aggregate = Some(aggregate);
     }
 
-    pub(crate) fn declare(&mut self, signature: &str, code: Option<Code>) -> &mut Function {
+    pub fn declare(&mut self, signature: &str, code: Option<Code>) -> &mut Function {
         let (name, rest) = signature.split_once('(').expect("a signature has arguments");
         let (list, result) = rest.split_once(") ").expect("a signature has a result");
         self.functions.push_mut(Function {
@@ -156,16 +175,20 @@ impl Definition {
             revision: "",
             volatility: 'i',
             strict: true,
+            cost: None,
+            support: None,
             operators: Vec::new(),
             cast: None,
             aggregate: None,
             view: None,
             is_public: true,
+            is_built: true,
         })
     }
 
-    /// A base type with its four I/O functions. A function `NAME_typmod_in` gives it a modifier.
-    pub(crate) fn base_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
+    /// A base type with its four I/O functions. A function `NAME_typmod_in` gives it a modifier, and
+    /// `NAME_typmod_out` prints that.
+    pub fn base_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         let name = code.name;
         self.not_built(&format!("{name}_recv(internal) {name}"));
         self.function(&format!("{name}_send({name}) bytea"), |ctx, args| {
@@ -177,22 +200,22 @@ impl Definition {
     }
 
     /// A base type without a binary format.
-    pub(crate) fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
+    pub fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         let name = code.name;
         let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
         self.declare(&format!("{name}_in(cstring) {name}"), Some(Code::Input(input, code)));
         let output: ScalarFn =
             scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
         self.function(&format!("{name}_out({name}) cstring"), output);
-        self.types.push_mut(BaseType { name, is_string: false, comment: None })
+        self.types.push_mut(BaseType { name, is_string: false, delimiter: ',', comment: None })
     }
 
-    pub(crate) fn composite(&mut self, name: String, columns: &str) {
+    pub fn composite(&mut self, name: String, columns: &str) {
         self.composites.push((name, arguments(columns)));
     }
 
     /// `=` and `<>` by the values' keys.
-    pub(crate) fn equality(&mut self, name: &str) {
+    pub fn equality(&mut self, name: &str) {
         let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_eq());
         self.function(&format!("{name}_eq({name}, {name}) bool"), equal).comparison("=", "=", "<>", "eq");
         let unequal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_ne());
@@ -200,7 +223,7 @@ impl Definition {
     }
 
     /// The other comparisons by the values' keys, as functions `PREFIX_lt` and so on, and their B-tree class.
-    pub(crate) fn btree_class(
+    pub fn btree_class(
         &mut self,
         class: &str,
         name: &'static str,
@@ -224,7 +247,7 @@ impl Definition {
     }
 
     /// Hash functions of the values' keys, and their class.
-    pub(crate) fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
+    pub fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
         self.function(&format!("{function}({name}) int4"), |ctx, args| hash(ctx, "hashvarlena", args));
         let extended = format!("{function}_extended");
         self.function(&format!("{extended}({name}, int8) int8"), |ctx, args| {
@@ -233,7 +256,7 @@ impl Definition {
         self.class(class, HASH, name, vec![(1, function.into()), (2, extended)]).numbered(&["="]);
     }
 
-    pub(crate) fn gist_class(
+    pub fn gist_class(
         &mut self,
         class: &str,
         name: &'static str,
@@ -244,7 +267,7 @@ impl Definition {
         self.class(class, GIST, name, vec![(1, support)])
     }
 
-    pub(crate) fn gin_class(
+    pub fn gin_class(
         &mut self,
         class: &str,
         name: &'static str,
@@ -255,7 +278,7 @@ impl Definition {
         self.class(class, GIN, name, vec![(2, support)])
     }
 
-    pub(crate) fn class(
+    pub fn class(
         &mut self,
         name: &str,
         method: Oid,
@@ -277,12 +300,12 @@ impl Definition {
 }
 
 impl Function {
-    pub(crate) fn inputs(&self) -> impl Iterator<Item = &str> {
+    pub fn inputs(&self) -> impl Iterator<Item = &str> {
         self.arguments.iter().filter(|argument| !argument.is_output).map(|argument| &*argument.type_name)
     }
 
     /// Its `pg_proc.prosrc`. Databases keep it, so a released signature must stay declared.
-    pub(crate) fn symbol(&self, extension: &Extension) -> String {
+    pub fn symbol(&self, extension: &Extension) -> String {
         format!(
             "{}:{}({}){}",
             extension.name,
@@ -292,44 +315,54 @@ impl Function {
         )
     }
 
-    pub(crate) fn stable(&mut self) -> &mut Self {
+    pub fn cost(&mut self, cost: f32) -> &mut Self {
+        self.cost = Some(cost);
+        self
+    }
+
+    pub fn support(&mut self, function: &'static str) -> &mut Self {
+        self.support = Some(function);
+        self
+    }
+
+    pub fn stable(&mut self) -> &mut Self {
         self.volatility = 's';
         self
     }
 
-    pub(crate) fn volatile(&mut self) -> &mut Self {
+    pub fn volatile(&mut self) -> &mut Self {
         self.volatility = 'v';
         self
     }
 
-    pub(crate) fn called_on_null(&mut self) -> &mut Self {
+    pub fn called_on_null(&mut self) -> &mut Self {
         self.strict = false;
         self
     }
 
-    pub(crate) fn implicit_cast(&mut self) {
+    pub fn implicit_cast(&mut self) {
         self.cast = Some('i');
     }
 
-    pub(crate) fn assignment_cast(&mut self) {
+    pub fn assignment_cast(&mut self) {
         self.cast = Some('a');
     }
 
-    pub(crate) fn explicit_cast(&mut self) {
+    pub fn explicit_cast(&mut self) {
         self.cast = Some('e');
     }
 
-    pub(crate) fn operator(&mut self, name: &str) -> &mut Self {
+    pub fn operator(&mut self, name: &str) -> &mut Self {
         self.commuting(name, "")
     }
 
     /// An operator with a commutator.
-    pub(crate) fn commuting(&mut self, name: &str, commutator: &str) -> &mut Self {
+    pub fn commuting(&mut self, name: &str, commutator: &str) -> &mut Self {
         let estimator = if self.result == "bool" { "matching" } else { "" };
         self.comparison(name, commutator, "", estimator)
     }
 
-    pub(crate) fn comparison(
+    pub fn comparison(
         &mut self,
         name: &str,
         commutator: &str,
@@ -348,24 +381,24 @@ impl Function {
 
 impl OperatorClass {
     /// Operators between two values of its type, with strategies from 1.
-    pub(crate) fn numbered(&mut self, names: &[&'static str]) -> &mut Self {
+    pub fn numbered(&mut self, names: &[&'static str]) -> &mut Self {
         self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left)));
         self
     }
 
-    pub(crate) fn with(&mut self, operators: &[(i16, &'static str, &'static str)]) -> &mut Self {
+    pub fn with(&mut self, operators: &[(i16, &'static str, &'static str)]) -> &mut Self {
         self.operators.extend(operators);
         self
     }
 
-    pub(crate) fn not_default(&mut self) -> &mut Self {
+    pub fn not_default(&mut self) -> &mut Self {
         self.is_default = false;
         self
     }
 }
 
 /// The order of two values of an extension's type, which needs no OID.
-pub(crate) fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
+pub fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
 }
 

@@ -56,7 +56,7 @@ impl Extension {
             extname: self.name.into(),
             extowner: owner,
             extnamespace: schema,
-            extrelocatable: true,
+            extrelocatable: self.script().is_empty(),
             extversion: version.into(),
             extconfig: None,
             extcondition: None,
@@ -164,13 +164,13 @@ impl<'a> Installer<'a> {
 
     fn base_type(&mut self, base: &BaseType) -> PgResult<()> {
         let oid = self.ddl.create_shell_type(self.schema, base.name, self.owner)?;
-        let mut made = [0; 5];
+        let mut made = [0; 6];
         for (name, made) in io_names(base).iter().zip(&mut made) {
             if let Some(function) = self.definition.functions.iter().find(|function| function.name == *name) {
                 *made = self.function(function)?;
             }
         }
-        let [typinput, typoutput, typreceive, typsend, typmodin] = made;
+        let [typinput, typoutput, typreceive, typsend, typmodin, typmodout] = made;
         self.ddl.define_base_type(&PgType {
             typlen: -1,
             typbyval: false,
@@ -181,6 +181,8 @@ impl<'a> Installer<'a> {
             typoutput,
             typreceive,
             typsend,
+            typmodout,
+            typdelim: base.delimiter,
             typmodin,
             ..self.ddl.view().type_must(oid)?.row.clone()
         })?;
@@ -226,6 +228,6 @@ impl<'a> Installer<'a> {
 }
 
 /// The functions that must exist before a base type can be defined.
-fn io_names(base: &BaseType) -> [String; 5] {
-    ["in", "out", "recv", "send", "typmod_in"].map(|suffix| format!("{}_{suffix}", base.name))
+fn io_names(base: &BaseType) -> [String; 6] {
+    ["in", "out", "recv", "send", "typmod_in", "typmod_out"].map(|suffix| format!("{}_{suffix}", base.name))
 }

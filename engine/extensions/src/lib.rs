@@ -4,11 +4,11 @@ mod bloom;
 mod boolean_query;
 mod btree_gin;
 mod btree_gist;
-mod calls;
+pub mod calls;
 mod citext;
 mod cron_schedule;
 mod cube;
-mod definition;
+pub mod definition;
 mod earthdistance;
 mod file_fdw;
 mod fuzzystrmatch;
@@ -42,7 +42,7 @@ use definition::Definition;
 use redoubt_functions::extension::{self, Code};
 use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 /// What PostgreSQL keeps in an extension's control file and script.
 pub struct Extension {
@@ -54,11 +54,12 @@ pub struct Extension {
     pub comment: &'static str,
     /// Whether the CREATE privilege on the database is enough to install it.
     pub trusted: bool,
-    define: fn(&mut Definition),
+    /// Declares its objects.
+    pub define: fn(&mut Definition),
 }
 
 /// The built-in extensions other than [`SCRIPTED`].
-pub static EXTENSIONS: &[Extension] = &[
+static EXTENSIONS: &[Extension] = &[
     triggers::AUTOINC,
     bloom::EXTENSION,
     btree_gin::EXTENSION,
@@ -84,11 +85,14 @@ pub static EXTENSIONS: &[Extension] = &[
     vector::EXTENSION,
 ];
 
+/// The extensions that have crates of their own.
+static OTHERS: OnceLock<&[Extension]> = OnceLock::new();
+
 /// Lets the engine find the extensions' code. It must be called before a catalog is read.
-pub fn register() {
+pub fn register(others: &'static [Extension]) {
     static CODE: LazyLock<FxHashMap<String, Code>> = LazyLock::new(|| {
         let mut code = FxHashMap::default();
-        for extension in EXTENSIONS {
+        for extension in Extension::all() {
             let functions = PostgresVersion::ALL.map(|postgres| extension.definition(postgres).functions);
             code.extend(
                 functions
@@ -99,6 +103,7 @@ pub fn register() {
         }
         code
     });
+    OTHERS.get_or_init(|| others);
     // Most symbols that come here are those of the session's functions, and need no table.
     extension::register(|symbol| {
         if symbol.contains(':') {
@@ -120,9 +125,19 @@ pub fn register() {
 }
 
 impl Extension {
+    /// All but [`SCRIPTED`].
+    pub fn all() -> impl Iterator<Item = &'static Extension> {
+        EXTENSIONS.iter().chain(OTHERS.get().copied().unwrap_or_default())
+    }
+
+    /// The SQL that completes [`Extension::install`]. Most have none.
+    pub fn script(&self) -> String {
+        self.definition(PostgresVersion::current()).scripts.concat()
+    }
+
     /// The extension of this name.
     pub fn named(name: &str) -> Option<&'static Extension> {
-        EXTENSIONS.iter().find(|extension| extension.name == name)
+        Self::all().find(|extension| extension.name == name)
     }
 
     /// The extensions that must be installed first.

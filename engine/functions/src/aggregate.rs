@@ -15,6 +15,7 @@ mod interval;
 pub(crate) mod numeric;
 pub(crate) mod simple;
 
+use crate::extension::{self, Code};
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -74,7 +75,7 @@ impl AggState {
     }
 
     /// The family's own state inside, if it is of this type.
-    pub(crate) fn get<T: InternalState>(&self) -> Option<&T> {
+    pub fn get<T: InternalState>(&self) -> Option<&T> {
         match self {
             AggState::Internal(state) => (&**state as &dyn Any).downcast_ref(),
             AggState::Value(_) => None,
@@ -82,7 +83,7 @@ impl AggState {
     }
 
     /// The family's own state inside; made from the SQL value by `make` when it is not there yet.
-    pub(crate) fn get_or_make<T: InternalState>(
+    pub fn get_or_make<T: InternalState>(
         &mut self,
         make: impl FnOnce(&Datum) -> PgResult<T>,
     ) -> PgResult<&mut T> {
@@ -163,12 +164,18 @@ static COMBINES: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new(||
 /// `None` means that it is an ordinary function of the state: look it up with
 /// [`crate::builtin`] and pass the state as its first argument.
 pub fn transition(prosrc: &str) -> Option<TransFn> {
-    TRANSITIONS.get(prosrc).copied()
+    TRANSITIONS.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
+        Code::Transition(function) => Some(function),
+        _ => None,
+    })
 }
 
 /// Looks a final function up by `pg_proc.prosrc`; `None` as for [`transition`].
 pub fn final_function(prosrc: &str) -> Option<FinalFn> {
-    FINALS.get(prosrc).copied()
+    FINALS.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
+        Code::Final(function) => Some(function),
+        _ => None,
+    })
 }
 
 /// Looks a combine function up by `pg_proc.prosrc`; `None` as for [`transition`].

@@ -8,7 +8,7 @@ pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
 pub use crate::text::unicode::Letters;
 
-use crate::{Datum, Env, GinClass, GistClass, ScalarFn, SrfFn};
+use crate::{Datum, Env, FinalFn, GinClass, GistClass, ScalarFn, SrfFn, TransFn};
 use redoubt_error::PgResult;
 use std::sync::OnceLock;
 
@@ -19,6 +19,12 @@ pub enum Code {
     Scalar(ScalarFn),
     /// A set-returning function.
     Set(SrfFn),
+    /// An aggregate's transition function over a state of its own.
+    Transition(TransFn),
+    /// The final function of such an aggregate.
+    Final(FinalFn),
+    /// A window function.
+    Window(WindowFn),
     /// A type's input function, and with it the type.
     Input(ScalarFn, &'static ExtensionType),
     /// The first support function of a GiST operator class, and with it the class.
@@ -28,6 +34,9 @@ pub enum Code {
     /// The first support function of an HNSW or IVFFlat operator class, and with it the class.
     Vector(&'static VectorClass),
 }
+
+/// From the arguments in each row of a partition to the result for each.
+pub type WindowFn = fn(&[Vec<Datum>]) -> PgResult<Vec<Datum>>;
 
 /// An operator class of nearest-neighbour indexes.
 #[derive(Debug)]

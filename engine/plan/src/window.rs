@@ -89,6 +89,17 @@ pub struct WindowCall {
 pub enum WindowFunction {
     /// An aggregate over the frame; `inverse` takes rows out again.
     Aggregate(Box<AggCall>),
+    /// An extension's function, which takes a whole partition at once.
+    Extension {
+        /// Its code.
+        code: redoubt_functions::extension::WindowFn,
+        /// Computes the arguments for a row.
+        program: Program,
+        /// First argument.
+        args: Slot,
+        /// Number of arguments.
+        count: u16,
+    },
     /// A function that looks at the partition.
     Builtin {
         /// Which.

@@ -157,6 +157,7 @@ impl Translator<'_> {
         };
         let aggregate = match &call.function {
             WindowFunction::Aggregate(aggregate) => aggregate,
+            WindowFunction::Extension { .. } => return refuse("a window function of an extension"),
             WindowFunction::Builtin { kind, program, args, count, .. } => {
                 require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
                 self.learn(program)?;

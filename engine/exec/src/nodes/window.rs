@@ -49,6 +49,8 @@ pub(crate) struct Partition {
     held: Reservation,
     /// NTILE's argument, and the first row in which it is not NULL.
     ntile: Vec<Option<(i64, usize)>>,
+    /// Per call of an extension's function, its results for all rows, once computed.
+    results: Vec<Vec<Datum>>,
     /// The run condition has failed.
     is_spent: bool,
 }
@@ -114,6 +116,7 @@ impl WindowState {
             aggregates: node.calls.iter().map(|_| None).collect(),
             held: work.reserve(),
             ntile: vec![None; node.calls.len()],
+            results: vec![Vec::new(); node.calls.len()],
             is_spent: false,
         });
         Ok(true)
@@ -252,6 +255,13 @@ impl WindowState {
                 _ if partition.is_spent => Datum::Null,
                 WindowFunction::Aggregate(aggregate) => {
                     cx.aggregate(x, &mut partition, at, aggregate, row, frame)?
+                }
+                WindowFunction::Extension { code, program, args, count } => {
+                    if partition.results[at].is_empty() {
+                        partition.results[at] =
+                            code(&cx.all_arguments(x, &mut partition, program, *args, *count)?)?;
+                    }
+                    partition.results[at][row].clone()
                 }
                 WindowFunction::Builtin { .. } => {
                     cx.builtin(x, &mut partition, at, &call.function, row, frame)?

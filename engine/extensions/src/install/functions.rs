@@ -7,6 +7,7 @@ use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::rows::{PgAggregate, PgCast, PgInitPrivs, PgProc};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_functions::extension::Code;
 
 const C_LANGUAGE: Oid = 13;
 const SQL_LANGUAGE: Oid = 14;
@@ -90,11 +91,15 @@ impl<'a> Installer<'a> {
             pronamespace: self.schema,
             proowner: self.owner,
             prolang: if body.is_some() { SQL_LANGUAGE } else { C_LANGUAGE },
-            procost: if body.is_some() { 100.0 } else { 1.0 },
+            procost: function.cost.unwrap_or(if body.is_some() { 100.0 } else { 1.0 }),
             prorows: if function.returns_set { 1000.0 } else { 0.0 },
             provariadic: 0,
-            prosupport: 0,
-            prokind: if function.aggregate.is_some() { 'a' } else { 'f' },
+            prosupport: function.support.and_then(|name| self.functions.get(name).copied()).unwrap_or(0),
+            prokind: match function.code {
+                Some(Code::Window(_)) => 'w',
+                _ if function.aggregate.is_some() => 'a',
+                _ => 'f',
+            },
             prosecdef: false,
             proleakproof: false,
             proisstrict: function.strict,

@@ -50,7 +50,8 @@ impl Installer<'_> {
     }
 
     fn estimator(&self, operator: &Operator, suffix: &str) -> PgResult<Oid> {
-        self.built_in_function(&format!("{}{suffix}", operator.estimator))
+        let name = format!("{}{suffix}", operator.estimator);
+        self.functions.get(&*name).map_or_else(|| self.built_in_function(&name), |own| Ok(*own))
     }
 
     /// 0 if there is none.

@@ -468,7 +468,8 @@ fn each_program(kind: &NodeKind, f: &mut dyn FnMut(&Program)) {
                 f(&call.program);
                 call.filter.iter().for_each(|filter| f(&filter.program));
             }
-            crate::window::WindowFunction::Builtin { program, .. } => f(program),
+            crate::window::WindowFunction::Builtin { program, .. }
+            | crate::window::WindowFunction::Extension { program, .. } => f(program),
         }),
         NodeKind::ModifyTable(node) => {
             f(&node.generated);

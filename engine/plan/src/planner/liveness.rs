@@ -488,7 +488,8 @@ impl Pass<'_> {
         for call in &node.calls {
             match &call.function {
                 WindowFunction::Aggregate(aggregate) => self.aggregate_call(aggregate, effect),
-                WindowFunction::Builtin { program, args, count, .. } => {
+                WindowFunction::Builtin { program, args, count, .. }
+                | WindowFunction::Extension { program, args, count, .. } => {
                     self.program(program, effect);
                     effect.reads.extend((0..*count).map(|at| args.plus(at as usize)));
                 }

@@ -51,7 +51,11 @@ impl Installation<'_> {
             )?;
             let installed = owned(&scope, &package.name)?;
             set_version(ddl, &installed, version)?;
-            return record_required(ddl, &installed, &required);
+            if extension.script().is_empty() {
+                return record_required(ddl, &installed, &required);
+            }
+            drop(scope);
+            return self.step(package, installed.oid, None, version);
         }
         let row = PgExtension {
             oid: ddl.allocate_oid()?,

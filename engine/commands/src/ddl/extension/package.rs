@@ -4,7 +4,7 @@ use super::control::{Control, ControlFile, check_name};
 use super::versions::Versions;
 use crate::ddl::library::has_functions;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::{EXTENSIONS, Extension, SCRIPTED, Scripted, later_versions};
+use redoubt_extensions::{Extension, SCRIPTED, Scripted, later_versions};
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ impl Package {
     /// All but those that need a shared library. One whose files are faulty is left out with a warning.
     pub fn available(tx: Transaction<'_>) -> Vec<Package> {
         let warn = |error: PgError| tx.warn(error.code(), error.message().into());
-        let built = EXTENSIONS.iter().map(|one| one.name).chain(SCRIPTED.iter().map(|one| one.name));
+        let built = Extension::all().map(|one| one.name).chain(SCRIPTED.iter().map(|one| one.name));
         let mut names: BTreeSet<String> = built.map(String::from).collect();
         for directory in directories(tx) {
             names.extend(stems(&directory, ".control").map_err(warn).unwrap_or_default());
@@ -124,7 +124,7 @@ impl Package {
     /// A script's text, without the lines that are meant for psql.
     pub(super) fn script(&self, name: &str, control: &Control) -> PgResult<String> {
         let file = match &self.source {
-            Source::Declared(_) => return Ok(String::new()),
+            Source::Declared(built) => return Ok(built.script()),
             Source::Script(built) => return Ok(built.script_named(name).into()),
             Source::Directory(directory) => directory.join(name),
         };
@@ -175,7 +175,7 @@ fn built_in(name: &str) -> PgResult<Option<(Control, Source)>> {
         let control = Control {
             default_version: Some(found.version.into()),
             comment: Some(found.comment.into()),
-            relocatable: true,
+            relocatable: found.script().is_empty(),
             requires: found.requires().iter().map(ToString::to_string).collect(),
             trusted: found.trusted,
             ..Control::DEFAULT

@@ -22,6 +22,7 @@ pub(super) struct Window<'a, 's> {
 pub(super) fn looks_at_frame(function: &WindowFunction) -> bool {
     match function {
         WindowFunction::Aggregate(_) => true,
+        WindowFunction::Extension { .. } => false,
         WindowFunction::Builtin { kind, .. } => {
             matches!(kind, BuiltinWindow::FirstValue | BuiltinWindow::LastValue | BuiltinWindow::NthValue)
         }
@@ -34,6 +35,9 @@ impl<'a> Window<'a, '_> {
         use BuiltinWindow::{CumeDist, Lag, Lead, Ntile, PercentRank};
         let mut ahead = 0;
         for call in &self.node.calls {
+            if matches!(call.function, WindowFunction::Extension { .. }) {
+                return Ok(usize::MAX);
+            }
             let WindowFunction::Builtin { kind, each, args, .. } = &call.function else { continue };
             match (kind, each.get(1)) {
                 (Lead, None) => ahead = ahead.max(1),
@@ -100,6 +104,26 @@ impl<'a> Window<'a, '_> {
         let value = x.result(aggregate, &mut running.state)?;
         partition.aggregates[call] = Some(running);
         Ok(value)
+    }
+
+    /// A call's arguments in each row of the partition.
+    pub(super) fn all_arguments(
+        &self,
+        x: &mut Exec<'a>,
+        partition: &mut Partition,
+        program: &'a Program,
+        args: Slot,
+        count: u16,
+    ) -> PgResult<Vec<Vec<Datum>>> {
+        let mut rows = Vec::new();
+        for row in 0..partition.len() {
+            x.ctx.check_for_interrupts()?;
+            partition.rows.load(x, self.slots, row)?;
+            x.run(program)?;
+            let values = Vec::from_iter((0..usize::from(count)).map(|at| x.get(args.plus(at)).clone()));
+            redoubt_functions::memory::keep_row(&mut rows, &values)?;
+        }
+        Ok(rows)
     }
 
     /// A window function proper.

@@ -9,6 +9,7 @@ use crate::slot::Slot;
 use crate::window::*;
 use redoubt_analyze::query::{Expr, FrameBound, FrameExclude, FrameMode, WindowFunc};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{self, Code};
 use redoubt_functions::{ScalarFn, types};
 
 impl Builder<'_> {
@@ -119,17 +120,19 @@ impl Builder<'_> {
             let function = WindowFunction::Aggregate(aggregate);
             return Ok(WindowCall { function, out, result_type, expr });
         }
-        let proc = self.ctx.catalog.proc(call.proc_oid)?;
-        let kind = proc
-            .and_then(|proc| builtin_window(&proc.source))
-            .ok_or_else(|| PgError::unsupported(format!("window function {}", call.name)))?;
+        let unsupported = || PgError::unsupported(format!("window function {}", call.name));
+        let proc = self.ctx.catalog.proc(call.proc_oid)?.ok_or_else(unsupported)?;
         let args = self.new_slots(call.args.len());
         let each = call.args.iter().enumerate().map(|(index, arg)| self.compile_into(arg, args.plus(index)));
         let each: Box<[Program]> = each.collect::<PgResult<_>>()?;
         let mut program = Program::default();
         each.iter().for_each(|part| program.append(part.clone()));
         let count = call.args.len() as u16;
-        let function = WindowFunction::Builtin { kind, program, each, args, count };
+        let function = match (builtin_window(&proc.source), extension::code(&proc.source)) {
+            (Some(kind), _) => WindowFunction::Builtin { kind, program, each, args, count },
+            (_, Some(Code::Window(code))) => WindowFunction::Extension { code, program, args, count },
+            _ => return Err(unsupported()),
+        };
         Ok(WindowCall { function, out, result_type, expr })
     }
 }

@@ -1,0 +1,132 @@
+//! Bounding boxes, and the values of `box2d` and `box3d`.
+//!
+//! Both types are stored alike, in little-endian order: X, Y and Z of the lower corner, those of the upper, the SRID.
+
+use crate::model::{Coord, Dims, Shape};
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::damaged;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+
+/// The least and the greatest of each ordinate.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[allow(missing_docs)]
+pub struct Bounds {
+    pub min: Coord,
+    pub max: Coord,
+}
+
+/// A value of `box3d`, or of `box2d`, whose Z and SRID are 0.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub struct BoxValue {
+    pub bounds: Bounds,
+    pub srid: i32,
+}
+
+impl Bounds {
+    /// Of one position.
+    pub fn at(coord: Coord) -> Bounds {
+        Bounds { min: coord, max: coord }
+    }
+
+    /// Around both.
+    pub fn union(self, other: Bounds) -> Bounds {
+        // `f64::min` may return either zero, and these bits become part of a key.
+        Bounds {
+            min: self.min.zip(other.min, |a, b| if b < a || a.is_nan() { b } else { a }),
+            max: self.max.zip(other.max, |a, b| if b > a || a.is_nan() { b } else { a }),
+        }
+    }
+
+    /// Whether they share a place in the plane.
+    pub fn intersects(&self, other: &Bounds) -> bool {
+        self.min.x <= other.max.x
+            && other.min.x <= self.max.x
+            && self.min.y <= other.max.y
+            && other.min.y <= self.max.y
+    }
+
+    /// Grown on both sides.
+    pub fn expanded(self, by: Coord) -> Bounds {
+        Bounds { min: self.min.zip(by, |a, b| a - b), max: self.max.zip(by, |a, b| a + b) }
+    }
+
+    /// Rounded outwards to single precision, as the operators on boxes see it.
+    pub fn rounded(self) -> Bounds {
+        let down = |value: f64| {
+            let near = (value as f32).clamp(f32::MIN, f32::MAX);
+            f64::from(if f64::from(near) > value { near.next_down().max(f32::MIN) } else { near })
+        };
+        Bounds { min: self.min.zip(self.min, |a, _| down(a)), max: self.max.zip(self.max, |a, _| -down(-a)) }
+    }
+
+    /// Its outline, clockwise from the lower corner.
+    pub fn polygon(self) -> Shape {
+        let Bounds { min, max } = self;
+        Shape::Polygon(vec![vec![min, Coord { y: max.y, ..min }, max, Coord { y: min.y, ..max }, min]])
+    }
+
+    pub(crate) fn of_arc(arc: [Coord; 3]) -> Bounds {
+        let [start, middle, end] = arc;
+        let ends = Bounds::at(start).union(Bounds::at(end)).union(Bounds::at(Coord {
+            x: start.x,
+            y: start.y,
+            ..middle
+        }));
+        let Some((center, radius)) = circle_through(arc) else { return ends };
+        let is_left = |at: Coord| (end.x - start.x) * (at.y - start.y) > (end.y - start.y) * (at.x - start.x);
+        [(-radius, 0.0), (radius, 0.0), (0.0, -radius), (0.0, radius)]
+            .into_iter()
+            .map(|(dx, dy)| Coord { x: center.x + dx, y: center.y + dy, ..start })
+            .filter(|extreme| start.same_xy(end) || is_left(*extreme) == is_left(middle))
+            .map(Bounds::at)
+            .fold(ends, Bounds::union)
+    }
+}
+
+/// An arc's center and radius; none if it is straight. Stored keys depend on this arithmetic.
+pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
+    let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);
+    let (a, b, cross) = (ax * ax + ay * ay, bx * bx + by * by, 2.0 * (ax * by - bx * ay));
+    let (x, y) = if start.same_xy(end) {
+        (ax / 2.0, ay / 2.0)
+    } else if cross.abs() > 1e-12 * (a + b) {
+        ((a * by - b * ay) / cross, (b * ax - a * bx) / cross)
+    } else {
+        return None;
+    };
+    Some((Coord::xy(start.x + x, start.y + y), (x * x + y * y).sqrt()))
+}
+
+impl BoxValue {
+    /// A `box2d`.
+    pub fn flat(Bounds { min, max }: Bounds) -> BoxValue {
+        BoxValue { bounds: Bounds { min: Coord::xy(min.x, min.y), max: Coord::xy(max.x, max.y) }, srid: 0 }
+    }
+}
+
+impl FromDatum<'_> for BoxValue {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        let (numbers @ [_, _, _, _, _, _], &[a, b, c, d]) = datum.as_extension()?.0.as_chunks::<8>() else {
+            return Err(damaged());
+        };
+        let corner = |at: usize| {
+            Coord::from_ordinates(Dims::XYZ, numbers[at..].iter().copied().map(f64::from_le_bytes))
+        };
+        Ok(BoxValue {
+            bounds: Bounds { min: corner(0), max: corner(3) },
+            srid: i32::from_le_bytes([a, b, c, d]),
+        })
+    }
+}
+
+impl IntoDatum for BoxValue {
+    fn into_datum(self) -> PgResult<Datum> {
+        let numbers = self.bounds.min.ordinates(Dims::XYZ).chain(self.bounds.max.ordinates(Dims::XYZ));
+        Datum::extension(
+            &Vec::from_iter(numbers.flat_map(f64::to_le_bytes).chain(self.srid.to_le_bytes())),
+            &[],
+        )
+    }
+}

@@ -1,0 +1,170 @@
+//! From closures to SQL functions. Each runs under [`guard`].
+
+use crate::model::Geometry;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_extensions::calls::{array, record};
+use redoubt_extensions::definition::{Aggregate, Definition};
+use redoubt_functions::extension::{Code, FromDatum, IntoDatum};
+use redoubt_functions::{
+    AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn, types,
+};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// A `ScalarFn` of a closure with typed arguments: `scalar!(|g: Geometry| ...)`, or `scalar!(ctx, |g: Geometry| ...)`.
+#[macro_export]
+macro_rules! scalar {
+    ($($closure:tt)+) => { $crate::guarded!(redoubt_functions::extension::IntoDatum::into_datum; $($closure)+) };
+}
+
+/// An `SrfFn` of such a closure, which returns something to iterate over.
+#[macro_export]
+macro_rules! set {
+    ($($closure:tt)+) => { $crate::guarded!(redoubt_extensions::calls::rows; $($closure)+) };
+}
+
+/// The `FinalFn` that goes with [`gather`]: `gathered!(ctx, |rows| ...)`, where each row holds the aggregate's arguments.
+#[macro_export]
+macro_rules! gathered {
+    ($ctx:pat, |$rows:ident| $body:expr) => {
+        |$ctx, state, _| {
+            let $rows = $crate::calls::gathered_rows(state);
+            $crate::calls::guard(|| redoubt_functions::extension::IntoDatum::into_datum($body))
+        }
+    };
+}
+
+/// What [`scalar`] and [`set`] share.
+#[macro_export]
+macro_rules! guarded {
+    ($result:path; || $body:expr) => { |_, _| $crate::calls::guard(|| $result($body)) };
+    ($result:path; |$($name:ident: $type:ty),+| $body:expr) => {
+        $crate::guarded!($result; _ctx, |$($name: $type),+| $body)
+    };
+    ($result:path; $ctx:ident, |$($name:ident: $type:ty),+| $body:expr) => {
+        |$ctx, args| $crate::calls::guard(|| {
+            let mut positions = 0..;
+            $(let $name: $type = $crate::calls::argument(args, positions.next().unwrap_or(0))?;)+
+            $result($body)
+        })
+    };
+}
+
+/// Turns a panic into an error. The geometry libraries panic on some invalid shapes, and hold no state of the server.
+pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        let reason = panic
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or_else(|| panic.downcast_ref::<&str>().copied());
+        Err(error("could not compute with this geometry").detail(reason.unwrap_or_default()))
+    })
+}
+
+/// An argument. One past the last is NULL, so that a closure with `Option`s serves several overloads.
+pub fn argument<'a, T: FromDatum<'a>>(args: &'a [Datum], position: usize) -> PgResult<T> {
+    T::from_datum(args.get(position).unwrap_or(&Datum::Null))
+}
+
+/// An error under `XX000`, as most of PostGIS's are.
+pub fn error(message: impl Into<String>) -> PgError {
+    PgError::new(code::INTERNAL_ERROR, message)
+}
+
+/// Sends a NOTICE.
+pub fn notice(env: &dyn Env, message: impl Into<String>) {
+    env.notice(PgError::new(code::SUCCESSFUL_COMPLETION, message));
+}
+
+/// The elements of a `geometry[]` that are not NULL.
+pub struct Geometries(pub Vec<Geometry>);
+
+impl Geometries {
+    /// The same of an aggregate's first argument.
+    pub fn of_rows(rows: &[Vec<Datum>]) -> PgResult<Geometries> {
+        Self::decode(rows.iter().filter_map(|row| row.first()))
+    }
+
+    fn decode<'a>(values: impl Iterator<Item = &'a Datum>) -> PgResult<Geometries> {
+        values
+            .filter(|value| !value.is_null())
+            .map(Geometry::from_datum)
+            .collect::<PgResult<_>>()
+            .map(Geometries)
+    }
+}
+
+impl FromDatum<'_> for Geometries {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        Self::decode(<&ArrayValue>::from_datum(datum)?.elems.iter())
+    }
+}
+
+/// The result of a function that returns an array.
+pub fn result_array(
+    ctx: &CallContext<'_>,
+    elements: impl IntoIterator<Item = impl IntoDatum>,
+) -> PgResult<ArrayValue> {
+    let info =
+        ctx.env.type_info(ctx.result_type)?.ok_or_else(|| PgError::internal("a result has no type"))?;
+    array(info.elem, elements)
+}
+
+/// The result of a function that returns a composite type or has OUT arguments.
+pub fn result_row(ctx: &CallContext<'_>, fields: Vec<Datum>) -> PgResult<Datum> {
+    Ok(match ctx.result_desc {
+        Some(desc) if ctx.result_type == types::RECORD => record(types::RECORD, desc, fields),
+        _ => record(ctx.result_type, &ctx.env.composite_desc(ctx.result_type)?, fields),
+    })
+}
+
+/// Declares an aggregate with a state of its own, and its two functions. Overloads may share them by name.
+pub fn aggregate(
+    x: &mut Definition,
+    signature: &str,
+    transition: (&'static str, TransFn),
+    last: (&'static str, FinalFn),
+) {
+    x.aggregate(signature, Aggregate { transition: transition.0, last: Some(last.0), initial: None });
+    let declared = x.functions.pop().expect("it was just declared");
+    let inputs = Vec::from_iter(declared.inputs()).join(", ");
+    x.declare(
+        &format!("{}(internal, {inputs}) internal", transition.0),
+        Some(Code::Transition(transition.1)),
+    )
+    .called_on_null();
+    if x.functions.iter().all(|function| function.name != last.0) {
+        x.declare(&format!("{}(internal) {}", last.0, declared.result), Some(Code::Final(last.1)))
+            .called_on_null();
+    }
+    x.functions.push(declared);
+}
+
+/// The `TransFn` that keeps every row.
+pub fn gather(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let gathered = state.get_or_make(|_| Ok(Gathered::default()))?;
+    gathered.bytes +=
+        size_of::<Vec<Datum>>() + size_of_val(args) + args.iter().map(Datum::payload_bytes).sum::<usize>();
+    gathered.rows.push(args.to_vec());
+    Ok(())
+}
+
+/// The rows that [`gather`] has kept.
+pub fn gathered_rows(state: &AggState) -> &[Vec<Datum>] {
+    state.get::<Gathered>().map_or(&[], |gathered| &gathered.rows)
+}
+
+#[derive(Clone, Default)]
+struct Gathered {
+    rows: Vec<Vec<Datum>>,
+    bytes: usize,
+}
+
+impl InternalState for Gathered {
+    fn copy(&self) -> Box<dyn InternalState> {
+        Box::new(self.clone())
+    }
+
+    fn grown_bytes(&self) -> usize {
+        self.bytes
+    }
+}

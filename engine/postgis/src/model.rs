@@ -1,0 +1,383 @@
+//! A geometry in memory. Unlike those of the crate `geo` it has Z and M, curves, surfaces and empty points.
+
+use crate::boxes::Bounds;
+use crate::calls::error;
+use redoubt_error::{PgError, PgResult, code};
+
+/// How deep collections may lie in each other. Every reader and the stored form enforce it, so other code may recurse.
+pub const MAX_DEPTH: usize = 200;
+/// Longitude and latitude on WGS 84.
+pub const WGS84: i32 = 4326;
+/// The greatest SRID.
+pub const MAX_SRID: i32 = 999_999;
+
+/// A position. An ordinate that its geometry lacks is 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[allow(missing_docs)]
+pub struct Coord {
+    pub x: f64,
+    pub y: f64,
+    pub z: f64,
+    pub m: f64,
+}
+
+/// The ordinates besides X and Y.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct Dims {
+    pub z: bool,
+    pub m: bool,
+}
+
+/// A type of shapes, with its number in type modifiers and stored values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs)]
+pub enum Kind {
+    Point = 1,
+    LineString,
+    Polygon,
+    MultiPoint,
+    MultiLineString,
+    MultiPolygon,
+    GeometryCollection,
+    CircularString,
+    CompoundCurve,
+    CurvePolygon,
+    MultiCurve,
+    MultiSurface,
+    PolyhedralSurface,
+    Triangle,
+    Tin,
+}
+
+/// Positions and how they are joined.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Shape {
+    /// None if it is empty.
+    Point(Option<Coord>),
+    /// Straight segments.
+    LineString(Vec<Coord>),
+    /// Arcs through three positions each; the last of one begins the next.
+    CircularString(Vec<Coord>),
+    /// A closed ring of four positions.
+    Triangle(Vec<Coord>),
+    /// Closed rings, the shell first.
+    Polygon(Vec<Vec<Coord>>),
+    /// Any other kind. The members of a compound curve are its sections, those of a curve polygon its rings.
+    Collection(Kind, Vec<Shape>),
+}
+
+/// A value of `geometry` or `geography`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Geometry {
+    /// Its reference system; 0 if that is unknown.
+    pub srid: i32,
+    /// The ordinates of all its positions.
+    pub dims: Dims,
+    /// Its shape.
+    pub shape: Shape,
+}
+
+impl Coord {
+    /// A position in the plane.
+    pub const fn xy(x: f64, y: f64) -> Coord {
+        Coord { x, y, z: 0.0, m: 0.0 }
+    }
+
+    /// Whether X and Y are equal.
+    pub fn same_xy(self, other: Coord) -> bool {
+        self.x == other.x && self.y == other.y
+    }
+
+    /// X, Y, and those of Z and M that are there.
+    pub fn ordinates(self, dims: Dims) -> impl Iterator<Item = f64> {
+        [self.x, self.y, if dims.z { self.z } else { self.m }, self.m].into_iter().take(dims.count())
+    }
+
+    /// The inverse of [`Coord::ordinates`].
+    pub fn from_ordinates(dims: Dims, ordinates: impl IntoIterator<Item = f64>) -> Coord {
+        let mut ordinates = ordinates.into_iter();
+        let mut next = |is_there: bool| if is_there { ordinates.next().unwrap_or(0.0) } else { 0.0 };
+        Coord { x: next(true), y: next(true), z: next(dims.z), m: next(dims.m) }
+    }
+
+    /// Combines each ordinate with the same of another position.
+    pub fn zip(self, other: Coord, f: impl Fn(f64, f64) -> f64) -> Coord {
+        Coord { x: f(self.x, other.x), y: f(self.y, other.y), z: f(self.z, other.z), m: f(self.m, other.m) }
+    }
+}
+
+impl From<Coord> for geo::Coord {
+    fn from(Coord { x, y, .. }: Coord) -> Self {
+        geo::Coord { x, y }
+    }
+}
+
+impl From<geo::Coord> for Coord {
+    fn from(geo::Coord { x, y }: geo::Coord) -> Self {
+        Coord::xy(x, y)
+    }
+}
+
+#[allow(missing_docs)]
+impl Dims {
+    pub const XY: Dims = Dims { z: false, m: false };
+    pub const XYZ: Dims = Dims { z: true, m: false };
+    pub const XYM: Dims = Dims { z: false, m: true };
+    pub const XYZM: Dims = Dims { z: true, m: true };
+
+    /// From 2 to 4.
+    pub fn count(self) -> usize {
+        2 + usize::from(self.z) + usize::from(self.m)
+    }
+
+    /// The ordinates that either has.
+    pub fn union(self, other: Dims) -> Dims {
+        Dims { z: self.z || other.z, m: self.m || other.m }
+    }
+
+    /// 2 for Z plus 1 for M.
+    pub fn flags(self) -> u8 {
+        u8::from(self.z) << 1 | u8::from(self.m)
+    }
+
+    pub fn from_flags(flags: u8) -> Dims {
+        Dims { z: flags & 2 != 0, m: flags & 1 != 0 }
+    }
+
+    /// What follows the name of a kind.
+    pub fn suffix(self) -> &'static str {
+        ["", "M", "Z", "ZM"][usize::from(self.flags())]
+    }
+}
+
+impl Kind {
+    /// All with their names, in the order of their numbers.
+    pub const ALL: [(Kind, &str); 15] = [
+        (Kind::Point, "Point"),
+        (Kind::LineString, "LineString"),
+        (Kind::Polygon, "Polygon"),
+        (Kind::MultiPoint, "MultiPoint"),
+        (Kind::MultiLineString, "MultiLineString"),
+        (Kind::MultiPolygon, "MultiPolygon"),
+        (Kind::GeometryCollection, "GeometryCollection"),
+        (Kind::CircularString, "CircularString"),
+        (Kind::CompoundCurve, "CompoundCurve"),
+        (Kind::CurvePolygon, "CurvePolygon"),
+        (Kind::MultiCurve, "MultiCurve"),
+        (Kind::MultiSurface, "MultiSurface"),
+        (Kind::PolyhedralSurface, "PolyhedralSurface"),
+        (Kind::Triangle, "Triangle"),
+        (Kind::Tin, "Tin"),
+    ];
+
+    /// The inverse of `as u8`.
+    pub fn from_number(number: u8) -> Option<Kind> {
+        Some(Kind::ALL.get(usize::from(number).checked_sub(1)?)?.0)
+    }
+
+    /// As in messages: `MultiPoint`.
+    pub fn name(self) -> &'static str {
+        Kind::ALL[self as usize - 1].1
+    }
+
+    /// The narrowest collection for several of this kind.
+    pub fn multi(self) -> Kind {
+        match self {
+            Kind::Point => Kind::MultiPoint,
+            Kind::LineString => Kind::MultiLineString,
+            Kind::Polygon => Kind::MultiPolygon,
+            Kind::CircularString | Kind::CompoundCurve => Kind::MultiCurve,
+            Kind::CurvePolygon => Kind::MultiSurface,
+            Kind::Triangle => Kind::Tin,
+            _ => Kind::GeometryCollection,
+        }
+    }
+
+    /// The kind of the members that WKT does not name.
+    pub fn plain_member(self) -> Option<Kind> {
+        match self {
+            Kind::MultiPoint => Some(Kind::Point),
+            Kind::MultiLineString | Kind::CompoundCurve | Kind::CurvePolygon | Kind::MultiCurve => {
+                Some(Kind::LineString)
+            }
+            Kind::MultiPolygon | Kind::MultiSurface | Kind::PolyhedralSurface => Some(Kind::Polygon),
+            Kind::Tin => Some(Kind::Triangle),
+            _ => None,
+        }
+    }
+
+    /// Whether it may have such a member.
+    pub fn admits(self, member: Kind) -> bool {
+        self.plain_member() == Some(member)
+            || matches!(
+                (self, member),
+                (Kind::GeometryCollection, _)
+                    | (Kind::CompoundCurve, Kind::CircularString)
+                    | (Kind::CurvePolygon | Kind::MultiCurve, Kind::CircularString | Kind::CompoundCurve)
+                    | (Kind::MultiSurface, Kind::CurvePolygon)
+            )
+    }
+}
+
+impl Shape {
+    /// A shape without positions.
+    pub fn empty(kind: Kind) -> Shape {
+        match kind {
+            Kind::Point => Shape::Point(None),
+            Kind::LineString => Shape::LineString(Vec::new()),
+            Kind::CircularString => Shape::CircularString(Vec::new()),
+            Kind::Triangle => Shape::Triangle(Vec::new()),
+            Kind::Polygon => Shape::Polygon(Vec::new()),
+            _ => Shape::Collection(kind, Vec::new()),
+        }
+    }
+
+    /// The narrowest collection of these members.
+    pub fn collect(members: Vec<Shape>) -> Shape {
+        let shared =
+            members.first().map(Shape::kind).filter(|kind| members.iter().all(|one| one.kind() == *kind));
+        Shape::Collection(shared.map_or(Kind::GeometryCollection, Kind::multi), members)
+    }
+
+    /// Its kind.
+    pub fn kind(&self) -> Kind {
+        match self {
+            Shape::Point(_) => Kind::Point,
+            Shape::LineString(_) => Kind::LineString,
+            Shape::CircularString(_) => Kind::CircularString,
+            Shape::Triangle(_) => Kind::Triangle,
+            Shape::Polygon(_) => Kind::Polygon,
+            Shape::Collection(kind, _) => *kind,
+        }
+    }
+
+    /// Whether it covers no place.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Shape::Collection(_, members) => members.iter().all(Shape::is_empty),
+            _ => self.paths().next().is_none_or(<[_]>::is_empty),
+        }
+    }
+
+    /// The shapes in it that are no collections, at any depth; or itself.
+    pub fn leaves(&self) -> impl Iterator<Item = &Shape> {
+        let (mut current, mut outer) = (std::slice::from_ref(self).iter(), Vec::new());
+        std::iter::from_fn(move || {
+            loop {
+                match current.next() {
+                    Some(Shape::Collection(_, members)) => {
+                        outer.push(std::mem::replace(&mut current, members.iter()))
+                    }
+                    Some(leaf) => return Some(leaf),
+                    None => current = outer.pop()?,
+                }
+            }
+        })
+    }
+
+    /// Changes each of [`Shape::leaves`].
+    pub fn edit_leaves(&mut self, edit: &mut dyn FnMut(&mut Shape)) {
+        match self {
+            Shape::Collection(_, members) => members.iter_mut().for_each(|member| member.edit_leaves(edit)),
+            leaf => edit(leaf),
+        }
+    }
+
+    /// The positions of each point, line and ring.
+    pub fn paths(&self) -> impl Iterator<Item = &[Coord]> {
+        self.leaves().flat_map(|leaf| {
+            let (path, rings): (Option<&[Coord]>, &[Vec<Coord>]) = match leaf {
+                Shape::Point(point) => (Some(point.as_slice()), &[]),
+                Shape::LineString(path) | Shape::CircularString(path) | Shape::Triangle(path) => {
+                    (Some(path), &[])
+                }
+                Shape::Polygon(rings) => (None, rings),
+                Shape::Collection(..) => (None, &[]),
+            };
+            path.into_iter().chain(rings.iter().map(Vec::as_slice))
+        })
+    }
+
+    /// Changes each of [`Shape::paths`].
+    pub fn edit_paths(&mut self, mut edit: impl FnMut(&mut [Coord])) {
+        self.edit_leaves(&mut |leaf| match leaf {
+            Shape::Point(point) => edit(point.as_mut_slice()),
+            Shape::LineString(path) | Shape::CircularString(path) | Shape::Triangle(path) => edit(path),
+            Shape::Polygon(rings) => rings.iter_mut().for_each(|ring| edit(ring)),
+            Shape::Collection(..) => {}
+        });
+    }
+
+    /// All positions, in order.
+    pub fn coords(&self) -> impl Iterator<Item = Coord> {
+        self.paths().flatten().copied()
+    }
+
+    /// Changes each position.
+    pub fn edit_coords(&mut self, mut edit: impl FnMut(&mut Coord)) {
+        self.edit_paths(|path| path.iter_mut().for_each(&mut edit));
+    }
+
+    /// Whether a circular string is in it.
+    pub fn has_arc(&self) -> bool {
+        self.leaves().any(|leaf| leaf.kind() == Kind::CircularString)
+    }
+
+    /// The box around it, arcs included; none if it is empty.
+    pub fn bounds(&self) -> Option<Bounds> {
+        let of_leaf = |leaf: &Shape| match leaf {
+            Shape::CircularString(path) if path.len() > 2 => path
+                .windows(3)
+                .step_by(2)
+                .map(|arc| Bounds::of_arc([arc[0], arc[1], arc[2]]))
+                .reduce(Bounds::union),
+            _ => leaf.paths().next()?.iter().copied().map(Bounds::at).reduce(Bounds::union),
+        };
+        self.leaves().filter_map(of_leaf).reduce(Bounds::union)
+    }
+}
+
+impl Geometry {
+    /// A point in the plane.
+    pub fn point(srid: i32, x: f64, y: f64) -> Geometry {
+        Geometry { srid, dims: Dims::XY, shape: Shape::Point(Some(Coord::xy(x, y))) }
+    }
+
+    /// Another shape with this one's SRID and dimensions.
+    pub fn with(&self, shape: Shape) -> Geometry {
+        Geometry { srid: self.srid, dims: self.dims, shape }
+    }
+
+    /// Its kind.
+    pub fn kind(&self) -> Kind {
+        self.shape.kind()
+    }
+
+    /// Whether it covers no place.
+    pub fn is_empty(&self) -> bool {
+        self.shape.is_empty()
+    }
+
+    /// Refuses an operand in another reference system. `function` begins the message.
+    pub fn check_same_srid(&self, other: &Geometry, function: &str) -> PgResult<()> {
+        check_same_srid(function, (self.kind(), self.srid), (other.kind(), other.srid))
+    }
+}
+
+pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) -> PgResult<()> {
+    if a.1 == b.1 {
+        return Ok(());
+    }
+    let [a, b] = [a, b].map(|(kind, srid)| format!("({}, {srid})", kind.name()));
+    Err(error(format!("{function}: Operation on mixed SRID geometries {a} != {b}")))
+}
+
+/// The depth of the members of a collection at `depth`.
+pub(crate) fn deeper(depth: usize) -> PgResult<usize> {
+    if depth >= MAX_DEPTH {
+        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "Geometry has too many chained collections")
+            .detail(format!("The limit is {MAX_DEPTH}.")));
+    }
+    Ok(depth + 1)
+}

@@ -1,0 +1,268 @@
+//! The stored form of `geometry` and `geography`. All of it is the key, so values sort by these bytes.
+//!
+//! | bytes | what |
+//! |---|---|
+//! | 8 | the place of the box's center on a Hilbert curve, big-endian; 0 if it is empty |
+//! | 1 | `EMPTY`, `BOXED` or `POINT` |
+//! | 32 | if `BOXED`: least X and Y, greatest X and Y, each in bytes that sort as the numbers do |
+//! | | a shape; if `POINT`, only its ordinates |
+//! | 3 | the SRID times 4, plus 2 for Z and 1 for M, big-endian |
+//!
+//! A shape is its kind in a byte and a list: of positions, of lists of positions, or of shapes. A list begins with its
+//! length in 4 bytes. Lengths and ordinates are little-endian.
+
+use crate::boxes::Bounds;
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84, check_same_srid, deeper};
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::damaged;
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+use redoubt_functions::{Datum, memory};
+
+const EMPTY: u8 = 0;
+const BOXED: u8 = 1;
+const POINT: u8 = 2;
+
+/// A `geometry` or `geography` that has not been decoded.
+#[derive(Clone, Copy, Debug)]
+pub struct Stored<'a> {
+    /// The whole value.
+    pub bytes: &'a [u8],
+    /// Its reference system.
+    pub srid: i32,
+    /// Its ordinates.
+    pub dims: Dims,
+    /// Its kind.
+    pub kind: Kind,
+    layout: u8,
+    corners: &'a [[u8; 8]],
+    shape: &'a [u8],
+}
+
+impl<'a> Stored<'a> {
+    /// Reads the ends of a value.
+    pub fn new(bytes: &'a [u8]) -> PgResult<Self> {
+        let Some(&[layout @ EMPTY..=POINT, ref rest @ .., a, b, c]) = bytes.get(8..) else {
+            return Err(damaged());
+        };
+        let (corners, shape) =
+            rest.split_at_checked(if layout == BOXED { 32 } else { 0 }).ok_or_else(damaged)?;
+        let (srid, dims) = (i32::from_be_bytes([0, a, b, c]) >> 2, Dims::from_flags(c));
+        let kind = match layout {
+            POINT => (shape.len() == 8 * dims.count()).then_some(Kind::Point),
+            _ => shape.first().copied().and_then(Kind::from_number),
+        };
+        Ok(Stored {
+            bytes,
+            srid,
+            dims,
+            kind: kind.ok_or_else(damaged)?,
+            layout,
+            corners: corners.as_chunks().0,
+            shape,
+        })
+    }
+
+    /// Whether it covers no place.
+    pub fn is_empty(&self) -> bool {
+        self.layout == EMPTY
+    }
+
+    /// Its position, if it is a point and not empty.
+    pub fn point(&self) -> Option<Coord> {
+        (self.layout == POINT).then(|| coord(self.shape, self.dims))
+    }
+
+    /// Its exact box in the plane; none if it is empty. [`Shape::bounds`] has Z and M too.
+    pub fn bounds(&self) -> Option<Bounds> {
+        let corner = |x, y| Coord::xy(from_sortable(x), from_sortable(y));
+        match *self.corners {
+            [left, bottom, right, top] => Some(Bounds { min: corner(left, bottom), max: corner(right, top) }),
+            _ => self.point().map(|at| Bounds::at(Coord::xy(at.x, at.y))),
+        }
+    }
+
+    /// All of it.
+    pub fn decode(&self) -> PgResult<Geometry> {
+        let shape = match self.point() {
+            None => {
+                memory::claim(2 * self.shape.len())?;
+                Reader { rest: self.shape, dims: self.dims }.shape(0)?
+            }
+            point => Shape::Point(point),
+        };
+        Ok(Geometry { srid: self.srid, dims: self.dims, shape })
+    }
+
+    /// As [`Geometry::check_same_srid`].
+    pub fn check_same_srid(&self, other: &Stored<'_>, function: &str) -> PgResult<()> {
+        check_same_srid(function, (self.kind, self.srid), (other.kind, other.srid))
+    }
+}
+
+impl<'a> FromDatum<'a> for Stored<'a> {
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        Stored::new(datum.as_extension()?.0)
+    }
+}
+
+impl IntoDatum for Stored<'_> {
+    fn into_datum(self) -> PgResult<Datum> {
+        Datum::extension(self.bytes, &[])
+    }
+}
+
+impl FromDatum<'_> for Geometry {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        Stored::from_datum(datum)?.decode()
+    }
+}
+
+impl IntoDatum for Geometry {
+    fn into_datum(self) -> PgResult<Datum> {
+        if !(0..=MAX_SRID).contains(&self.srid) {
+            return Err(error(format!("SRID {} is not between 0 and {MAX_SRID}", self.srid)));
+        }
+        let (mut out, bounds) = (Vec::with_capacity(64), self.shape.bounds());
+        out.extend(bounds.map_or(0, |bounds| sort_position(bounds, self.srid)).to_be_bytes());
+        if let Shape::Point(Some(point)) = self.shape {
+            out.push(POINT);
+            put_coord(&mut out, point, self.dims);
+        } else {
+            out.push(if bounds.is_some() { BOXED } else { EMPTY });
+            if let Some(Bounds { min, max }) = bounds {
+                out.extend([min.x, min.y, max.x, max.y].map(sortable).as_flattened());
+            }
+            put_shape(&mut out, &self.shape, self.dims, 0)?;
+        }
+        out.extend(&(self.srid << 2 | i32::from(self.dims.flags())).to_be_bytes()[1..]);
+        Datum::extension(&out, &[])
+    }
+}
+
+/// The curve runs through the bits of single-precision numbers. The usual systems are scaled to share one exponent.
+pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
+    let Bounds { min, max } = bounds.rounded();
+    let center = min.zip(max, |low, high| f64::from(((low + high) / 2.0) as f32));
+    let scaled = match srid {
+        WGS84 => [1.5 + center.x / 512.0, 1.5 + center.y / 256.0],
+        3857 | 3395 => [center.x, center.y].map(|meters| 1.5 + meters / f64::from(1 << 26)),
+        _ => [center.x, center.y],
+    };
+    let [x, y] = scaled.map(|value| if value.is_nan() { 0x7FC0_0000 } else { (value as f32).to_bits() });
+    hilbert(y, x)
+}
+
+/// The distance of a cell along the Hilbert curve of order 32.
+pub fn hilbert(x: u32, y: u32) -> u64 {
+    /// By orientation and four bits each of X and Y: the next orientation, and eight bits of the distance.
+    static STEPS: [u16; 1024] = {
+        let (mut steps, mut at) = ([0; 1024], 0);
+        while at < 1024 {
+            let (mut swapped, mut mirrored, mut distance, mut bit) = (at >> 9, at >> 8 & 1, 0, 4);
+            while bit > 0 {
+                bit -= 1;
+                let (x, y) = ((at >> (bit + 4) & 1) ^ mirrored, (at >> bit & 1) ^ mirrored);
+                let (x, y) = if swapped == 1 { (y, x) } else { (x, y) };
+                distance = distance << 2 | ((3 * x) ^ y);
+                if y == 0 {
+                    (swapped, mirrored) = (swapped ^ 1, mirrored ^ x);
+                }
+            }
+            steps[at] = (swapped << 9 | mirrored << 8 | distance) as u16;
+            at += 1;
+        }
+        steps
+    };
+    let (mut step, mut distance) = (0, 0);
+    for shift in [28, 24, 20, 16, 12, 8, 4, 0] {
+        step = u32::from(STEPS[(step & 0x300 | (x >> shift & 15) << 4 | y >> shift & 15) as usize]);
+        distance = distance << 8 | u64::from(step & 0xFF);
+    }
+    distance
+}
+
+/// Processors differ in the NaNs that they compute; equal values must have equal bytes.
+fn bits(value: f64) -> u64 {
+    if value.is_nan() { 0x7FF8 << 48 } else { value.to_bits() }
+}
+
+fn sortable(value: f64) -> [u8; 8] {
+    let bits = bits(value);
+    (if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }).to_be_bytes()
+}
+
+fn from_sortable(bytes: [u8; 8]) -> f64 {
+    let bits = u64::from_be_bytes(bytes);
+    f64::from_bits(if bits >> 63 == 1 { bits ^ 1 << 63 } else { !bits })
+}
+
+fn put_coord(out: &mut Vec<u8>, coord: Coord, dims: Dims) {
+    coord.ordinates(dims).for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
+}
+
+fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgResult<()> {
+    out.push(shape.kind() as u8);
+    match shape {
+        Shape::Collection(kind, members) => {
+            out.extend((members.len() as u32).to_le_bytes());
+            return members.iter().try_for_each(|member| {
+                if !kind.admits(member.kind()) {
+                    return Err(error(format!(
+                        "{} cannot contain {} element",
+                        kind.name(),
+                        member.kind().name()
+                    )));
+                }
+                put_shape(out, member, dims, deeper(depth)?)
+            });
+        }
+        Shape::Polygon(rings) => out.extend((rings.len() as u32).to_le_bytes()),
+        _ => {}
+    }
+    for path in shape.paths() {
+        out.reserve(8 + 8 * dims.count() * path.len());
+        out.extend((path.len() as u32).to_le_bytes());
+        path.iter().for_each(|coord| put_coord(out, *coord, dims));
+    }
+    Ok(())
+}
+
+fn coord(bytes: &[u8], dims: Dims) -> Coord {
+    Coord::from_ordinates(dims, bytes.as_chunks().0.iter().copied().map(f64::from_le_bytes))
+}
+
+struct Reader<'a> {
+    rest: &'a [u8],
+    dims: Dims,
+}
+
+impl Reader<'_> {
+    fn length(&mut self) -> PgResult<usize> {
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(damaged)?;
+        self.rest = rest;
+        Ok(u32::from_le_bytes(*bytes) as usize)
+    }
+
+    fn path(&mut self) -> PgResult<Vec<Coord>> {
+        let (length, coord_bytes) = (self.length()?, 8 * self.dims.count());
+        let bytes = self.rest.split_off(..length * coord_bytes).ok_or_else(damaged)?;
+        Ok(bytes.chunks_exact(coord_bytes).map(|bytes| coord(bytes, self.dims)).collect())
+    }
+
+    fn shape(&mut self, depth: usize) -> PgResult<Shape> {
+        Ok(match self.rest.split_off_first().copied().and_then(Kind::from_number).ok_or_else(damaged)? {
+            Kind::Point => Shape::Point(self.path()?.pop()),
+            Kind::LineString => Shape::LineString(self.path()?),
+            Kind::CircularString => Shape::CircularString(self.path()?),
+            Kind::Triangle => Shape::Triangle(self.path()?),
+            Kind::Polygon => {
+                Shape::Polygon((0..self.length()?).map(|_| self.path()).collect::<PgResult<_>>()?)
+            }
+            kind => Shape::Collection(
+                kind,
+                (0..self.length()?).map(|_| self.shape(deeper(depth)?)).collect::<PgResult<_>>()?,
+            ),
+        })
+    }
+}
