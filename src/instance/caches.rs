@@ -44,7 +44,7 @@ pub(crate) fn start(
         tracing::warn!(%error, "there is no file cache");
         None
     });
-    let file_pages = file.as_ref().map_or(0, |file| file.capacity_pages);
+    let file_pages = file.as_ref().map_or(0, |file| file.capacity_blocks);
     Ok(Caches { _prewarm: prewarm(pool, file_pages, directory, settings)?, _file: file })
 }
 

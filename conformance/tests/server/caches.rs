@@ -9,10 +9,9 @@ use std::time::{Duration, Instant};
 
 /// The table has more pages than this, and `shared_buffers` a quarter as many.
 const PAGES: f64 = 2000.0;
-/// In the 512-byte blocks that `stat` counts.
-const BLOCKS_PER_PATCH: u64 = 2;
-const TABLE: &str =
-    "CREATE TABLE t AS SELECT g AS k, 1 AS n, repeat('x', 900) AS filler FROM generate_series(1, 20000) g";
+/// In the 512-byte blocks that `stat` counts, for pages that compress well.
+const PATCHES_PER_BLOCK: u64 = 2;
+const TABLE: &str = "CREATE TABLE t AS SELECT g AS k, 1 AS n, rpad('secret', 900, 'x') AS filler FROM generate_series(1, 20000) g";
 
 fn start(dir: &Path, setting: &str) -> (Server, u16) {
     let port = unused_port();
@@ -79,6 +78,11 @@ fn pages_come_from_the_file_cache_and_return_to_it_after_a_start() {
     check(&running, "22000", false, "read before");
     running.0.kill();
 
+    let running = start(&dir, "redoubt.file_cache_size=10MB");
+    running.0.psql("SELECT count(*) FROM t");
+    check(&running, "22000", false, "twice its size, compressed");
+    running.0.kill();
+
     let running = start(&dir, "redoubt.file_cache_size=0");
     (0..2).for_each(|_| check(&running, "22000", true, "without the file cache"));
 }
@@ -123,8 +127,7 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
         let running = start_warm(&dir);
         check(&running, "19998", false, "after a power loss");
         running.0.kill();
-        let found =
-            Command::new("grep").args(["-rq", "xxxxxxxxxxxx"]).arg(&cache).status().expect("grep runs");
+        let found = Command::new("grep").args(["-rq", "secretx"]).arg(&cache).status().expect("grep runs");
         assert_eq!(found.success(), !is_encrypted);
     }
 }
@@ -164,7 +167,7 @@ fn dropped_tables_leave_the_file_cache() {
     // A page leaves memory only once it is durable and another comes in, so one pass may write few patches.
     wait_until("most pages have a patch", || {
         server.psql("SELECT max(prosrc) FROM pg_proc; BEGIN; DELETE FROM t WHERE k % 8 = 0; ROLLBACK");
-        blocks("patches") > PAGES as u64 * BLOCKS_PER_PATCH
+        blocks("patches") > PAGES as u64 / PATCHES_PER_BLOCK
     });
     let before = ["pages", "patches"].map(|file| (file, blocks(file)));
     server.psql("DROP TABLE t");

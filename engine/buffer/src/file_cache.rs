@@ -7,28 +7,30 @@
 //! Entries that an earlier process saved are *unverified*, and are not read until the pages that changed since are known.
 
 mod files;
+mod index;
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, Page, PageId};
-use rustc_hash::FxHashMap;
 
-pub use files::CacheFiles;
+use files::Packed;
+pub use files::{CacheFiles, CacheSlot};
+use index::Index;
 
 /// Prime, so that pages at any regular distance spread over all of them.
 const SHARDS: usize = 31;
 /// A smaller cache has one shard.
-const MIN_SHARDED_PAGES: usize = 2048;
+const MIN_SHARDED_BLOCKS: usize = 2048;
 /// A version that was read so often through its patch is written whole.
 const PATCHED_READS: u8 = 4;
 
-/// A version of a page, and the block of the file cache that holds it.
+/// A version of a page, and the slot of the file cache that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CachedPage {
     /// Where it is.
-    pub block: u64,
+    pub slot: CacheSlot,
     /// The page.
     pub id: PageId,
     /// Its version.
@@ -47,46 +49,22 @@ struct Shard {
     hits: AtomicU64,
 }
 
-#[derive(Default)]
-struct Index {
-    capacity_pages: usize,
-    places: FxHashMap<PageId, usize>,
-    slots: Vec<Slot>,
-    /// Slots without a page.
-    free: Vec<usize>,
-    hand: usize,
-}
-
-#[derive(Clone, Copy, Default)]
-struct Slot {
-    /// The page and its newest version outside the pool.
-    page: Option<(PageId, Lsn)>,
-    is_unverified: bool,
-    was_read: bool,
-    patched_reads: u8,
-    /// The slot is free, and its block may still take space.
-    is_garbage: bool,
-}
-
 /// A page that the index names, and the file has yet to get.
 pub(crate) struct Unwritten {
-    place: usize,
     page: Page,
-    /// The slot has held an older version.
-    may_patch: bool,
+    /// The slot of an older version.
+    older: Option<CacheSlot>,
 }
 
 impl FileCache {
     /// Of `saved`, what does not fit is left out.
-    pub(crate) fn new(files: CacheFiles, capacity_pages: usize, saved: &[CachedPage]) -> Self {
-        let count = if capacity_pages < MIN_SHARDED_PAGES { 1 } else { SHARDS };
-        let empty = |_| Index { capacity_pages: capacity_pages / count, ..Index::default() };
-        let mut indexes: Vec<_> = (0..count).map(empty).collect();
-        for page in saved.iter().filter(|page| page.block % count as u64 == page.id.get() % count as u64) {
-            indexes[page.block as usize % count].adopt(page.block as usize / count, page);
-        }
+    pub(crate) fn new(files: CacheFiles, capacity_blocks: usize, saved: &[CachedPage]) -> Self {
+        let count = if capacity_blocks < MIN_SHARDED_BLOCKS { 1 } else { SHARDS };
+        let mut indexes: Vec<_> =
+            (0..count).map(|shard| Index::new(shard, count, capacity_blocks / count)).collect();
+        saved.iter().for_each(|page| indexes[page.id.get() as usize % count].adopt(page));
         let shard = |mut index: Index| {
-            index.free = (0..index.slots.len()).filter(|place| index.slots[*place].page.is_none()).collect();
+            index.list_free_blocks();
             Shard { index: Mutex::new(index), hits: AtomicU64::new(0) }
         };
         Self { files, shards: indexes.into_iter().map(shard).collect() }
@@ -95,53 +73,41 @@ impl FileCache {
     /// Notes the version in which a page leaves the pool. Called before anybody can miss it there: from then on no older
     /// version is read.
     pub(crate) fn admit(&self, page: Page) -> Option<Unwritten> {
-        let version = Some((page.page_id(), page.lsn()));
         let mut index = self.shard(page.page_id()).index.lock();
-        let place = index.place_for(page.page_id())?;
-        let slot = &mut index.slots[place];
-        let may_patch = slot.page.is_some() && slot.page != version;
-        let is_due = slot.page != version || slot.patched_reads >= PATCHED_READS;
-        let patched_reads = if is_due { 0 } else { slot.patched_reads };
-        *slot = Slot { page: version, was_read: slot.was_read, patched_reads, ..Slot::default() };
-        drop(index);
-        is_due.then_some(Unwritten { place, page, may_patch })
+        let entry = index.entries.entry(page.page_id()).or_default();
+        let has_changed = std::mem::replace(&mut entry.lsn, page.lsn()) != page.lsn();
+        entry.is_unverified = false;
+        (has_changed || entry.slot.is_none() || entry.patched_reads >= PATCHED_READS).then(|| {
+            entry.patched_reads = 0;
+            Unwritten { page, older: entry.slot.filter(|_| has_changed) }
+        })
     }
 
     /// Writes a page. A disk that fails or is full gets its space back, and the cache starts again at half its size.
-    pub(crate) fn write(&self, Unwritten { place, mut page, may_patch }: Unwritten) {
-        page.seal(page.page_id());
+    pub(crate) fn write(&self, Unwritten { mut page, older }: Unwritten) {
         let id = page.page_id();
-        if self.files.write(self.block(id.get(), place), &page, may_patch).is_ok()
-            || place >= self.shard(id).index.lock().slots.len()
-        {
-            return;
+        page.seal(id);
+        let written = older.and_then(|slot| self.files.write_patch(slot, &page)).unwrap_or_else(|| {
+            let packed = Packed::of(&page);
+            let slot = self.shard(id).index.lock().place(id, page.lsn(), packed.slots_per_block());
+            slot.map_or(Ok(()), |slot| self.files.write(slot, packed))
+        });
+        // Another thread whose write has failed may have emptied the cache.
+        if written.is_err() && self.find(id).is_some() {
+            self.shards.iter().for_each(|shard| shard.index.lock().clear_and_halve());
+            let _in_vain = self.files.clear();
         }
-        for shard in &self.shards {
-            let mut index = shard.index.lock();
-            // Another thread whose write has failed may have been here.
-            if !index.slots.is_empty() {
-                *index = Index { capacity_pages: index.slots.len() / 2, ..Index::default() };
-            }
-        }
-        let _in_vain = self.files.clear();
     }
 
     /// The page as it left the pool. The caller keeps others from bringing it into the pool meanwhile.
     pub(crate) fn read(&self, id: PageId) -> Option<Page> {
-        let (place, lsn) = {
-            let mut index = self.shard(id).index.lock();
-            let (place, lsn) = index.find(id)?;
-            index.slots[place].was_read = true;
-            (place, lsn)
-        };
-        let Some((page, is_patched)) =
-            self.files.read(CachedPage { block: self.block(id.get(), place), id, lsn })
-        else {
+        let cached = self.shard(id).index.lock().find_to_read(id)?;
+        let Some((page, is_patched)) = self.files.read(cached) else {
             self.forget(id);
             return None;
         };
-        if is_patched && let Some(slot) = self.shard(id).index.lock().slots.get_mut(place) {
-            slot.patched_reads = slot.patched_reads.saturating_add(1);
+        if is_patched && let Some(entry) = self.shard(id).index.lock().entries.get_mut(&id) {
+            entry.patched_reads = entry.patched_reads.saturating_add(1);
         }
         self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
         Some(page)
@@ -154,24 +120,11 @@ impl FileCache {
 
     /// Keeps the unverified pages that are current, and forgets the others. Returns how many it keeps.
     pub(crate) fn verify(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
-        let mut kept = 0;
-        for shard in &self.shards {
-            let mut index = shard.index.lock();
-            for place in 0..index.slots.len() {
-                let slot = &mut index.slots[place];
-                match slot.page.filter(|_| std::mem::take(&mut slot.is_unverified)) {
-                    Some((id, lsn)) if is_current(id, lsn) => kept += 1,
-                    Some((id, _)) => index.remove(id),
-                    None => {}
-                }
-            }
-        }
-        kept
+        self.shards.iter().map(|shard| shard.index.lock().verify(is_current)).sum()
     }
 
     pub(crate) fn find(&self, id: PageId) -> Option<CachedPage> {
-        let (place, lsn) = self.shard(id).index.lock().find(id)?;
-        Some(CachedPage { block: self.block(id.get(), place), id, lsn })
+        self.shard(id).index.lock().find(id)
     }
 
     /// The runs of free blocks in which one has become free since the last call. They are whole runs because
@@ -180,14 +133,8 @@ impl FileCache {
         if !self.shards.iter().any(|shard| shard.index.lock().has_garbage()) {
             return Vec::new();
         }
-        let mut blocks = Vec::new();
-        for (number, shard) in (0..).zip(&self.shards) {
-            let Index { free, slots, .. } = &mut *shard.index.lock();
-            blocks
-                .extend(free.iter().map(|place| {
-                    (self.block(number, *place), std::mem::take(&mut slots[*place].is_garbage))
-                }));
-        }
+        let mut blocks: Vec<_> =
+            self.shards.iter().flat_map(|shard| shard.index.lock().take_garbage()).collect();
         blocks.sort_unstable();
         let runs = blocks.chunk_by(|a, b| a.0 + 1 == b.0).filter(|run| run.iter().any(|(_, is_new)| *is_new));
         runs.map(|run| run[0].0..run[0].0 + run.len() as u64).collect()
@@ -196,12 +143,12 @@ impl FileCache {
     pub(crate) fn pages(&self) -> Vec<PageId> {
         self.shards
             .iter()
-            .flat_map(|shard| shard.index.lock().places.keys().copied().collect::<Vec<_>>())
+            .flat_map(|shard| shard.index.lock().entries.keys().copied().collect::<Vec<_>>())
             .collect()
     }
 
     pub(crate) fn page_count(&self) -> usize {
-        self.shards.iter().map(|shard| shard.index.lock().places.len()).sum()
+        self.shards.iter().map(|shard| shard.index.lock().entries.len()).sum()
     }
 
     pub(crate) fn hits(&self) -> u64 {
@@ -210,64 +157,6 @@ impl FileCache {
 
     fn shard(&self, id: PageId) -> &Shard {
         &self.shards[id.get() as usize % self.shards.len()]
-    }
-
-    /// The block of a slot in the shard of the page with this number.
-    fn block(&self, number: u64, place: usize) -> u64 {
-        (place * self.shards.len() + number as usize % self.shards.len()) as u64
-    }
-}
-
-impl Index {
-    fn find(&self, id: PageId) -> Option<(usize, Lsn)> {
-        let place = *self.places.get(&id)?;
-        let slot = &self.slots[place];
-        slot.page.filter(|_| !slot.is_unverified).map(|(_, lsn)| (place, lsn))
-    }
-
-    /// `free` is a stack, so the slots that were freed last are on top.
-    fn has_garbage(&self) -> bool {
-        self.free.last().is_some_and(|place| self.slots[*place].is_garbage)
-    }
-
-    fn adopt(&mut self, place: usize, page: &CachedPage) {
-        if place >= self.capacity_pages || self.places.contains_key(&page.id) {
-            return;
-        }
-        self.slots.resize(self.slots.len().max(place + 1), Slot { is_garbage: true, ..Slot::default() });
-        if self.slots[place].page.is_none() {
-            self.slots[place] =
-                Slot { page: Some((page.id, page.lsn)), is_unverified: true, ..Slot::default() };
-            self.places.insert(page.id, place);
-        }
-    }
-
-    fn remove(&mut self, id: PageId) {
-        if let Some(place) = self.places.remove(&id) {
-            self.slots[place] = Slot { is_garbage: true, ..Slot::default() };
-            self.free.push(place);
-        }
-    }
-
-    /// The page's slot: its old one, a free one, a new one, or by the clock one that was not read since the hand last passed.
-    fn place_for(&mut self, id: PageId) -> Option<usize> {
-        if let Some(place) = self.places.get(&id) {
-            return Some(*place);
-        }
-        if self.free.is_empty() && self.slots.len() < self.capacity_pages {
-            self.hand = self.slots.len();
-            self.free.push(self.hand);
-            self.slots.push(Slot::default());
-        }
-        while self.free.is_empty() {
-            self.hand = (self.hand + 1).checked_rem(self.slots.len())?;
-            if !std::mem::take(&mut self.slots[self.hand].was_read) {
-                self.remove(self.slots[self.hand].page?.0);
-            }
-        }
-        let place = self.free.pop()?;
-        self.places.insert(id, place);
-        Some(place)
     }
 }
 
@@ -278,8 +167,16 @@ mod tests {
     #[test]
     fn a_hole_covers_the_neighbours_that_were_freed_before() {
         let files = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
-        let pages = (0..100).map(|block| CachedPage { block, id: PageId::new(block), lsn: Lsn::new(1) });
-        let cache = FileCache::new(CacheFiles::new(files, None), MIN_SHARDED_PAGES, &Vec::from_iter(pages));
+        let pages = (0..100).map(|block| CachedPage {
+            slot: CacheSlot::new(block, 1, 0),
+            id: PageId::new(block),
+            lsn: Lsn::new(1),
+        });
+        let cache = FileCache::new(
+            CacheFiles::new(files.each_ref(), None).expect("opened"),
+            MIN_SHARDED_BLOCKS,
+            &Vec::from_iter(pages),
+        );
         let forget = |pages: &[u64]| {
             pages.iter().for_each(|page| cache.forget(PageId::new(*page)));
             cache.take_garbage()

@@ -39,3 +39,5 @@ pub const GIST_NODE: PageKind = PageKind::new(26);
 pub const SEQUENCE: PageKind = PageKind::new(32);
 /// How much tables have changed.
 pub const TABLE_COUNTERS: PageKind = PageKind::new(33);
+/// The sequences that are logged ahead.
+pub const LOGGED_AHEAD: PageKind = PageKind::new(34);

@@ -34,7 +34,7 @@ mod wait;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
 pub use client::{pending_pages, report as report_volume_error};
-pub use file_cache::{CacheFiles, CachedPage};
+pub use file_cache::{CacheFiles, CacheSlot, CachedPage};
 pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
@@ -42,7 +42,7 @@ pub use mtr::{Latched, Mtr, last_appended};
 pub use pool::{Access, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReads, ReadAhead};
 pub use space::{
-    BlockNo, CHANGE_LOG_NODE, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork,
+    BlockNo, CHANGE_LOG_NODE, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork, LOGGED_AHEAD_NODE,
     PREPARED_TRANSACTIONS_NODE, REPLICATION_STATE_NODE, Register, RelKey, RelNode, Relation, Space,
     TABLE_COUNTERS_NODE, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
 };

@@ -97,6 +97,8 @@ pub const REPLICATION_STATE_NODE: RelNode = RelNode(3);
 pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
 /// The counters that autovacuum goes by.
 pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
+/// The list of sequences that are logged ahead.
+pub const LOGGED_AHEAD_NODE: RelNode = RelNode(8);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

@@ -23,7 +23,7 @@ use std::time::Duration;
 const FOLDER: &str = "file_cache";
 /// In the cluster's metadata: the token of the last writer that saved an index. It tells a volume from its copies.
 const TOKEN_KEY: &str = "file-cache";
-/// Unless it is set, the file cache is no larger than this: its index takes a 140th of it in memory.
+/// Unless it is set, the file cache is no larger than this: its index takes 60 to 90 bytes of memory for each page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// Between two saves is a second, and one more for so many pages. So saves write at most 240 kB a second.
 const PAGES_PER_SECOND: usize = 10_000;
@@ -34,7 +34,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(1);
 
 /// Has the index saved for the last time when it is dropped.
 pub(super) struct Saving {
-    pub(super) capacity_pages: usize,
+    pub(super) capacity_blocks: usize,
     stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 
@@ -71,7 +71,7 @@ pub(super) fn start(
     {
         let _tried_at_the_next_start = fs::remove_file(entry.path());
     }
-    let capacity_pages = capacity_bytes(size_kb.try_into().ok(), directory, &paths)? as usize
+    let capacity_blocks = capacity_bytes(size_kb.try_into().ok(), directory, &paths)? as usize
         / CacheFiles::BLOCK_BYTES.iter().sum::<usize>();
     if size_kb == 0 {
         return Ok(None);
@@ -82,22 +82,18 @@ pub(super) fn start(
     let files = [open(&paths[0])?, open(&paths[1])?];
     let (key, since, pages) =
         saved.map_or((key, None, Vec::new()), |saved| (saved.key, Some(saved.lsn), saved.pages));
-    let blocks = pages.iter().map(|page| page.block.saturating_add(1)).max().unwrap_or(0);
+    let blocks = pages.iter().map(|page| page.slot.block() + 1).max().unwrap_or(0);
     for (file, bytes) in files.iter().zip(block_bytes()) {
-        file.set_len(blocks.min(capacity_pages as u64) * bytes)?;
+        file.set_len(blocks.min(capacity_blocks as u64) * bytes)?;
     }
     let cipher = redoubt_crypto::is_on().then(|| Cipher::new(key));
-    pool.set_file_cache(
-        CacheFiles::new([files[0].try_clone()?, files[1].try_clone()?], cipher),
-        capacity_pages,
-        &pages,
-    );
+    pool.set_file_cache(CacheFiles::new(files.each_ref(), cipher)?, capacity_blocks, &pages);
     let (saver, (stop, stopped)) = (
         Saver { pool: pool.clone(), written, folder, files, key, token, is_token_stored: false },
         mpsc::channel(),
     );
     std::thread::Builder::new().name("redoubt-cache".into()).spawn(move || saver.run(since, &stopped))?;
-    Ok(Some(Saving { capacity_pages, stop }))
+    Ok(Some(Saving { capacity_blocks, stop }))
 }
 
 fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io::Result<u64> {

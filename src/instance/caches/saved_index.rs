@@ -1,16 +1,16 @@
 //! The file cache's index on disk. Numbers are little-endian. With encryption, all of it is under the master key.
 //!
 //! ```text
-//! "RdCache1", the key of the pages, then as u64: token, volume epoch, LSN, and block, page and LSN of each page; CRC-32C
+//! "RdCache2", the key of the pages, then as u64: token, volume epoch, LSN, and slot, page and LSN of each page; CRC-32C
 //! ```
 
-use redoubt_buffer::CachedPage;
+use redoubt_buffer::{CacheSlot, CachedPage};
 use redoubt_crypto::{KEY_BYTES, MasterKeys};
 use redoubt_page::{Lsn, PageId};
 use std::path::Path;
 use std::{fs, io};
 
-const MAGIC: &[u8] = b"RdCache1";
+const MAGIC: &[u8] = b"RdCache2";
 const FILE: &str = "index";
 
 pub(super) struct SavedIndex {
@@ -36,8 +36,12 @@ impl SavedIndex {
         let mut triples =
             rest.as_chunks::<8>().0.as_chunks::<3>().0.iter().map(|triple| triple.map(u64::from_le_bytes));
         let [token, epoch, lsn] = triples.next()?;
-        let page = |[block, id, lsn]: [u64; 3]| {
-            Some(CachedPage { block, id: PageId::try_new(id)?, lsn: Lsn::new(lsn) })
+        let page = |[slot, id, lsn]: [u64; 3]| {
+            Some(CachedPage {
+                slot: CacheSlot::from_bits(slot)?,
+                id: PageId::try_new(id)?,
+                lsn: Lsn::new(lsn),
+            })
         };
         Some(Self {
             key: *key,
@@ -50,7 +54,7 @@ impl SavedIndex {
 
     /// Nothing is flushed: an older index is as true as this one, and a torn one is none.
     pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
-        let pages = self.pages.iter().flat_map(|page| [page.block, page.id.get(), page.lsn.get()]);
+        let pages = self.pages.iter().flat_map(|page| [page.slot.to_bits(), page.id.get(), page.lsn.get()]);
         let mut bytes = [MAGIC, &self.key].concat();
         bytes.extend(
             [self.token, self.epoch, self.lsn.get()].into_iter().chain(pages).flat_map(u64::to_le_bytes),

@@ -1,29 +1,127 @@
 //! The file cache's two files: whole pages, and for each a *patch* that makes a later version of it.
 //!
-//! A patch is a length (u16) and the sealed page, compressed by LZ4 with the stored one as its dictionary. Four share a block
-//! of the disk, so small changes all over the cache make the kernel write an eighth of it, not the whole.
+//! A block of either file is divided into one, two or four slots. A page that has a block to itself is stored as it is. Any other
+//! is a length (u16) and the sealed page, compressed by LZ4. So is a patch, with the stored page as its dictionary. A patch's slot
+//! is an eighth of its page's, so small changes all over the cache make the kernel write an eighth of it, not the whole.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 
-use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
-use redoubt_crypto::{Cipher, ScratchFile};
+use lz4_flex::block::{compress, compress_with_dict, decompress_into, decompress_into_with_dict};
+use redoubt_crypto::{Cipher, ScratchFile, TRAILER_BYTES};
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::CachedPage;
 use crate::blocking::blocking;
 
+pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
 const PATCH_BYTES: usize = 1024;
 const LENGTH_BYTES: usize = size_of::<u16>();
 
 type Read = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
-/// Where a file cache keeps its pages. A page and its patch have the same block number.
+/// A place in both files. Its three low bits are the block's number of slots plus its own among them; the rest is the block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CacheSlot(NonZeroU64);
+
+impl CacheSlot {
+    pub(super) fn new(block: u64, per_block: u8, in_block: u8) -> Self {
+        Self::from_bits(block << 3 | u64::from(per_block + in_block)).expect("a block has a slot")
+    }
+
+    /// The reverse of [`CacheSlot::to_bits`].
+    pub fn from_bits(bits: u64) -> Option<Self> {
+        NonZeroU64::new(bits).filter(|_| bits & 7 != 0).map(Self)
+    }
+
+    /// For a saved index.
+    pub fn to_bits(self) -> u64 {
+        self.0.get()
+    }
+
+    /// The block that it is a part of.
+    pub fn block(self) -> u64 {
+        self.to_bits() >> 3
+    }
+
+    pub(super) fn per_block(self) -> u8 {
+        1 << (self.to_bits() & 7).ilog2()
+    }
+
+    pub(super) fn in_block(self) -> u8 {
+        (self.to_bits() & 7) as u8 - self.per_block()
+    }
+}
+
+/// A sealed page on its way to a slot.
+pub(super) struct Packed<'a> {
+    page: &'a Page,
+    compressed: Vec<u8>,
+}
+
+impl<'a> Packed<'a> {
+    pub(super) fn of(page: &'a Page) -> Self {
+        Self { page, compressed: compress(page.bytes()) }
+    }
+
+    pub(super) fn slots_per_block(&self) -> u8 {
+        let fitting = PAGE_BYTES / (LENGTH_BYTES + self.compressed.len() + TRAILER_BYTES);
+        1 << fitting.clamp(1, MAX_SLOTS_PER_BLOCK.into()).ilog2()
+    }
+}
+
+/// One file, seen as slots of each size, with the bytes that those hold.
+struct SlotFile(Vec<(ScratchFile, usize)>);
+
+impl SlotFile {
+    fn new(file: &File, block_bytes: usize, cipher: Option<Cipher>) -> io::Result<Self> {
+        let trailer_bytes = cipher.map_or(0, |_| TRAILER_BYTES);
+        let view = |halvings| {
+            let slot_bytes = ((block_bytes + trailer_bytes) >> halvings) - trailer_bytes;
+            Ok((ScratchFile::with_cipher(file.try_clone()?, slot_bytes, cipher), slot_bytes))
+        };
+        (0..=MAX_SLOTS_PER_BLOCK.ilog2()).map(view).collect::<io::Result<_>>().map(Self)
+    }
+
+    fn blocks(&self) -> &ScratchFile {
+        &self.0[0].0
+    }
+
+    /// The view, the slot's number in it, and its bytes.
+    fn locate(&self, slot: CacheSlot) -> (&ScratchFile, u64, usize) {
+        let (view, slot_bytes) = &self.0[slot.per_block().ilog2() as usize];
+        (view, slot.block() * u64::from(slot.per_block()) + u64::from(slot.in_block()), *slot_bytes)
+    }
+
+    /// Nothing if it does not fit.
+    fn write_compressed(&self, slot: CacheSlot, compressed: &[u8]) -> Option<io::Result<()>> {
+        let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
+        bytes[LENGTH_BYTES..slot_bytes].get_mut(..compressed.len())?.copy_from_slice(compressed);
+        bytes[..LENGTH_BYTES].copy_from_slice(&(compressed.len() as u16).to_le_bytes());
+        Some(view.write(number, &bytes[..slot_bytes]))
+    }
+
+    fn read_compressed(&self, slot: CacheSlot, read: Read, dictionary: Option<&Page>) -> Option<Page> {
+        let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
+        view.read_by(number, &mut bytes[..slot_bytes], read).ok()?;
+        let (length, rest) = bytes.split_first_chunk()?;
+        let (compressed, mut page) =
+            (rest.get(..usize::from(u16::from_le_bytes(*length)))?, Box::new([0; PAGE_BYTES]));
+        match dictionary {
+            Some(stored) => decompress_into_with_dict(compressed, &mut *page, stored.bytes()).ok()?,
+            None => decompress_into(compressed, &mut *page).ok()?,
+        };
+        Some(Page::from_box(page))
+    }
+}
+
+/// Where a file cache keeps its pages. A page and its patch have the same slot.
 pub struct CacheFiles {
-    pages: ScratchFile,
-    patches: ScratchFile,
+    pages: SlotFile,
+    patches: SlotFile,
 }
 
 impl CacheFiles {
@@ -31,53 +129,51 @@ impl CacheFiles {
     pub const BLOCK_BYTES: [usize; 2] = [PAGE_BYTES, PATCH_BYTES];
 
     /// Takes the file of pages and that of patches.
-    pub fn new([pages, patches]: [File; 2], cipher: Option<Cipher>) -> Self {
-        Self {
-            pages: ScratchFile::with_cipher(pages, PAGE_BYTES, cipher),
-            patches: ScratchFile::with_cipher(patches, PATCH_BYTES, cipher),
-        }
+    ///
+    /// # Errors
+    /// When the process has no descriptors left.
+    pub fn new([pages, patches]: [&File; 2], cipher: Option<Cipher>) -> io::Result<Self> {
+        Ok(Self {
+            pages: SlotFile::new(pages, PAGE_BYTES, cipher)?,
+            patches: SlotFile::new(patches, PATCH_BYTES, cipher)?,
+        })
     }
 
     /// Exactly that version, unsealed, and whether it took the patch.
-    pub(super) fn read(&self, CachedPage { block, id, lsn }: CachedPage) -> Option<(Page, bool)> {
-        let stored = self.read_stored(block, id, read_waiting)?;
+    pub(super) fn read(&self, CachedPage { slot, id, lsn }: CachedPage) -> Option<(Page, bool)> {
+        let stored = self.read_stored(slot, id, read_waiting)?;
         let is_patched = stored.lsn() != lsn;
-        let mut page = if is_patched { self.apply_patch(block, &stored)? } else { stored };
+        let mut page = if is_patched {
+            self.patches.read_compressed(slot, read_waiting, Some(&stored))?
+        } else {
+            stored
+        };
         (page.unseal(id).is_ok() && page.lsn() == lsn).then_some((page, is_patched))
     }
 
-    /// Writes a sealed page; as a patch if it `may_patch` an older version, and that fits.
-    pub(super) fn write(&self, block: u64, page: &Page, may_patch: bool) -> io::Result<()> {
-        match may_patch.then(|| self.make_patch(block, page)).flatten() {
-            Some(patch) => self.patches.write(block, &patch),
-            None => self.pages.write(block, page.bytes()),
+    pub(super) fn write(&self, slot: CacheSlot, packed: Packed<'_>) -> io::Result<()> {
+        match slot.per_block() {
+            1 => self.pages.blocks().write(slot.block(), packed.page.bytes()),
+            _ => self.pages.write_compressed(slot, &packed.compressed).expect("the slot was chosen for it"),
         }
     }
 
+    /// Writes a sealed page as a patch. Nothing if that does not fit, or the older version would have to come from the disk.
+    pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
+        let stored = self.read_stored(slot, page.page_id(), read_cached)?;
+        self.patches.write_compressed(slot, &compress_with_dict(page.bytes(), stored.bytes()))
+    }
+
     pub(super) fn clear(&self) -> io::Result<()> {
-        self.pages.clear().and(self.patches.clear())
+        self.pages.blocks().clear().and(self.patches.blocks().clear())
     }
 
-    fn read_stored(&self, block: u64, id: PageId, read: Read) -> Option<Page> {
+    fn read_stored(&self, slot: CacheSlot, id: PageId, read: Read) -> Option<Page> {
+        if slot.per_block() > 1 {
+            return self.pages.read_compressed(slot, read, None);
+        }
         let mut bytes = Page::absent(id).into_box();
-        self.pages.read_by(block, &mut *bytes, read).ok()?;
-        Some(Page::from_box(bytes))
-    }
-
-    fn make_patch(&self, block: u64, page: &Page) -> Option<[u8; PATCH_BYTES]> {
-        let stored = self.read_stored(block, page.page_id(), read_cached)?;
-        let (packed, mut patch) = (compress_with_dict(page.bytes(), stored.bytes()), [0; PATCH_BYTES]);
-        patch[LENGTH_BYTES..].get_mut(..packed.len())?.copy_from_slice(&packed);
-        patch[..LENGTH_BYTES].copy_from_slice(&(packed.len() as u16).to_le_bytes());
-        Some(patch)
-    }
-
-    fn apply_patch(&self, block: u64, stored: &Page) -> Option<Page> {
-        let (mut patch, mut bytes) = ([0; PATCH_BYTES], Box::new([0; PAGE_BYTES]));
-        self.patches.read_by(block, &mut patch, read_waiting).ok()?;
-        let (length, rest) = patch.split_first_chunk()?;
-        let packed = rest.get(..usize::from(u16::from_le_bytes(*length)))?;
-        decompress_into_with_dict(packed, &mut *bytes, stored.bytes()).ok()?;
+        self.pages.blocks().read_by(slot.block(), &mut *bytes, read).ok()?;
         Some(Page::from_box(bytes))
     }
 }

@@ -8,13 +8,13 @@ use super::BufferPool;
 use crate::file_cache::{CacheFiles, CachedPage, FileCache};
 
 impl BufferPool {
-    /// Keeps up to so many of the pages that are dropped from now on in a file. That holds only pages of this volume's
+    /// Keeps the pages that are dropped from now on in a file of so many blocks. That holds only pages of this volume's
     /// history, if any. Those in `saved` are not read before [`BufferPool::verify_file_cache`].
     ///
     /// # Panics
     /// When it has a file cache already.
-    pub fn set_file_cache(&self, files: CacheFiles, capacity_pages: usize, saved: &[CachedPage]) {
-        let cache = FileCache::new(files, capacity_pages, saved);
+    pub fn set_file_cache(&self, files: CacheFiles, capacity_blocks: usize, saved: &[CachedPage]) {
+        let cache = FileCache::new(files, capacity_blocks, saved);
         assert!(self.inner.file_cache.set(cache).is_ok(), "a pool has one file cache");
     }
 

@@ -238,10 +238,9 @@ fn add_one(pool: &BufferPool, id: PageId) {
 }
 
 /// A small pool of counters over a file cache.
-fn pool_with_file(files: [&File; 2], file_pages: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
+fn pool_with_file(files: [&File; 2], file_blocks: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
     let pool = pool_of(&MemVolume::new(), 8);
-    let files = files.map(|file| file.try_clone().expect("a descriptor"));
-    pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None), file_pages, &[]);
+    pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None).expect("opened"), file_blocks, &[]);
     let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
     ids.iter().for_each(|id| make_counter(&pool, *id));
     pool.drop_unpinned();
@@ -251,7 +250,7 @@ fn pool_with_file(files: [&File; 2], file_pages: usize, counters: u64) -> (Buffe
 #[test]
 fn the_file_cache_spares_storage_and_is_never_believed() {
     let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
-    let (pool, ids) = pool_with_file([&file, &patches], 100, 50);
+    let (pool, ids) = pool_with_file([&file, &patches], 13, 50);
     let check = |value: u64, fetched: u64, why: &str| {
         let before = pool.stats().pages_fetched;
         ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
@@ -259,7 +258,7 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
         pool.drop_unpinned();
     };
     check(0, 0, "as they were dropped");
-    let mut old = vec![0; 50 * 8192];
+    let mut old = vec![0; 50 * 2048];
     file.read_exact_at(&mut old, 0).expect("all are there");
     ids.iter().for_each(|id| add_one(&pool, *id));
     pool.drop_unpinned();
@@ -275,11 +274,11 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
     file.write_all_at(&old, 0).expect("written");
     check(1, 50, "older versions with good checksums");
     check(1, 0, "written anew");
-    file.write_all_at(&[0x55], 8191).expect("written");
+    file.write_all_at(&[0x55], 12).expect("written");
     check(1, 1, "a byte has rotted");
     file.set_len(0).expect("cut");
     check(1, 50, "the file has lost everything");
-    let mut older = vec![0; 50 * 1024];
+    let mut older = vec![0; 50 * 256];
     for _ in 0..2 {
         patches.read_at(&mut older, 0).expect("read");
         ids.iter().for_each(|id| add_one(&pool, *id));
@@ -293,7 +292,7 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
 fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
     for file in [tempfile::tempfile(), File::open("/dev/null")] {
         let file = file.expect("a file");
-        let (pool, ids) = pool_with_file([&file, &tempfile::tempfile().expect("a file")], 24, 40);
+        let (pool, ids) = pool_with_file([&file, &tempfile::tempfile().expect("a file")], 6, 40);
         thread::scope(|scope| {
             for seed in 1..=4 {
                 let (pool, ids, mut dice) = (&pool, &ids, Dice(seed));
@@ -301,6 +300,6 @@ fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
             }
         });
         assert_eq!(ids.iter().map(|id| counter(&pool, *id)).sum::<u64>(), 12_000);
-        assert!(file.metadata().expect("a file").len() <= 24 * 8192);
+        assert!(file.metadata().expect("a file").len() <= 6 * 8192);
     }
 }

@@ -1,0 +1,208 @@
+//! Which page is in which slot, for one shard of the file cache. A block is divided into slots of one size while it holds a page.
+
+use std::collections::BTreeSet;
+
+use redoubt_page::{Lsn, PageId};
+use rustc_hash::FxHashMap;
+
+use super::CachedPage;
+use super::files::{CacheSlot, MAX_SLOTS_PER_BLOCK};
+
+#[derive(Default)]
+pub(super) struct Index {
+    /// Its blocks are every `stride`th of the file, from `first_block` on.
+    first_block: usize,
+    stride: usize,
+    capacity_blocks: usize,
+    pub(super) entries: FxHashMap<PageId, Entry>,
+    blocks: Vec<Block>,
+    /// Blocks without a page.
+    free: Vec<usize>,
+    /// Blocks with a page and a free slot, behind their number of slots.
+    open: BTreeSet<(u8, usize)>,
+    hand: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Entry {
+    /// The page's newest version outside the pool.
+    pub(super) lsn: Lsn,
+    /// Nothing until the page is compressed.
+    pub(super) slot: Option<CacheSlot>,
+    pub(super) is_unverified: bool,
+    pub(super) patched_reads: u8,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Block {
+    /// A bit for each slot that has a page.
+    taken: u8,
+    slots: u8,
+    pages: [u64; MAX_SLOTS_PER_BLOCK as usize],
+    was_read: bool,
+    /// It is free, and may still take space.
+    is_garbage: bool,
+}
+
+impl Index {
+    pub(super) fn new(first_block: usize, stride: usize, capacity_blocks: usize) -> Self {
+        Self { first_block, stride, capacity_blocks, ..Self::default() }
+    }
+
+    pub(super) fn clear_and_halve(&mut self) {
+        if !self.blocks.is_empty() {
+            *self = Self::new(self.first_block, self.stride, self.blocks.len() / 2);
+        }
+    }
+
+    /// Takes an entry of an earlier process, unless it contradicts another.
+    pub(super) fn adopt(&mut self, &CachedPage { slot, id, lsn }: &CachedPage) {
+        let at = self.block_of(slot);
+        if at >= self.capacity_blocks || self.in_file(at) != slot.block() || self.entries.contains_key(&id) {
+            return;
+        }
+        self.blocks.resize(self.blocks.len().max(at + 1), Block { is_garbage: true, ..Block::default() });
+        let Block { taken, slots, .. } = self.blocks[at];
+        if taken == 0 || slots == slot.per_block() && taken & 1 << slot.in_block() == 0 {
+            self.occupy(slot, id);
+            self.entries.insert(id, Entry { lsn, slot: Some(slot), is_unverified: true, patched_reads: 0 });
+        }
+    }
+
+    /// After the last [`Index::adopt`].
+    pub(super) fn list_free_blocks(&mut self) {
+        self.free = (0..self.blocks.len()).filter(|at| self.blocks[*at].taken == 0).collect();
+    }
+
+    pub(super) fn verify(&mut self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
+        let unverified = self
+            .entries
+            .iter_mut()
+            .filter_map(|(id, entry)| std::mem::take(&mut entry.is_unverified).then_some((*id, entry.lsn)));
+        let (kept, stale): (Vec<_>, Vec<_>) = unverified.partition(|(id, lsn)| is_current(*id, *lsn));
+        stale.into_iter().for_each(|(id, _)| self.remove(id));
+        kept.len()
+    }
+
+    pub(super) fn find(&self, id: PageId) -> Option<CachedPage> {
+        let entry = self.entries.get(&id).filter(|entry| !entry.is_unverified)?;
+        Some(CachedPage { slot: entry.slot?, id, lsn: entry.lsn })
+    }
+
+    pub(super) fn find_to_read(&mut self, id: PageId) -> Option<CachedPage> {
+        let cached = self.find(id)?;
+        let at = self.block_of(cached.slot);
+        self.blocks[at].was_read = true;
+        Some(cached)
+    }
+
+    /// A slot of that size for a version that is still the newest: its old one if that will do.
+    pub(super) fn place(&mut self, id: PageId, lsn: Lsn, slots_per_block: u8) -> Option<CacheSlot> {
+        let old = self.entries.get(&id).filter(|entry| entry.lsn == lsn)?.slot;
+        if old.is_some_and(|slot| slot.per_block() == slots_per_block) {
+            return old;
+        }
+        self.remove(id);
+        let open = self.open.range((slots_per_block, 0)..(slots_per_block + 1, 0)).next().map(|(_, at)| *at);
+        let at = open.or_else(|| self.take_free_block())?;
+        let slot =
+            CacheSlot::new(self.in_file(at), slots_per_block, self.blocks[at].taken.trailing_ones() as u8);
+        self.occupy(slot, id);
+        self.entries.insert(id, Entry { lsn, slot: Some(slot), ..Entry::default() });
+        Some(slot)
+    }
+
+    pub(super) fn remove(&mut self, id: PageId) {
+        let Some(slot) = self.entries.remove(&id).and_then(|entry| entry.slot) else { return };
+        let at = self.block_of(slot);
+        let block = &mut self.blocks[at];
+        block.taken &= !(1 << slot.in_block());
+        if block.taken == 0 {
+            self.open.remove(&(block.slots, at));
+            *block = Block { is_garbage: true, ..Block::default() };
+            self.free.push(at);
+        } else {
+            self.open.insert((block.slots, at));
+        }
+    }
+
+    /// `free` is a stack, so the blocks that were freed last are on top.
+    pub(super) fn has_garbage(&self) -> bool {
+        self.free.last().is_some_and(|at| self.blocks[*at].is_garbage)
+    }
+
+    /// The free blocks of the file, and whether each has become free since the last call.
+    pub(super) fn take_garbage(&mut self) -> Vec<(u64, bool)> {
+        let free = self.free.iter().map(|at| (self.in_file(*at), self.blocks[*at].is_garbage)).collect();
+        self.free.iter().for_each(|at| self.blocks[*at].is_garbage = false);
+        free
+    }
+
+    fn occupy(&mut self, slot: CacheSlot, id: PageId) {
+        let at = self.block_of(slot);
+        let block = &mut self.blocks[at];
+        block.taken |= 1 << slot.in_block();
+        (block.slots, block.pages[usize::from(slot.in_block())]) = (slot.per_block(), id.get());
+        if block.taken.count_ones() < block.slots.into() {
+            self.open.insert((block.slots, at));
+        } else {
+            self.open.remove(&(block.slots, at));
+        }
+    }
+
+    /// A free one, a new one, or by the clock one that was not read since the hand last passed.
+    fn take_free_block(&mut self) -> Option<usize> {
+        if self.free.is_empty() && self.blocks.len() < self.capacity_blocks {
+            self.hand = self.blocks.len();
+            self.free.push(self.hand);
+            self.blocks.push(Block::default());
+        }
+        while self.free.is_empty() {
+            self.hand = (self.hand + 1).checked_rem(self.blocks.len())?;
+            if !std::mem::take(&mut self.blocks[self.hand].was_read) {
+                let Block { taken, pages, .. } = self.blocks[self.hand];
+                let held = (0..).zip(pages).filter(|(slot, _)| taken & 1 << slot != 0);
+                held.for_each(|(_, page)| self.remove(PageId::new(page)));
+            }
+        }
+        self.free.pop()
+    }
+
+    fn block_of(&self, slot: CacheSlot) -> usize {
+        slot.block() as usize / self.stride
+    }
+
+    fn in_file(&self, at: usize) -> u64 {
+        (at * self.stride + self.first_block) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slots_never_overlap_and_blocks_change_their_division() {
+        let mut index = Index::new(1, 3, 10);
+        let mut fill = |pages: &dyn Fn(u64) -> (u64, u8)| {
+            for (page, slots) in (0..400).map(pages) {
+                index.entries.entry(PageId::new(page)).or_default();
+                index.place(PageId::new(page), Lsn::ZERO, slots).expect("a slot");
+                let mut quarters = BTreeSet::new();
+                for slot in index.entries.values().filter_map(|entry| entry.slot) {
+                    let width = MAX_SLOTS_PER_BLOCK / slot.per_block();
+                    assert!(slot.block() < 30 && slot.block() % 3 == 1);
+                    assert!(
+                        (0..width)
+                            .all(|part| quarters.insert((slot.block(), slot.in_block() * width + part)))
+                    );
+                }
+            }
+            index.entries.len()
+        };
+        fill(&|turn| (turn * turn % 47, 1 << (turn % 3)));
+        assert_eq!(fill(&|turn| (1000 + turn, 1)), 10);
+        assert_eq!(fill(&|turn| (2000 + turn, 4)), 40);
+        assert_eq!(fill(&|turn| (3000 + turn, 2)), 20);
+    }
+}
