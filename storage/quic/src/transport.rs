@@ -261,10 +261,10 @@ impl Connections {
         let connections =
             self.endpoint.links.values().filter(|link| link.is_open()).map(|link| &link.connection);
         let remote = connections.filter(|connection| !connection.remote_address().ip().is_loopback());
-        let mut trips: Vec<Duration> = remote.map(|connection| connection.rtt()).collect();
-        trips.sort_unstable();
-        let trip = trips.get(trips.len() / 2).filter(|trip| **trip >= DISTANT);
-        trip.map_or(1, |trip| (trip.div_duration_f32(BATCH_INTERVAL) as usize).min(MAX_BATCHES))
+        let paths = remote.map(|connection| connection.stats().path);
+        let mut batches: Vec<usize> = paths.map(|path| batches_for(path.min_rtt, path.rtt)).collect();
+        batches.sort_unstable();
+        batches.get(batches.len() / 2).copied().unwrap_or(1)
     }
 
     fn blocked_links(&self) -> usize {
@@ -300,6 +300,15 @@ impl Connections {
         }
         self.nodes.iter_mut().for_each(|(dialler, _)| dialler.look(&mut self.endpoint, resolver, now));
     }
+}
+
+/// The least round trip is the distance. What the usual one takes longer is spent in queues, where fewer batches do better.
+fn batches_for(least_trip: Duration, usual_trip: Duration) -> usize {
+    if least_trip < DISTANT {
+        return 1;
+    }
+    let idle_share = least_trip.div_duration_f32(usual_trip.max(least_trip));
+    ((least_trip.div_duration_f32(BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES)
 }
 
 /// The thread that receives.
@@ -391,5 +400,22 @@ fn may_hear(message: &Message) -> bool {
         Message::AskImages(ask) => ask.source == FillSource::Recovery,
         Message::Images(images) => images.source == FillSource::Recovery,
         message => !message.is_to_segment(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn distance_adds_batches_and_queues_take_them_away() {
+        let check = |least_us, usual_us, expect| {
+            assert_eq!(batches_for(Duration::from_micros(least_us), Duration::from_micros(usual_us)), expect);
+        };
+        check(100, 5_000, 1);
+        check(1_050, 1_050, 8);
+        check(1_050, 2_100, 4);
+        check(1_050, 50_000, 2);
+        check(50_000, 55_000, 16);
     }
 }
