@@ -5,7 +5,7 @@
 //! wait until hundreds of thousands had been gathered and applied. So the records of busy pages are counted as
 //! chunks fill up, and a page with many has an image made then. The records stay where they are.
 //!
-//! While hardly anything is written, so does a page whose records had to be applied for a second read.
+//! So does a page whose records had to be applied for a second read, if they were some dozens or hardly anything is written.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -19,6 +19,8 @@ use crate::log::page_hash::PageHash;
 
 /// A page with so many records above its image gets a new one.
 const LONG_CHAIN: u32 = 512;
+/// Under writes, fewer records are applied more cheaply than an image is stored.
+const READ_CHAIN: usize = 32;
 /// Pages that were read get their images when there are so many, or at the next nudge.
 const IMAGES_TOGETHER: usize = 1024;
 
@@ -29,7 +31,7 @@ pub(super) struct Chains {
     records: HashMap<PageId, u32, PageHash>,
     /// Pages whose chain is long.
     long: Vec<PageId>,
-    /// Pages that a read has applied records to since their last image, while hardly anything was written.
+    /// Pages that a read has applied records to since their last image.
     read_once: HashSet<PageId, PageHash>,
     /// What a second such read made: images that only have to be stored.
     made: BTreeMap<PageId, Page>,
@@ -78,7 +80,7 @@ impl<S: Storage> Shard<S> {
         if records >= LONG_CHAIN as usize {
             self.chains.borrow_mut().add(page, records as u32);
             self.background_wanted.set();
-        } else if !self.handle.is_written() {
+        } else if records >= READ_CHAIN || !self.handle.is_written() {
             let mut chains = self.chains.borrow_mut();
             if !chains.read_once.insert(page) && chains.made.len() < 2 * IMAGES_TOGETHER {
                 chains.made.insert(page, made.clone());
