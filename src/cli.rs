@@ -73,7 +73,11 @@ enum Command {
     Generate(reference::Generated),
     /// Prints the versions of formats and protocols, for `ctl upgrade`.
     #[command(hide = true)]
-    Formats,
+    Formats {
+        /// All that it can run beside.
+        #[arg(long)]
+        all: bool,
+    },
 }
 
 #[derive(Args)]
@@ -116,7 +120,7 @@ pub(crate) fn run() -> ExitCode {
             output::print(&reference::completions(shell, &Arguments::command()))
         }
         Command::Generate(what) => reference::generate(&what, Arguments::command()),
-        Command::Formats => output::line(upgrade::formats()),
+        Command::Formats { all } => output::line(upgrade::compatible_formats(all)),
     });
     match done {
         Ok(()) => ExitCode::SUCCESS,

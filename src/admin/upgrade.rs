@@ -35,7 +35,15 @@ pub(crate) struct Upgraded {
     pub(crate) silent: Vec<u16>,
 }
 
-/// What two binaries must agree in to be members of one cluster.
+/// The formats of release 0.3.0, whose members this binary can replace one by one.
+const PREVIOUS_FORMATS: &str = "directory 4, catalog 3, storage protocol 3, instance protocol 3";
+
+/// The formats of the clusters that this binary can join, a line each. Release 0.3.0 does not ask for `all`, and expects only its own.
+pub(crate) fn compatible_formats(all: bool) -> String {
+    if all { format!("{}\n{PREVIOUS_FORMATS}", formats()) } else { PREVIOUS_FORMATS.into() }
+}
+
+/// What this binary writes.
 pub(crate) fn formats() -> String {
     let (directory, catalog) = (directory::FORMAT_VERSION, redoubt_catalog::CATALOG_VERSION);
     let (storage, instances) = (redoubt_protocol::PROTOCOL_VERSION, cluster::PROTOCOL_VERSION);
@@ -108,9 +116,10 @@ fn upgrade_supervisor(dir: &Path, instance: Option<u16>) -> Result<()> {
 }
 
 fn check(binary: &Path, running: &str) -> Result<String> {
-    let formats = output_of(binary, "formats")?;
-    if formats != running {
-        return Err(Error::OtherFormats { installed: formats, running: running.into() });
+    let formats = output_of(binary, "formats --all").or_else(|_| output_of(binary, "formats"))?;
+    if formats.lines().all(|formats| formats != running) {
+        let installed = formats.lines().next().unwrap_or_default().into();
+        return Err(Error::OtherFormats { installed, running: running.into() });
     }
     output_of(binary, "--version")
 }
@@ -228,9 +237,12 @@ fn poll<T>(limit: Duration, look: impl Fn() -> Option<T>) -> Option<T> {
     }
 }
 
-fn output_of(binary: &Path, argument: &str) -> Result<String> {
-    let failed = |reason: String| format!("\"{} {argument}\" has failed: {reason}", binary.display());
-    let output = Command::new(binary).arg(argument).output().map_err(|error| failed(error.to_string()))?;
+fn output_of(binary: &Path, arguments: &str) -> Result<String> {
+    let failed = |reason: String| format!("\"{} {arguments}\" has failed: {reason}", binary.display());
+    let output = Command::new(binary)
+        .args(arguments.split(' '))
+        .output()
+        .map_err(|error| failed(error.to_string()))?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     if output.status.success() { Ok(text) } else { Err(failed(output.status.to_string()).into()) }
 }

@@ -200,7 +200,18 @@ impl Feed {
         match event {
             Event::Durable => {}
             Event::Connected(reader, socket) => self.listen_to(reader, Arc::new(socket)),
-            Event::Said(reader, ToWriter::Hello { applied }) => self.greet(reader, applied.map(Lsn::new))?,
+            Event::Said(reader, ToWriter::Hello { applied, catalog_version })
+                if catalog_version < redoubt_catalog::CATALOG_VERSION =>
+            {
+                tracing::warn!("a reader of an older release cannot follow this writer; upgrade it");
+                // One that serves starts again at once, from the installed binary. One that has just done so waits for its timeout.
+                if applied.is_some() {
+                    self.evict(reader);
+                }
+            }
+            Event::Said(reader, ToWriter::Hello { applied, .. }) => {
+                self.greet(reader, applied.map(Lsn::new))?
+            }
             Event::Said(reader, ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages }) => {
                 if let Some(outlet) = self.outlets.get(&reader).filter(|_| wants_pages) {
                     let list = super::warming::list(self.txns.space().pool());

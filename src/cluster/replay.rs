@@ -31,7 +31,9 @@ pub(super) struct Replay {
 
 /// Tells a writer where this reader is. Returns whether it listens.
 pub(super) fn hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
-    stream.write_all(&stream::encode(&ToWriter::Hello { applied: applied.map(Lsn::get) }, &[])).is_ok()
+    let hello =
+        ToWriter::Hello { applied: applied.map(Lsn::get), catalog_version: redoubt_catalog::CATALOG_VERSION };
+    stream.write_all(&stream::encode(&hello, &[])).is_ok()
 }
 
 impl Replay {

@@ -31,6 +31,9 @@ pub(super) enum ToWriter {
     /// How far it has followed earlier writers, if it has.
     Hello {
         applied: Option<u64>,
+        /// The latest that its program understands. Release 0.3.0 does not say.
+        #[serde(default)]
+        catalog_version: u64,
     },
     Report {
         applied: u64,

@@ -58,7 +58,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (device, member) = (settings::device(&settings)?, MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
     let _lock = MemberLock::exclusive(&home, member)?;
-    directory::upgrade(&options.directory)?;
+    // In a rolling upgrade older members still read a shared directory. Its owner is the last to be replaced, and marks it.
+    if !options.owned {
+        directory::upgrade(&options.directory)?;
+    }
     let Running { shards, listen, is_new, executors, reader } =
         start(&cluster, &entry, options.listen, &settings)?;
     let (shown, id, zone) = (shards.handles().to_vec(), entry.id, entry.zone);

@@ -66,6 +66,7 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         .transpose()?;
     let wanted = router.as_ref().and_then(BoundRouter::wanted);
     let (cluster, lock) = prepare(start, &found)?;
+    directory::upgrade(&start.directory)?;
     if has_other_machines {
         waiting::for_origin(&cluster)?;
     }

@@ -13,9 +13,11 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_txn::{Isolation, Txn};
 
-/// The layout of a volume's catalogs: their columns, their indexes and their storage numbers. A volume with another one
-/// is not opened. New facts need no new version.
-pub const CATALOG_VERSION: u64 = 3;
+/// What a program must understand to write a volume, or to follow its writer. It opens no volume of a later version. New facts
+/// need no new version.
+pub const CATALOG_VERSION: u64 = 4;
+/// Up to format 4. The catalogs have the same layout, but those programs would misread what is written now.
+const OLDEST_VERSION: u64 = 3;
 
 /// Makes the catalogs if the volume has none yet; otherwise brings them up to the facts, if those have changed.
 /// A new volume gets the process's PostgreSQL version; an old one gives the process its own.
@@ -25,6 +27,9 @@ pub const CATALOG_VERSION: u64 = 3;
 /// # Errors
 /// `XX001` when the catalogs are of another version; those of reading and writing pages.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
+    if (OLDEST_VERSION..CATALOG_VERSION).contains(&engine.space().register(Register::CatalogVersion)) {
+        engine.space().set_register(Register::CatalogVersion, CATALOG_VERSION)?;
+    }
     crate::version::settle(engine)?;
     match engine.space().register(Register::CatalogVersion) {
         CATALOG_VERSION if engine.space().register(Register::CatalogFacts) == facts::checksum() => {
