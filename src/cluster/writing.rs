@@ -34,6 +34,9 @@ impl Writing {
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
         branch::mark_if_new(engine, instance)?;
+        if let Err(error) = instance.recover_sequences() {
+            tracing::warn!(error = error.message(), "sequences were not advanced past their reserved values");
+        }
         let swept =
             if volume.is_recovering() { instance.withhold_temporary() } else { instance.sweep_temporary() };
         if let Err(error) = swept {

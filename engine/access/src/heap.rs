@@ -42,14 +42,14 @@ pub use vacuum::{VacuumOptions, VacuumStats};
 pub use versions::{RowChain, RowVersions};
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use redoubt_buffer::{
     Access, BlockNo, BufferPool, Fork, PinnedPage, RelKey, RelNode, Relation, Space, kinds,
 };
 use redoubt_error::PgResult;
-use redoubt_txn::{StatusMissing, TxnManager};
+use redoubt_txn::{StatusMissing, Txn, TxnManager, Xid};
 
 use free_space::FreeSpace;
 use visibility_map::VisibilityMap;
@@ -73,6 +73,7 @@ pub struct Heap {
     overflow: Mutex<Option<Arc<Heap>>>,
     /// Whether this is such a fork itself.
     is_overflow: bool,
+    is_temporary: AtomicBool,
     targets: [AtomicU32; TARGETS],
     /// How many blocks scans have had filtered in storage.
     filtered_blocks: AtomicU32,
@@ -102,11 +103,26 @@ impl Heap {
             free,
             overflow,
             is_overflow,
+            is_temporary: false.into(),
             targets,
             filtered_blocks: 0.into(),
             pieces_ahead: Mutex::default(),
             pruned: 0.into(),
         })
+    }
+
+    /// Says that it is a temporary table's, so that commits need not wait for its changes.
+    pub fn mark_temporary(&self) {
+        self.is_temporary.store(true, Ordering::Relaxed);
+    }
+
+    fn is_temporary(&self) -> bool {
+        self.is_temporary.load(Ordering::Relaxed)
+    }
+
+    /// The number for a change here. A long value changes only with its row, which decides whether the commit waits.
+    fn xid_of(&self, txn: &Txn) -> PgResult<Xid> {
+        if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }
     }
 
     /// Its storage's number.

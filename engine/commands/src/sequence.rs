@@ -1,10 +1,8 @@
 //! A sequence's row and what a session remembers of the sequences it has used.
 //!
 //! The row lies alone in its relation and is changed where it lies, outside of all transactions: the change
-//! is redo like any other, and no client is told a value before a write quorum has that redo (the session
-//! *depends on* it). A crash can therefore lose values, and never hand one out twice. How many values are
-//! taken at once, and what `log_cnt` shows, is as in PostgreSQL's src/backend/commands/sequence.c; there is
-//! no log-ahead behind it here.
+//! is redo like any other. Decision 16 says what an answer waits for. How many values are taken at once, and what
+//! `log_cnt` shows, is as in PostgreSQL's src/backend/commands/sequence.c.
 
 use redoubt_access::{Tid, TupleRef, form_tuple};
 use redoubt_buffer::RelNode;

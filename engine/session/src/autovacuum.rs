@@ -100,10 +100,14 @@ impl Instance {
     }
 
     /// On a thread of its own, because a stop must not hang on storage that is full or gone.
-    pub(crate) fn save_counters_at_stop(&self) {
+    pub(crate) fn save_at_stop(&self) {
         let (autovacuum, shared) = (self.autovacuum.clone(), self.shared.clone());
         let (done, saved) = std::sync::mpsc::channel();
-        let save = move || done.send(autovacuum.save_counters(&shared).is_ok());
+        let logged_ahead = self.logged_ahead.clone();
+        let save = move || {
+            let _leaves_gaps = logged_ahead.close(shared.engine.space());
+            done.send(autovacuum.save_counters(&shared).is_ok())
+        };
         let is_started = std::thread::Builder::new().name("autovacuum".into()).spawn(save).is_ok();
         if !is_started || saved.recv_timeout(SAVE_PATIENCE) != Ok(true) {
             tracing::info!("the tables' latest counters were not saved");

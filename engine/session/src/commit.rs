@@ -105,6 +105,9 @@ impl Session {
         // After deferred triggers, which may set it, and before SET LOCAL ends.
         let synchronous = self.synchronous_commit(changed_catalogs);
         let has_written = self.facts.backend.top_xid().is_some();
+        if let Some(sequence) = self.unlisted_sequences.borrow_mut().take(has_written) {
+            let _commits_go_on_waiting = self.instance.logged_ahead.add(self.txns().space(), sequence);
+        }
         // Notifications arrive in the order of their commits.
         let instance = self.speaks().then(|| self.instance.clone());
         let order = instance.as_ref().map(|instance| instance.notifications.take_turn());

@@ -64,6 +64,7 @@ pub struct Instance {
     pub(crate) cron: crate::cron::Scheduler,
     pub(crate) notifications: Notifications,
     pub(crate) asynchronous_commits: crate::commit::AsynchronousCommits,
+    pub(crate) logged_ahead: Arc<crate::logged_ahead::LoggedAhead>,
     pub(crate) timekeeper: Timekeeper,
     pub(crate) origins: Arc<crate::replication_origins::Holders>,
     pub(crate) history: Mutex<crate::history::History>,
@@ -177,6 +178,7 @@ impl Instance {
             cron: Default::default(),
             notifications: Notifications::default(),
             asynchronous_commits: Default::default(),
+            logged_ahead: Arc::default(),
             timekeeper: Timekeeper::default(),
             origins: Arc::default(),
             history: Mutex::default(),
@@ -357,7 +359,7 @@ impl Instance {
         for session in self.sessions.lock().values() {
             raise(session, Interrupt::Terminate);
         }
-        self.save_counters_at_stop();
+        self.save_at_stop();
     }
 
     /// Waits until no session but `own` is in a database, `patience` at most; automatic work there is told to end.

@@ -28,6 +28,7 @@ mod instance;
 mod lend;
 mod lifeline;
 mod log;
+mod logged_ahead;
 mod login;
 mod moving;
 mod notices;

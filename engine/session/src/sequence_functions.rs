@@ -1,6 +1,7 @@
 //! `nextval`, `currval`, `lastval`, `setval` and what the views of sequences ask.
 
 use crate::functions::session_functions;
+use crate::logged_ahead::Sequence;
 use crate::session::Session;
 use redoubt_access::FetchBuf;
 use redoubt_catalog::Relation;
@@ -37,14 +38,15 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     refuse_read_only(env, &sequence, "nextval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = definition(&sequence)?;
-    let mut used = Session::of(env.tx).sequences.borrow_mut();
+    let session = Session::of(env.tx);
+    let mut used = session.sequences.borrow_mut();
     let known = used.of(sequence.oid, sequence.node);
     let value = if known.last != known.cached {
         known.last += known.increment;
         known.last
     } else {
         let mut taken = None;
-        change(env, &sequence, |row| {
+        change(session, env, &sequence, Change::Take, |row| {
             let new = take(row, definition, &sequence.name)?;
             taken = Some(new);
             Ok(new.row)
@@ -87,7 +89,8 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     refuse_read_only(env, &sequence, "setval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = definition(&sequence)?;
-    let mut used = Session::of(env.tx).sequences.borrow_mut();
+    let session = Session::of(env.tx);
+    let mut used = session.sequences.borrow_mut();
     let known = used.of(sequence.oid, sequence.node);
     if !(definition.seqmin..=definition.seqmax).contains(&value) {
         let (low, high) = (definition.seqmin, definition.seqmax);
@@ -99,7 +102,9 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
             ),
         ));
     }
-    change(env, &sequence, |_| Ok(SequenceRow { last_value: value, log_cnt: 0, is_called }))?;
+    change(session, env, &sequence, Change::Set, |_| {
+        Ok(SequenceRow { last_value: value, log_cnt: 0, is_called })
+    })?;
     if is_called {
         known.current = Some(value);
     }
@@ -217,16 +222,38 @@ fn refuse_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> 
     Ok(())
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Take,
+    Set,
+}
+
 /// Changes the row at once and for all, whatever becomes of the transaction.
 fn change(
+    session: &Session,
     env: &StatementEnv<'_>,
     sequence: &LockedRelation,
+    kind: Change,
     make: impl FnOnce(SequenceRow) -> PgResult<SequenceRow>,
 ) -> PgResult<()> {
-    let heap = env.scope.heap_of(sequence)?;
-    let changed =
-        heap.modify_in_place(ROW, MAX_ROW_BYTES, |old| make(SequenceRow::read(old)?)?.form().map(Some))?;
-    let lsn = changed.expect("the row is always written");
+    session.instance.recover_sequences()?;
+    let (heap, logged_ahead) = (env.scope.heap_of(sequence)?, &session.instance.logged_ahead);
+    let entry =
+        Sequence { node: sequence.node, table: heap.table(), increment: definition(sequence)?.seqincrement };
+    let mut reservation = None;
+    let changed = heap.modify_in_place(ROW, MAX_ROW_BYTES, |old| {
+        let old = SequenceRow::read(old)?;
+        let new = make(old)?;
+        reservation = logged_ahead.reserve(entry, (kind == Change::Take).then_some(old), new);
+        new.form().map(Some)
+    })?;
+    let mut lsn = changed.expect("the row is always written");
+    match reservation {
+        _ if sequence.persistence == 't' => return Ok(()),
+        Some(number) => lsn = logged_ahead.position_of(entry.node, number, lsn),
+        None if kind == Change::Take => session.unlisted_sequences.borrow_mut().last = Some(entry),
+        None => {}
+    }
     env.facts.backend.note_permanent(lsn);
     Ok(())
 }

@@ -72,6 +72,7 @@ pub struct Session {
     pub(crate) planning: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
+    pub(crate) unlisted_sequences: RefCell<crate::logged_ahead::Unlisted>,
     /// What the client has sent, when it is longer than what others see of it.
     pub(crate) long_text: RefCell<String>,
     pub(crate) routines: redoubt_routines::routine::Routines,
@@ -185,6 +186,7 @@ impl Session {
             planning: Cell::default(),
             notices: crate::notices::Notices::beginning_with(warnings),
             sequences: RefCell::default(),
+            unlisted_sequences: RefCell::default(),
             large_objects: RefCell::default(),
             freeing_xid: std::cell::Cell::new(None),
             long_text: RefCell::default(),

@@ -31,6 +31,13 @@ impl Session {
         }
         self.block.check_not_failed()?;
         self.check_utility_read_only(utility)?;
+        if matches!(
+            utility,
+            UtilityStatement::Vacuum(_) | UtilityStatement::Cluster { .. } | UtilityStatement::CreateIndex(_)
+        ) {
+            // A row version counts as dead only after a durable commit.
+            self.txns().space().pool().wait_durable(self.facts.backend.last_temporary_commit())?;
+        }
         match utility {
             UtilityStatement::Vacuum(vacuum)
                 if vacuum.is_vacuum

@@ -151,7 +151,12 @@ impl StatementScope<'_> {
 
     fn heap_in(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
         let database = if relation.class.relisshared { 0 } else { self.facts().database };
-        self.engine().heap(node, TableId { database, relation: relation.oid })
+        let heap = self.engine().heap(node, TableId { database, relation: relation.oid })?;
+        // A table that changes its persistence gets other storage.
+        if relation.persistence == 't' && node == relation.node {
+            heap.mark_temporary();
+        }
+        Ok(heap)
     }
 
     /// What the executor needs of a table.

@@ -53,6 +53,7 @@ pub struct Backend {
     pub(crate) dependencies: Dependencies,
     /// The `local_xid` of its last wait for a lock, 0 for none.
     pub(crate) last_waited_in: AtomicU32,
+    pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
     /// See [`Backend::acknowledged`].
     acknowledged: AtomicU64,
     /// The last change that no transaction takes back; see [`Backend::note_permanent`].
@@ -89,6 +90,7 @@ impl Backend {
             active: ActiveBits::default(),
             dependencies: Dependencies::default(),
             last_waited_in: AtomicU32::new(0),
+            temporary_commits: Default::default(),
             acknowledged: AtomicU64::new(0),
             permanent: AtomicU64::new(0),
             local_xid: AtomicU32::new(0),

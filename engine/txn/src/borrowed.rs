@@ -39,7 +39,16 @@ impl TxnManager {
         }
         let backend = Arc::new(Backend::new(NOBODY, 0));
         backend.snapshots.lock().push((lsn, xmin));
-        let shared = Shared { txns: self.inner.clone(), backend, lsn, durable: lsn, xmin, xmax, directory };
+        let shared = Shared {
+            txns: self.inner.clone(),
+            backend,
+            lsn,
+            durable: lsn,
+            xmin,
+            xmax,
+            directory,
+            temporary: Default::default(),
+        };
         let snapshot = Snapshot::new(shared, CommandId::FIRST);
         snapshot.check_borrowed().map(|()| snapshot)
     }

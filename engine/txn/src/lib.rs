@@ -43,6 +43,7 @@ mod snapshot;
 mod speculation;
 mod status;
 mod table;
+mod temporary_commits;
 mod transaction;
 mod xid;
 

@@ -222,7 +222,8 @@ impl TxnManager {
             let xmax = self.next_xid();
             let directory = inner.table.directory();
             kept.push((lsn, xmin));
-            Shared { txns: inner.clone(), backend: backend.clone(), lsn, durable, xmin, xmax, directory }
+            let (txns, temporary) = (inner.clone(), backend.temporary_commits.above(durable));
+            Shared { txns, backend: backend.clone(), lsn, durable, xmin, xmax, directory, temporary }
         };
         if shared.xmin < shared.xmax {
             inner.settle(shared.durable, shared.xmax);
@@ -327,7 +328,9 @@ impl TxnManager {
     /// Remembers that `backend` builds on what `xid` has committed, if that is not durable yet.
     pub fn depend_on(&self, backend: &Backend, xid: Xid) {
         if let Some(XidState::Committed(lsn)) = self.inner.table.state(xid)
-            && lsn > self.inner.space.pool().vdl()
+            && let vdl = self.inner.space.pool().vdl()
+            && lsn > vdl
+            && !backend.temporary_commits.above(vdl).contains(lsn)
         {
             backend.meet(lsn);
         }

@@ -254,7 +254,7 @@ impl Txn {
             .hint("You can use REPEATABLE READ instead."));
         }
         loop {
-            inner.space.pool().wait_durable(backend.dependency())?;
+            inner.space.pool().wait_durable(backend.dependency().max(backend.last_temporary_commit()))?;
             // Under the mutex, so that no commit that the snapshot misses is forgotten meanwhile.
             let mut graph = inner.conflicts.lock();
             let snapshot = self.manager().snapshot_now(backend, self.command());

@@ -15,6 +15,7 @@ use crate::manager::Inner;
 use crate::serializable::Serial;
 use crate::status::StatusMissing;
 use crate::table::{Directory, XidState};
+use crate::temporary_commits::Positions;
 use crate::xid::{CommandId, Xid};
 
 /// A snapshot. Cheap to clone; what it needs is kept until the last clone goes.
@@ -35,6 +36,8 @@ pub(crate) struct Shared {
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
     pub(crate) directory: Arc<Directory>,
+    /// Commits that it sees wherever they are in the log.
+    pub(crate) temporary: Positions,
 }
 
 /// What a snapshot thinks of a transaction.
@@ -111,7 +114,13 @@ impl Snapshot {
         let Shared { lsn, durable, xmin, xmax, .. } = *self.shared;
         backend.snapshots_to_extend().push((lsn, xmin));
         let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
-        Self::new(Shared { txns, backend: backend.clone(), lsn, durable, xmin, xmax, directory }, command)
+        let (backend, temporary) = (backend.clone(), self.shared.temporary.clone());
+        Self::new(Shared { txns, backend, lsn, durable, xmin, xmax, directory, temporary }, command)
+    }
+
+    /// Whether it may see more of temporary tables than [`Snapshot::lsn`] says.
+    pub fn has_temporary_commits(&self) -> bool {
+        !self.shared.temporary.is_empty()
     }
 
     /// The transactions in `[xmin, xmax)` that it does not see and that have not failed, for
@@ -120,7 +129,7 @@ impl Snapshot {
         let range = self.shared.xmin.get()..self.shared.xmax.get();
         let unseen = range.map(Xid::new).filter(|&xid| match self.shared.directory.state(xid) {
             Some(XidState::Running(_)) => true,
-            Some(XidState::Committed(lsn)) => lsn > self.shared.lsn,
+            Some(XidState::Committed(lsn)) => lsn > self.shared.lsn && !self.shared.temporary.contains(lsn),
             Some(XidState::Aborted) | None => false,
         });
         unseen.collect()
@@ -135,6 +144,7 @@ impl Snapshot {
         if xid.is_normal() && xid < self.shared.xmax {
             return match self.shared.directory.state(xid) {
                 Some(XidState::Committed(lsn)) if lsn <= self.shared.durable => Ok(View::Committed),
+                Some(XidState::Committed(lsn)) if self.shared.temporary.contains(lsn) => Ok(View::Committed),
                 Some(XidState::Committed(lsn)) if lsn <= self.shared.lsn => {
                     self.shared.backend.reveal(lsn);
                     Ok(View::Committed)

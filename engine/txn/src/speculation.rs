@@ -29,7 +29,7 @@ impl Txn {
     /// # Errors
     /// As [`Txn::lock`].
     pub fn speculate(&self) -> PgResult<Speculation<'_>> {
-        let tag = LockTag::Speculation(self.xid()?);
+        let tag = LockTag::Speculation(self.xid_for_temporary_work()?);
         let outcome = self.lock(tag, LockMode::Exclusive, LockWait::Block)?;
         Ok(Speculation { txn: self, tag, is_acquired: outcome == LockOutcome::Acquired })
     }

@@ -55,6 +55,8 @@ pub struct Txn {
     /// Whether a statement has had a snapshot.
     has_read: AtomicBool,
     has_used_temporary: AtomicBool,
+    /// Its number may be in something that outlasts the session.
+    needs_quorum: AtomicBool,
     relation_locks: AtomicU32,
     state: Mutex<State>,
 }
@@ -102,6 +104,7 @@ impl Txn {
             command_used: AtomicBool::new(false),
             has_read: AtomicBool::new(false),
             has_used_temporary: AtomicBool::new(false),
+            needs_quorum: AtomicBool::new(false),
             relation_locks: AtomicU32::new(0),
             state: Mutex::new(State {
                 levels: vec![top],
@@ -177,6 +180,13 @@ impl Txn {
     /// What the volume says, or `54000` when there are too many subtransactions.
     #[inline]
     pub fn xid(&self) -> PgResult<Xid> {
+        self.needs_quorum.store(true, Ordering::Relaxed);
+        self.xid_for_temporary_work()
+    }
+
+    /// As [`Txn::xid`], for what ends with the session. That alone does not make the commit wait for the log.
+    #[inline]
+    pub fn xid_for_temporary_work(&self) -> PgResult<Xid> {
         match self.current.load(Ordering::Relaxed) {
             0 => self.assign(),
             xid => Ok(Xid::new(xid)),
@@ -509,9 +519,16 @@ impl Txn {
         }
         let (inner, serial) = (&self.txns.inner, self.serial());
         let xids = self.end();
-        let committed = serial.iter().try_for_each(|serial| serial.decide(inner)).and_then(|()| {
+        let is_temporary = !xids.is_empty()
+            && !self.needs_quorum.load(Ordering::Relaxed)
+            && serial.is_none()
+            && !self.backend.effects.lock().changes_catalog;
+        let mut committed = serial.iter().try_for_each(|serial| serial.decide(inner)).and_then(|()| {
             if xids.is_empty() { Ok(Lsn::ZERO) } else { inner.commit(&self.backend, &xids, |_| ()) }
         });
+        if is_temporary && let Ok(lsn) = &mut committed {
+            self.backend.temporary_commits.add(std::mem::take(lsn), inner.space.pool().vdl());
+        }
         inner.finish(&self.backend, &xids, serial, committed.as_ref().ok().copied());
         self.backend.note_own_commit(committed?);
         Ok(self.backend.dependency().max(self.backend.permanent()))
@@ -540,6 +557,7 @@ impl Txn {
         self.command_used.store(false, Ordering::Relaxed);
         self.has_read.store(false, Ordering::Relaxed);
         self.has_used_temporary.store(false, Ordering::Relaxed);
+        self.needs_quorum.store(false, Ordering::Relaxed);
     }
 
     /// Whether it has neither committed nor aborted.

@@ -37,7 +37,7 @@ impl Heap {
 
     fn end_row(&self, queue: &mut RowQueue<'_>, successor: Tid, wait: LockWait) -> PgResult<TmResult> {
         let RowQueue { txn, tid, .. } = *queue;
-        let xid = txn.xid()?;
+        let xid = self.xid_of(txn)?;
         match self.drive(queue, wait, || self.try_delete(txn, tid, successor, xid))? {
             Ok(references) => {
                 self.note_write(txn, Write::Row(self.row_key(tid)))?;

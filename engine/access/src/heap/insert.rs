@@ -64,7 +64,7 @@ impl Heap {
     /// # Errors
     /// `54000` when it is longer than a page holds, or what the volume says.
     pub fn insert(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
-        stamp_new(tuple, txn.xid()?, txn.command_for_write(), 0);
+        stamp_new(tuple, self.xid_of(txn)?, txn.command_for_write(), 0);
         let tid = self.insert_stamped(txn, tuple, options)?;
         self.note_write(txn, Write::NewRow)?;
         Ok(tid)
@@ -125,7 +125,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        self.insert_all(txn, txn.xid()?, tuples, options, tids)
+        self.insert_all(txn, self.xid_of(txn)?, tuples, options, tids)
     }
 
     /// The same for COPY FREEZE: every snapshot sees the rows, and vacuum need not visit the pages that they fill. They are
@@ -140,7 +140,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        let xid = txn.xid()?;
+        let xid = self.xid_of(txn)?;
         let is_new = self.space.creator(self.main.key()) == xid.get();
         self.insert_all(txn, if is_new { Xid::FROZEN } else { xid }, tuples, options, tids)
     }

@@ -56,7 +56,7 @@ impl Heap {
     ) -> PgResult<TmResult> {
         redoubt_functions::memory::keep(ROW_LOCK_BYTES)?;
         let RowQueue { txn, tid, mode, .. } = *queue;
-        let xid = txn.xid()?;
+        let xid = self.xid_of(txn)?;
         let outcome = self.drive(queue, wait, || {
             let successor = self.try_lock(txn, tid, xid, mode, wait, buf)?;
             // Somebody is replacing it without touching its key: the lock has to hold for what follows, too.

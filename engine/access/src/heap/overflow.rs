@@ -285,7 +285,7 @@ impl Heap {
         if references.is_empty() {
             return Ok(());
         }
-        let xid = txn.xid()?;
+        let xid = self.xid_of(txn)?;
         let overflow = self.overflow()?.ok_or_else(missing_piece)?;
         for reference in references {
             let (mut at, mut more_pieces) = (reference.first, reference.len / PIECE_BYTES);

@@ -207,7 +207,8 @@ impl HeapScan {
     pub fn enter(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
         self.load(block)?;
         self.at = -1;
-        let (snapshot, mut is_settled) = (&self.snapshot, true);
+        let snapshot = &self.snapshot;
+        let mut is_settled = !(self.heap.is_temporary() && snapshot.has_temporary_commits());
         for slot in 1..=self.page.slot_count() {
             if let Item::Tuple(tuple) = item(&self.page, slot) {
                 let stamps = tuple.stamps();

@@ -90,7 +90,7 @@ impl Heap {
         wait: LockWait,
     ) -> PgResult<Updated> {
         let RowQueue { txn, tid, .. } = *queue;
-        let xid = txn.xid()?;
+        let xid = self.xid_of(txn)?;
         let held = self.txns.row_locks().held_by(txn, self.row_key(tid));
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
         options.key_changed |= held == Some(RowLockMode::Update);

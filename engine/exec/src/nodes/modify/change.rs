@@ -363,7 +363,7 @@ impl ModifyTableState {
 fn needs_whole_rows(x: &Exec<'_>) -> PgResult<bool> {
     let (txn, relations) = (x.ctx.storage.txn, x.ctx.storage.relations);
     // Whether changes are logged is settled when the transaction gets its number.
-    txn.xid()?;
+    txn.xid_for_temporary_work()?;
     Ok(txn.logs_changes()
         || relations.writing_plans().borrow().last().is_some_and(|own| !own.narrowed.is_empty()))
 }

@@ -1,0 +1,55 @@
+//! Commits that have changed nothing but temporary tables. Only their own session reads those, and it ends with a crash.
+//! So its snapshots see such commits at once, and no answer waits for them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use redoubt_buffer::Lsn;
+
+use crate::backend::Backend;
+
+/// Positions of commits, ascending.
+#[derive(Clone, Default)]
+pub(crate) struct Positions(Option<Arc<VecDeque<Lsn>>>);
+
+impl Positions {
+    pub(crate) fn contains(&self, lsn: Lsn) -> bool {
+        self.0.as_ref().is_some_and(|positions| positions.binary_search(&lsn).is_ok())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+}
+
+/// Those of one session that may not be durable yet.
+#[derive(Default)]
+pub(crate) struct TemporaryCommits {
+    last: AtomicU64,
+    positions: Mutex<Arc<VecDeque<Lsn>>>,
+}
+
+impl TemporaryCommits {
+    pub(crate) fn add(&self, lsn: Lsn, vdl: Lsn) {
+        let mut shared = self.positions.lock();
+        let positions = Arc::make_mut(&mut shared);
+        positions.drain(..positions.partition_point(|earlier| *earlier <= vdl));
+        positions.push_back(lsn);
+        self.last.store(lsn.get(), Ordering::Relaxed);
+    }
+
+    /// At least those above `vdl`.
+    #[inline]
+    pub(crate) fn above(&self, vdl: Lsn) -> Positions {
+        Positions((self.last.load(Ordering::Relaxed) > vdl.get()).then(|| self.positions.lock().clone()))
+    }
+}
+
+impl Backend {
+    /// Its last commit that changed only temporary tables. [`Backend::dependency`] leaves those out.
+    pub fn last_temporary_commit(&self) -> Lsn {
+        Lsn::new(self.temporary_commits.last.load(Ordering::Relaxed))
+    }
+}
