@@ -18,6 +18,8 @@ pub struct FetchBuf {
     missed: bool,
     ahead: ReadAhead,
     keeps_references: bool,
+    /// The page of the last row that an index led to. The next row is often there too.
+    pin: Option<PinnedPage>,
 }
 
 impl FetchBuf {
@@ -102,6 +104,7 @@ impl Heap {
             });
             Ok(self.note_read(snapshot, Chain::new(&page, root.slot), found).map(|()| found))
         })??;
+        buf.pin = Some(pin);
         if found.is_some() && !buf.keeps_references {
             self.complete(&mut buf.bytes)?;
         }
@@ -115,7 +118,9 @@ impl Heap {
             return Ok(None);
         }
         let id = self.space.page_of(&self.main, block)?;
-        let cached = self.reads().pinning(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok();
+        let kept = buf.pin.take().filter(|pin| pin.id() == id);
+        let cached = kept
+            .or_else(|| self.reads().pinning(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok());
         buf.missed = cached.is_none();
         cached.map_or_else(|| self.pin(block), Ok).map(Some)
     }
