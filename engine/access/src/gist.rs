@@ -12,7 +12,7 @@ mod search;
 mod split;
 mod vacuum;
 
-pub use keys::{GistColumns, GistCondition, GistTest, gist_key};
+pub use keys::{GistColumns, GistCondition, GistTest, gist_key, is_coarser_gist_key};
 pub use search::{GistEntry, GistSearch, gist_distance_rank};
 
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! `pg_trgm`: similarity of texts by the groups of three characters that their words share.
 
+mod gist;
 mod search;
 
 use crate::Extension;
@@ -46,7 +47,7 @@ fn define(x: &mut Definition) {
     define_words::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
     define_words::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
     x.gin_class("gin_trgm_ops", "text", &search::TRIGRAMS).not_default().with(search::OPERATORS);
-    x.gist_class("gist_trgm_ops", "text", &search::TRIGRAMS).not_default().with(search::OPERATORS);
+    x.gist_class("gist_trgm_ops", "text", &gist::CLASS).not_default().with(search::OPERATORS);
 }
 
 fn define_words<const STRICT: bool>(x: &mut Definition, name: &str, test: [&str; 2], distance: [&str; 2]) {

@@ -101,6 +101,21 @@ pub(super) fn united(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Whether a stored key is a shorter form of a row's key, as an older release has made it: a search that would find the
+/// one finds the other.
+pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> bool {
+    let widens =
+        |((class, stored), own): ((&&dyn GistClass, Option<&[u8]>), Option<&[u8]>)| match (stored, own) {
+            (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
+                let mut both = own.to_vec();
+                class.unite(&mut both, stored);
+                both == stored
+            }
+            _ => stored == own,
+        };
+    columns.iter().zip(parts(stored)).zip(parts(key)).filter(|part| widens(*part)).count() == columns.len()
+}
+
 /// The key that stands for all of these.
 pub(super) fn union_of<'k>(columns: &GistColumns, mut keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
     let first = keys.next().unwrap_or_default();

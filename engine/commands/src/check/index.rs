@@ -5,7 +5,7 @@ use super::{DROPPED, Finding, NOT_VALID, Rows, Tally, conflicts, repair};
 use crate::ddl::index_build::KeyMaker;
 use crate::ddl::index_pair::Pair;
 use redoubt_access::value::Values;
-use redoubt_access::{Brin, LongKey, Tid, TupleRef, gin_entries};
+use redoubt_access::{Brin, LongKey, Tid, TupleRef, gin_entries, is_coarser_gist_key};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, is_bloom_key_of, value_type};
@@ -166,6 +166,11 @@ fn as_searches_see(
             if is_bloom_key_of(index, layout, ctx.env, &values, entry.key())? {
                 *entry = Pair::new(key, &[], entry.tid, (true, false));
             }
+        }
+        (IndexForm::Searched(columns), [entry])
+            if entry.key() != key && is_coarser_gist_key(columns, entry.key(), key) =>
+        {
+            *entry = Pair::new(key, entry.payload(), entry.tid, (true, false));
         }
         // Unique checks look for a long key's digest, which scans pass by.
         (IndexForm::Ordered, [entry]) if LongKey::new(key).is_some() && entry.key() == key => {

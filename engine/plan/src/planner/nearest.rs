@@ -21,14 +21,14 @@ const USUAL_CANDIDATES: f64 = 40.0;
 /// For a distance that GiST indexes know: which of the function's arguments may be the column, and its strategy.
 fn searched_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
     let sides = match function {
-        "point_distance" | "similarity_dist" => 0..2,
+        "point_distance" => 0..2,
         "cash_dist" | "date_dist" | "float4_dist" | "float8_dist" | "int2_dist" | "int4_dist"
         | "int8_dist" | "interval_dist" | "oid_dist" | "time_dist" | "ts_dist" | "tstz_dist" => 0..2,
         "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
         "word_similarity_dist_commutator_op" | "strict_word_similarity_dist_commutator_op" => 0..1,
         "dist_bp" | "dist_polyp" | "dist_cpoint" | "cube_coord_llur" => 0..1,
         "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
-        "distance_taxicab" => return Some((0..2, DISTANCE_STRATEGY + 1)),
+        "distance_taxicab" | "similarity_dist" => return Some((0..2, DISTANCE_STRATEGY + 1)),
         "cube_distance" => return Some((0..2, DISTANCE_STRATEGY + 2)),
         "distance_chebyshev" => return Some((0..2, DISTANCE_STRATEGY + 3)),
         _ => return None,

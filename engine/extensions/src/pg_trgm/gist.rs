@@ -1,0 +1,129 @@
+//! The GiST class of trigrams.
+//!
+//! A key is a signature and then a byte: each of its texts has at least so many trigrams. Without that, every text that
+//! shares a word with the query would seem nearer than the nearest one is. Keys of format 4 lack the byte, and so do the
+//! keys above them.
+//!
+//! A query is that of the signatures and then, for `<->`, its number of trigrams.
+
+use super::search::TRIGRAMS;
+use super::trigrams;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::Letters;
+use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Penalty};
+use std::sync::LazyLock;
+
+/// `<->`. The other distances compare with a part of the text, whatever else it has.
+const WHOLE_DISTANCE: i16 = DISTANCE_STRATEGY + 1;
+/// A longer signature may fill its entry, and gets no count.
+const MAX_SIGNATURE_BYTES: usize = 512;
+
+pub(super) static CLASS: Counted = Counted { signature_bytes: 128 };
+
+#[derive(Debug)]
+pub(super) struct Counted {
+    signature_bytes: usize,
+}
+
+impl Counted {
+    fn split<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
+        match key.split_last() {
+            Some((count, signature)) if signature.len() == self.signature_bytes => (signature, Some(*count)),
+            _ => (key, None),
+        }
+    }
+}
+
+fn split_query(query: &[u8]) -> (&[u8], usize) {
+    query.split_last_chunk().map_or((query, 0), |(terms, count)| (terms, usize::from_ne_bytes(*count)))
+}
+
+impl GistClass for Counted {
+    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+        static SIZES: LazyLock<Vec<Counted>> = LazyLock::new(|| {
+            (1..=MAX_SIGNATURE_BYTES).map(|signature_bytes| Counted { signature_bytes }).collect()
+        });
+        match SIZES.get(bytes.saturating_sub(1)) {
+            Some(class) => Some(class),
+            None => TRIGRAMS.with_signature(bytes),
+        }
+    }
+
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        TRIGRAMS
+            .with_signature(self.signature_bytes)
+            .expect("its keys are signatures")
+            .compress(value, out)?;
+        let text = value.as_str()?;
+        let mut count = trigrams(text, Letters::Ascii).len();
+        // Keys are made without a session, and must hold in either kind of locale.
+        if !text.is_ascii() {
+            count = count.min(trigrams(text, Letters::Unicode).len());
+        }
+        out.push(u8::try_from(count).unwrap_or(u8::MAX));
+        Ok(())
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        TRIGRAMS.query(value, strategy, env, out)?;
+        let count = match strategy {
+            WHOLE_DISTANCE => trigrams(value.as_str()?, Letters::of_database(env)).len(),
+            _ => 0,
+        };
+        out.extend(count.to_ne_bytes());
+        Ok(())
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
+        TRIGRAMS.consistent(self.split(key).0, strategy, split_query(query).0, is_leaf)
+    }
+
+    fn has_distance(&self) -> bool {
+        true
+    }
+
+    /// A text is nearest if it shares all the trigrams that it may, and has as few others as it can.
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let ((signature, count), (terms, sought)) = (self.split(key), split_query(query));
+        let missing_share = TRIGRAMS.least_distance(signature, terms);
+        let (Some(count), 1..) = (count, sought) else { return missing_share };
+        let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
+        // Rounded as the operator does it, so that a row need not wait for all that tie with it.
+        (1.0 - super::ratio(shared, sought + usize::from(count).saturating_sub(shared))).into()
+    }
+
+    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let (own, (signature, count)) = (self.split(key).1, self.split(other));
+        key.truncate(key.len() - usize::from(own.is_some()));
+        TRIGRAMS.unite(key, signature);
+        key.extend(own.min(count));
+    }
+
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        TRIGRAMS.penalty(self.split(key).0, self.split(added).0)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        TRIGRAMS.pick_split(&Vec::from_iter(keys.iter().map(|key| self.split(key).0)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(class: &dyn GistClass, text: &str) -> Vec<u8> {
+        let mut key = Vec::new();
+        class.compress(&Datum::text(text), &mut key).unwrap();
+        key
+    }
+
+    #[test]
+    fn a_union_with_a_key_of_format_4_claims_no_count() {
+        let (old, new) = (key(&TRIGRAMS, "ox"), key(&CLASS, "elephant"));
+        for (mut union, other) in [(old.clone(), &new), (new.clone(), &old)] {
+            CLASS.unite(&mut union, other);
+            assert_eq!(union, key(&TRIGRAMS, "ox elephant"));
+        }
+    }
+}
