@@ -1,7 +1,7 @@
 //! What is built up while one statement is planned: frame, ranges, nodes, call sites.
 
 use crate::facts::ColumnStats;
-use crate::facts::PlannerContext;
+use crate::facts::{PlannerContext, Rewrite};
 use crate::node::{NodeId, NodeKind, Permission, PlanNode};
 use crate::planner::path::Path;
 use crate::planner::relset::RelSet;
@@ -73,8 +73,8 @@ pub(crate) struct Builder<'a> {
     pub rechecks: bool,
     /// Something changes data or locks rows.
     pub writes: bool,
-    /// A subquery is being planned once more, with join conditions in it.
-    pub replanning: bool,
+    /// How many of the subqueries around this place are being planned once more, with join conditions in them.
+    pub replanning: usize,
     /// As [`crate::Plan::prunable_partitions`].
     pub prunable_partitions: Cell<usize>,
     /// As [`crate::Plan::has_pages`].
@@ -196,7 +196,7 @@ impl<'a> Builder<'a> {
             trails: vec![Vec::new()],
             rechecks: false,
             writes: false,
-            replanning: false,
+            replanning: 0,
             prunable_partitions: Cell::new(0),
             has_pages: Cell::new(false),
             checks_domains: false,
@@ -212,6 +212,11 @@ impl<'a> Builder<'a> {
             statistics: RefCell::default(),
             joint_stats: RefCell::default(),
         }
+    }
+
+    /// Whether a rewrite is switched on.
+    pub(crate) fn allows(&self, rewrite: Rewrite) -> bool {
+        self.ctx.settings.rewrites.contains(rewrite)
     }
 
     /// A fresh slot, NULL at first.

@@ -494,6 +494,11 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         Ok(self.view.sort_operators(type_oid)?.btree_family)
     }
 
+    fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>> {
+        let Some(range) = self.view.range(range)? else { return Ok(None) };
+        Ok(self.view.opclass_by_oid(range.rngsubopc)?.map(|class| (class.opcfamily, range.rngcollation)))
+    }
+
     fn in_range(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
         /// Support function number of `in_range` in B-tree families.
         const IN_RANGE: i16 = 3;

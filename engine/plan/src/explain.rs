@@ -140,6 +140,8 @@ pub enum NodeDetail {
         /// Disk space taken.
         disk_kib: u64,
     },
+    /// Memoize.
+    Cache(CacheCounts),
     /// An index-only scan: how often it had to look at the table.
     HeapFetches(u64),
     /// A bitmap scan: pages whose rows were known, and pages of which all rows were read.
@@ -156,6 +158,21 @@ pub enum NodeDetail {
         /// Rows that met an existing one.
         conflicting: u64,
     },
+}
+
+/// How a Memoize node's cache has served.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CacheCounts {
+    /// Scans that it answered.
+    pub hits: u64,
+    /// Scans that ran its input.
+    pub misses: u64,
+    /// Results that it dropped.
+    pub evictions: u64,
+    /// Results that did not fit.
+    pub overflows: u64,
+    /// The most memory that it took.
+    pub peak_kib: u64,
 }
 
 /// What EXPLAIN ANALYZE has measured.

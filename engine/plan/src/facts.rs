@@ -5,7 +5,7 @@
 //! catalog version it was made under.
 
 use crate::partition::{PartitionKey, PartitionTable};
-use redoubt_analyze::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr, Query};
+use redoubt_analyze::query::{Expr, Query};
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
@@ -13,9 +13,11 @@ use redoubt_functions::extension::{NearestMethod, VectorClass};
 use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
 use std::sync::Arc;
 
+mod expressions;
 mod settings;
 
-pub use settings::{ConstraintExclusion, PlannerSettings};
+pub use expressions::{column_type, operator_call};
+pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, Rewrites};
 
 /// How big a relation is.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -515,6 +517,8 @@ pub trait PlanCatalog {
     fn btree_operator(&self, family: Oid, strategy: u8, left: Oid, right: Oid) -> PgResult<Oid>;
     /// The default B-tree family of a type (through domains and binary-compatible types), 0 if none.
     fn default_btree_family(&self, type_oid: Oid) -> PgResult<Oid>;
+    /// The B-tree family and the collation that order the bounds of a range type.
+    fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>>;
     /// The C symbol of a family's `in_range` support function for this column and offset type.
     fn in_range(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
         let _ = (family, type_oid, offset);
@@ -559,42 +563,4 @@ pub struct PlannerContext<'a> {
     pub params: Option<&'a [Datum]>,
     /// The fraction of rows that will be fetched, 0 for all: a cursor's.
     pub tuple_fraction: f64,
-}
-
-/// A relation's column type by attribute number, for the helpers that build expressions.
-pub fn column_type(desc: &TupleDesc, attno: i16) -> ColumnType {
-    let attr = &desc.attrs[attno as usize - 1];
-    ColumnType { type_oid: attr.type_oid, typmod: attr.typmod, collation: attr.collation }
-}
-
-/// An operator call between two expressions of the operator's types; `None` where it is not built in.
-///
-/// # Errors
-/// Those of reading the catalog.
-pub fn operator_call(
-    catalog: &dyn PlanCatalog,
-    operator: Oid,
-    left: Expr,
-    right: Expr,
-    collation: Oid,
-) -> PgResult<Option<Expr>> {
-    let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
-    let Some(proc) = catalog.proc(facts.proc_oid)? else { return Ok(None) };
-    let Some(function) = catalog.function(proc.symbol()) else { return Ok(None) };
-    let arg_types = vec![left.ty().type_oid, right.ty().type_oid];
-    Ok(Some(Expr::Call(Box::new(Call {
-        proc_oid: facts.proc_oid,
-        function: Some(function),
-        name: proc.name.clone(),
-        strict: proc.strict,
-        volatility: proc.volatility,
-        returns_set: false,
-        variadic: false,
-        args: vec![left, right],
-        arg_types,
-        ty: BOOL_TYPE,
-        input_collation: collation,
-        form: CallForm::Operator { oid: operator, symbol: Arc::clone(&facts.name) },
-        position: None,
-    }))))
 }

@@ -283,6 +283,8 @@ pub enum NodeKind {
         child: NodeId,
         /// The outer values.
         keys: Vec<GroupKey>,
+        /// The join asks for no second row, so the first completes a result.
+        first_row_only: bool,
     },
     /// Sorts.
     Sort {

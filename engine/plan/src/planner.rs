@@ -18,6 +18,7 @@ pub(crate) mod cte;
 mod deconstruct;
 mod demand;
 mod driven_subquery;
+mod drivers;
 mod element_selectivity;
 pub(crate) mod equivalence;
 mod estimated;
@@ -55,10 +56,12 @@ mod outer_joins;
 mod partial_index;
 pub(crate) mod path;
 mod pattern_selectivity;
+pub(crate) mod placeholder;
 mod prepare;
 mod pruning;
 mod pullup;
 mod pushdown;
+mod range_bounds;
 pub(crate) mod relset;
 mod returned;
 mod routing;
@@ -79,7 +82,7 @@ mod virtual_columns;
 mod windows;
 
 use crate::builder::Builder;
-use crate::facts::PlannerContext;
+use crate::facts::{PlannerContext, Rewrite};
 use crate::node::{NodeKind, OutputColumn, Plan};
 use level::{LevelPlanner, PlannedLevel};
 use redoubt_analyze::query::*;
@@ -101,7 +104,7 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     }
     expand::expand_sql_calls(&mut query, ctx)?;
     virtual_columns::expand(&mut query, ctx)?;
-    if ctx.settings.joins_row_lists {
+    if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
         row_lists::make_subqueries(&mut query);
     }
     let mut builder = Builder::new(ctx);
@@ -245,7 +248,9 @@ impl<'a> Builder<'a> {
 
 pub use crate::node::children;
 pub use constraint_proof::is_implied;
+pub use estimated::unless_failed;
 pub(crate) use inheritance::over_columns;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
 pub(crate) use order::DISABLE_COST;
+pub use skip_scan::skips_among;

@@ -11,6 +11,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::Env;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
+use redoubt_plan::facts::Rewrite;
 use std::sync::Arc;
 
 pub use redoubt_columnar::{Readers, cached_tables, prewarm, renew, tables_in_use};
@@ -132,6 +133,7 @@ impl Transaction<'_> {
     /// Settings under which the planner makes the plans that DataFusion can run: tables read from end to end,
     /// joined and grouped by hashing.
     fn columnar_settings(self) -> PlannerSettings {
+        let session = self.planner_settings();
         PlannerSettings {
             enable_indexscan: false,
             enable_indexonlyscan: false,
@@ -147,9 +149,9 @@ impl Transaction<'_> {
             groups_subqueries: true,
             filters_probes: true,
             hashes_smaller_side: true,
-            joins_row_lists: false,
+            rewrites: session.rewrites.without(Rewrite::RowListJoins),
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
-            ..self.planner_settings()
+            ..session
         }
     }
 }

@@ -11,6 +11,7 @@ use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
+use redoubt_plan::facts::Rewrite;
 use redoubt_plan::yields_null;
 
 /// Calls that nest deeper stay calls.
@@ -110,13 +111,20 @@ impl Inliner<'_, '_> {
         Ok(body)
     }
 
+    /// The body that may take a call's place. It is read in any case, for its tables.
+    fn replacement(&mut self, call: &Call) -> PgResult<Option<Query>> {
+        Ok(self
+            .body(call)?
+            .filter(|_| self.env.tx.planner_settings().rewrites.contains(Rewrite::FunctionInlining)))
+    }
+
     fn scalar(&mut self, node: &mut Expr) -> PgResult<()> {
         let is_fit = |call: &&Call| !call.returns_set && call.ty.type_oid != types::RECORD;
         let Some(call) = candidate(node).filter(is_fit) else { return Ok(()) };
         if call.strict && call.args.iter().any(has_null) {
             return Ok(());
         }
-        let Some(mut body) = self.body(call)? else { return Ok(()) };
+        let Some(mut body) = self.replacement(call)? else { return Ok(()) };
         let mut value = body.target_list.swap_remove(0).expr;
         if value.ty().type_oid != call.ty.type_oid
             || visit::any(&value, &mut |node, _| {
@@ -155,7 +163,7 @@ impl Inliner<'_, '_> {
         }) {
             return Ok(());
         }
-        let Some(mut body) = self.body(call)? else { return Ok(()) };
+        let Some(mut body) = self.replacement(call)? else { return Ok(()) };
         let mut only_reads = true;
         visit::each_query(&mut body, 0, &mut |query, _| {
             only_reads &= query.command == CommandType::Select && query.row_marks.is_empty()

@@ -5,7 +5,7 @@ use crate::settings::{Parameter, Source, value};
 use crate::transaction::Transaction;
 use redoubt_error::PgResult;
 use redoubt_plan::CatalogFacts;
-use redoubt_plan::facts::{ConstraintExclusion, PlannerContext, PlannerSettings};
+use redoubt_plan::facts::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, Rewrites};
 
 /// What `EXPLAIN (SETTINGS)` looks at, in the order in which it shows them.
 const SHOWN: &[Parameter] = &[
@@ -38,11 +38,33 @@ const SHOWN: &[Parameter] = &[
     Parameter::WorkMem,
 ];
 
+/// Each rewrite with its switch.
+const SWITCHES: &[(Rewrite, Parameter)] = &[
+    (Rewrite::AntiJoins, Parameter::EnableAntiJoins),
+    (Rewrite::CrossTypeIndex, Parameter::EnableCrossTypeIndex),
+    (Rewrite::DistinctLimit, Parameter::EnableDistinctLimit),
+    (Rewrite::FunctionInlining, Parameter::EnableFunctionInlining),
+    (Rewrite::HashedExists, Parameter::EnableHashedExists),
+    (Rewrite::JoinRemoval, Parameter::EnableJoinRemoval),
+    (Rewrite::LateValues, Parameter::EnableLateValues),
+    (Rewrite::LateralPullup, Parameter::EnableLateralPullup),
+    (Rewrite::MinMax, Parameter::EnableMinMax),
+    (Rewrite::OrRestrictions, Parameter::EnableOrRestrictions),
+    (Rewrite::OrderedAppend, Parameter::EnableOrderedAppend),
+    (Rewrite::ParameterizedSubqueries, Parameter::EnableParameterizedSubqueries),
+    (Rewrite::Placeholders, Parameter::EnablePlaceholders),
+    (Rewrite::RangeBounds, Parameter::EnableRangeBounds),
+    (Rewrite::RowListJoins, Parameter::EnableRowListJoins),
+    (Rewrite::SublinkJoins, Parameter::EnableSublinkJoins),
+    (Rewrite::SubqueryPushdown, Parameter::EnableSubqueryPushdown),
+];
+
 impl<'s> Transaction<'s> {
     /// The planner's settings as the session has them.
     pub fn planner_settings(self) -> PlannerSettings {
         use Parameter as P;
         let settings = self.settings.borrow();
+        let switched_off = SWITCHES.iter().filter(|(_, switch)| !settings.bool(*switch));
         PlannerSettings {
             seq_page_cost: settings.real(P::SeqPageCost),
             random_page_cost: settings.real(P::RandomPageCost),
@@ -78,7 +100,7 @@ impl<'s> Transaction<'s> {
             groups_subqueries: false,
             filters_probes: false,
             hashes_smaller_side: false,
-            joins_row_lists: true,
+            rewrites: switched_off.fold(Rewrites::ALL, |on, (rewrite, _)| on.without(*rewrite)),
             inlines_shared_ctes: false,
             verifies_plans: settings.bool(P::VerifyPlans),
             always_looks_ahead: settings.bool(P::AlwaysLookAhead),
@@ -106,6 +128,7 @@ impl<'s> Transaction<'s> {
         };
         SHOWN
             .iter()
+            .chain(SWITCHES.iter().map(|(_, switch)| switch))
             .filter(changed)
             .map(|parameter| (parameter.definition().name, self.settings.borrow().show_parameter(*parameter)))
             .collect()

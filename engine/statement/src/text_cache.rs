@@ -13,9 +13,10 @@ use crate::transaction::Transaction;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
-use redoubt_error::{PgResult, Severity};
+use redoubt_error::PgResult;
 use redoubt_exec::RowEvaluator;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
+use redoubt_plan::unless_failed;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{Lifted, LiteralKind, LiteralToken, Normalised};
 
@@ -133,18 +134,6 @@ impl LiftedPlan {
             computed?;
         }
         Ok(params)
-    }
-}
-
-/// The statement as it stands will report an error better. An interrupt comes only once.
-fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
-    match result {
-        Err(error)
-            if redoubt_txn::Interrupt::has_canceled(&error) || error.fields().severity >= Severity::Fatal =>
-        {
-            Err(error)
-        }
-        other => Ok(other.ok()),
     }
 }
 

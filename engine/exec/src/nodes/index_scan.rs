@@ -208,9 +208,6 @@ impl Node for IndexScanState {
     }
 }
 
-/// Lists with more combinations are not searched for each. The scan skips among the later lists' values.
-const COMBINATIONS_PER_VALUE: usize = 16;
-
 /// One end of a range on one column.
 #[derive(Clone)]
 struct End {
@@ -253,8 +250,7 @@ pub(crate) fn ranges<'a>(
         match range.points.take() {
             // A wider range would also be a wider predicate lock.
             Some(points)
-                if prefixes.len() * points.len()
-                    > COMBINATIONS_PER_VALUE * (prefixes.len() + points.len())
+                if redoubt_plan::skips_among(prefixes.len(), points.len())
                     && x.ctx.storage.txn.isolation() != redoubt_txn::Isolation::Serializable =>
             {
                 break;

@@ -7,6 +7,7 @@ use crate::spill::{Reservation, row_bytes};
 use redoubt_analyze::equal::same_datum;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_plan::explain::{CacheCounts, NodeDetail};
 use redoubt_plan::node::GroupKey;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 use rustc_hash::FxHashMap;
@@ -20,6 +21,7 @@ pub(crate) struct MemoizeState {
     scan: Scan,
     /// The child has run, and must start over before it is asked again.
     used: bool,
+    counts: CacheCounts,
 }
 
 struct Entry {
@@ -43,7 +45,15 @@ enum Scan {
 
 impl MemoizeState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        MemoizeState { id, child, cache: FxHashMap::default(), held: None, scan: Scan::Fresh, used: false }
+        MemoizeState {
+            id,
+            child,
+            cache: FxHashMap::default(),
+            held: None,
+            scan: Scan::Fresh,
+            used: false,
+            counts: CacheCounts::default(),
+        }
     }
 
     fn keys<'a>(&self, x: &Exec<'a>) -> &'a [GroupKey] {
@@ -60,8 +70,10 @@ impl MemoizeState {
         };
         if self.cache.get(&hash).is_some_and(is_same) {
             self.scan = Scan::Cached { hash, next: 0 };
+            self.counts.hits += 1;
             return Ok(());
         }
+        self.counts.misses += 1;
         let key: Vec<Datum> = values.map(|(_, value)| value.clone()).collect();
         let bytes = size_of::<Entry>() + row_bytes(&key);
         self.scan = Scan::Filling { hash, entry: Entry { key, rows: Vec::new() } };
@@ -75,11 +87,31 @@ impl MemoizeState {
         let work = &x.ctx.storage.work;
         let held = self.held.get_or_insert_with(|| work.reserve());
         if held.bytes() + bytes <= work.sort_bytes {
+            self.counts.peak_kib = self.counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
             return held.add(bytes);
         }
-        self.cache.clear();
-        (self.held, self.scan) = (None, Scan::Passing);
+        self.counts.overflows += 1;
+        self.scan = Scan::Passing;
+        self.clear();
         Ok(())
+    }
+
+    fn clear(&mut self) {
+        self.counts.evictions += self.cache.len() as u64;
+        self.cache.clear();
+        self.held = None;
+    }
+
+    /// The result that is being read is complete.
+    fn finish(&mut self, x: &mut Exec<'_>) {
+        if let Scan::Filling { hash, entry } = std::mem::replace(&mut self.scan, Scan::Passing) {
+            self.cache.insert(hash, entry);
+        }
+        self.note(x);
+    }
+
+    fn note(&self, x: &mut Exec<'_>) {
+        x.note(self.id, |stats| stats.detail = Some(NodeDetail::Cache(self.counts)));
     }
 }
 
@@ -87,6 +119,7 @@ impl Node for MemoizeState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if let Scan::Fresh = self.scan {
             self.start(x)?;
+            self.note(x);
         }
         let slots = &x.plan.nodes[self.child.id().index()].live;
         if let Scan::Cached { hash, next } = &mut self.scan {
@@ -96,9 +129,7 @@ impl Node for MemoizeState {
             return Ok(true);
         }
         if !self.child.next(x)? {
-            if let Scan::Filling { hash, entry } = std::mem::replace(&mut self.scan, Scan::Passing) {
-                self.cache.insert(hash, entry);
-            }
+            self.finish(x);
             return Ok(false);
         }
         if let Scan::Filling { entry, .. } = &mut self.scan {
@@ -106,6 +137,9 @@ impl Node for MemoizeState {
             let bytes = size_of::<Box<[Datum]>>() + row_bytes(&row);
             entry.rows.push(row);
             self.hold(x, bytes)?;
+            if matches!(x.plan.nodes[self.id.index()].kind, NodeKind::Memoize { first_row_only: true, .. }) {
+                self.finish(x);
+            }
         }
         Ok(true)
     }
@@ -114,8 +148,7 @@ impl Node for MemoizeState {
         let mut others = changed.clone();
         others.subtract(&self.keys(x).iter().map(|key| key.slot).collect());
         if self.child.depends_on(x, &others) {
-            self.cache.clear();
-            self.held = None;
+            self.clear();
         }
         self.scan = Scan::Fresh;
         Ok(())

@@ -7,6 +7,7 @@
 use super::ExplainContext;
 use super::names::Names;
 use crate::node::{NodeKind, Plan};
+use crate::planner::placeholder;
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{CallForm, Expr, Var};
@@ -95,6 +96,9 @@ impl Printer<'_> {
             let replaced = match node {
                 Expr::Var(Var { rt: TESTED, .. }) => Ok(Some(tested.to_owned())),
                 Expr::Var(var) => self.column(var, prefix).map(Some),
+                Expr::Case { .. } => placeholder::parts(node)
+                    .map(|(_, value)| self.expr(value, prefix).map(|text| format!("({text})")))
+                    .transpose(),
                 Expr::Row { fields, .. } => Ok(self.whole_new_row(fields)),
                 _ if node.current_of().is_some() => Ok(node.current_of().map(|row| match &row.args[0] {
                     Expr::Const { value: redoubt_functions::Datum::Text(name), .. } => {
@@ -182,6 +186,7 @@ impl Printer<'_> {
         }
         let column = match var.attno {
             0 => return Ok(format!("{}.*", quote_identifier(&self.names.aliases[var.rt]))),
+            placeholder::PRESENCE => return Ok("true".to_owned()),
             -1 => "ctid".to_owned(),
             -2 => "xmin".to_owned(),
             -3 => "cmin".to_owned(),

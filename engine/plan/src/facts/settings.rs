@@ -43,8 +43,7 @@ pub struct PlannerSettings {
     pub filters_probes: bool,
     /// Semi and anti joins make their table of the smaller side.
     pub hashes_smaller_side: bool,
-    /// Long lists of rows in IN become joins with VALUES.
-    pub joins_row_lists: bool,
+    pub rewrites: Rewrites,
     /// A WITH query over tables is computed again for each reference, unless it says MATERIALIZED.
     pub inlines_shared_ctes: bool,
     /// `redoubt.verify_plans`.
@@ -53,6 +52,49 @@ pub struct PlannerSettings {
     pub rechecks_all_rows: bool,
     /// `redoubt.always_look_ahead`.
     pub always_looks_ahead: bool,
+}
+
+/// What the planner may do to a query that changes no answer. Each has a setting `redoubt.enable_*`, which describes it.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub enum Rewrite {
+    AntiJoins,
+    CrossTypeIndex,
+    DistinctLimit,
+    FunctionInlining,
+    HashedExists,
+    JoinRemoval,
+    LateValues,
+    LateralPullup,
+    MinMax,
+    OrRestrictions,
+    OrderedAppend,
+    ParameterizedSubqueries,
+    Placeholders,
+    RangeBounds,
+    RowListJoins,
+    SublinkJoins,
+    SubqueryPushdown,
+}
+
+/// The rewrites that are switched on.
+#[derive(Clone, Copy, Debug)]
+pub struct Rewrites(u32);
+
+impl Rewrites {
+    /// The default.
+    pub const ALL: Rewrites = Rewrites(u32::MAX);
+
+    /// These but one.
+    #[must_use]
+    pub fn without(self, rewrite: Rewrite) -> Rewrites {
+        Rewrites(self.0 & !(1 << rewrite as u32))
+    }
+
+    /// Whether it is on.
+    pub fn contains(self, rewrite: Rewrite) -> bool {
+        self.0 & (1 << rewrite as u32) != 0
+    }
 }
 
 /// Whose constraints are compared with a query's conditions, to spare reading the table.
@@ -99,7 +141,7 @@ impl Default for PlannerSettings {
             groups_subqueries: false,
             filters_probes: false,
             hashes_smaller_side: false,
-            joins_row_lists: true,
+            rewrites: Rewrites::ALL,
             inlines_shared_ctes: false,
             verifies_plans: false,
             rechecks_all_rows: false,

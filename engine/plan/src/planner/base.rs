@@ -3,9 +3,10 @@
 use super::clause::Clause;
 use super::cost::{self, Cost, clamp_rows};
 use super::inspect::may_have_effects;
-use super::level::{BaseKind, BaseRel, LevelPlanner};
+use super::level::{BaseKind, BaseRel, LevelPlanner, PlannedLevel};
 use super::order::DISABLE_COST;
 use super::path::{self, Path, PathKey, PathKind};
+use super::pushdown::{Pushed, push_down};
 use super::relset::RelSet;
 use crate::facts::ConstraintExclusion;
 use redoubt_analyze::query::*;
@@ -24,7 +25,7 @@ impl LevelPlanner<'_, '_> {
             self.builder.ranges[range].sample = Some(sample);
         }
         let mut base = BaseRel::new(range, BaseKind::Unopened);
-        base.width = self.range_width(range);
+        base.width = self.range_width(range)?;
         base.lateral = lateral;
         self.bases.insert(range, base);
         Ok(())
@@ -57,38 +58,9 @@ impl LevelPlanner<'_, '_> {
                 self.table_kind(range, local, &base.restrictions)?
             }
             RteKind::Subquery(query) => {
-                let mut query = std::mem::replace(&mut **query, empty_query());
-                let is_barrier = entry.security_barrier;
-                for clause in std::mem::take(&mut base.restrictions) {
-                    let may_leak = is_barrier && !self.builder.is_leakproof(&clause.expr);
-                    if may_leak || !super::pushdown::push_down(self.builder, &mut query, range, &clause.expr)?
-                    {
-                        base.restrictions.push(clause);
-                    }
-                }
-                for clause in std::mem::take(&mut base.restrictions) {
-                    if !self.builder.stop_window_by(&mut query, range, &clause.expr)? {
-                        base.restrictions.push(clause);
-                    }
-                }
-                base.unique_column = unique_column(&query);
-                if self.is_repeatable(base, &mut query) {
-                    if !base.lateral.is_empty() {
-                        if !self.builder.rechecks && self.query.row_marks.is_empty() {
-                            base.cache_keys = super::sublink::outer_columns(&query);
-                        }
-                    } else if !is_barrier {
-                        base.unplanned = self.keep_unplanned(&query);
-                    }
-                }
-                let used = self.builder.used_columns(range);
-                if !self.extremes.is_empty() && may_have_effects(&mut query) {
-                    self.extremes.clear();
-                }
-                let demand =
-                    if base.lateral.is_empty() { self.demand_on(range)? } else { Default::default() };
-                let planned = self.builder.plan_subquery(query, &used, &demand)?;
-                BaseKind::Subquery(Rc::new(planned))
+                let (query, is_barrier) =
+                    (std::mem::replace(&mut **query, empty_query()), entry.security_barrier);
+                BaseKind::Subquery(Rc::new(self.open_subquery(base, query, is_barrier)?))
             }
             RteKind::Function { .. } => BaseKind::Function,
             RteKind::Values(rows) => BaseKind::Values { rows: rows.len() },
@@ -104,6 +76,46 @@ impl LevelPlanner<'_, '_> {
                 return Err(PgError::internal("a join or EXCLUDED is no base relation"));
             }
         })
+    }
+
+    /// Plans a subquery with as many of its conditions inside as it takes.
+    fn open_subquery(
+        &mut self,
+        base: &mut BaseRel,
+        mut query: Query,
+        is_barrier: bool,
+    ) -> PgResult<PlannedLevel> {
+        let range = base.range;
+        for clause in std::mem::take(&mut base.restrictions) {
+            if !is_barrier || self.builder.is_leakproof(&clause.expr) {
+                match push_down(self.builder, &mut query, range, &clause.expr)? {
+                    Pushed::Wholly => continue,
+                    // The branches that have it count it in their estimates.
+                    Pushed::Partly => clause.selectivity.set(1.0),
+                    Pushed::Nowhere => {}
+                }
+            }
+            base.restrictions.push(clause);
+        }
+        self.push_down_ors(base, &mut query)?;
+        for clause in std::mem::take(&mut base.restrictions) {
+            if !self.builder.stop_window_by(&mut query, range, &clause.expr)? {
+                base.restrictions.push(clause);
+            }
+        }
+        base.unique_column = unique_column(&query);
+        if self.is_repeatable(base, &mut query) {
+            if base.lateral.is_empty() {
+                base.unplanned = self.keep_unplanned(&query).filter(|_| !is_barrier);
+            } else {
+                base.cache_keys = super::sublink::outer_columns(&query);
+            }
+        }
+        if !self.extremes.is_empty() && may_have_effects(&mut query) {
+            self.extremes.clear();
+        }
+        let demand = if base.lateral.is_empty() { self.demand_on(range)? } else { Default::default() };
+        self.builder.plan_subquery(query, &self.builder.used_columns(range), &demand)
     }
 
     /// Relations of this level that a FROM item's expressions mention.
@@ -134,20 +146,20 @@ impl LevelPlanner<'_, '_> {
         set
     }
 
-    pub(super) fn range_width(&self, range: usize) -> i32 {
+    /// The average bytes of the columns that are used.
+    pub(super) fn range_width(&self, range: usize) -> PgResult<i32> {
         let columns = &self.builder.ranges[range].columns;
-        let width: i32 = self
-            .builder
-            .used_columns(range)
-            .iter()
-            .map(|&attno| match attno {
-                1.. => columns.get(attno as usize - 1).map_or(4, |ty| cost::type_width(*ty)),
-                0 => columns.iter().map(|ty| cost::type_width(*ty)).sum(),
-                -1 => 6,
-                _ => 4,
-            })
-            .sum();
-        width
+        let of_column = |attno: i16| match columns.get(attno as usize - 1) {
+            Some(ty) => self.builder.value_width(&crate::builder::column_var(range, attno, *ty)),
+            None => Ok(4),
+        };
+        let widths = self.builder.used_columns(range).into_iter().map(|attno| match attno {
+            1.. => of_column(attno),
+            0 => (1..=columns.len() as i16).map(of_column).sum(),
+            -1 => Ok(6),
+            _ => Ok(4),
+        });
+        widths.sum()
     }
 
     pub(super) fn size_base(&self, base: &mut BaseRel, local: usize) -> PgResult<()> {
@@ -222,11 +234,11 @@ impl LevelPlanner<'_, '_> {
 
     /// Estimates a base relation's rows under its restrictions and makes its scan paths.
     pub(crate) fn plan_base(&mut self, range: usize) -> PgResult<()> {
+        self.restrict_by_ors(range)?;
         if let BaseKind::Tree { members } = &self.bases[&range].kind {
             let members = members.clone();
             return self.plan_tree(range, &members);
         }
-        self.restrict_by_ors(range)?;
         let clauses = self.bases[&range].restrictions.clone();
         let by_itself = self.builder.ranges[range].parent.is_none();
         if by_itself

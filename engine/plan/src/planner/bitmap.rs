@@ -3,7 +3,7 @@
 
 use super::clause::{Clause, conjuncts};
 use super::cost::clamp_rows;
-use super::inheritance::MAX_DRIVERS;
+use super::index_cost::pages_fetched;
 use super::level::LevelPlanner;
 use super::order::DISABLE_COST;
 use super::path::{BitmapKind, BitmapPath, IndexClause, Path, PathKind};
@@ -27,20 +27,32 @@ impl LevelPlanner<'_, '_> {
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, 1.0)? {
-            self.add(paths, self.bitmap_heap(range, &bitmap, clauses)?);
+            self.add(paths, self.bitmap_heap(range, &bitmap, clauses, 1.0)?);
         }
-        if self.builder.ranges[range].parent.is_some()
-            || !self.movable_joins(range).any(|join| needs_bitmap(&join))
-        {
+        if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_joins(range)? {
             return Ok(());
         }
-        for outer in self.drivers(range)?.into_iter().take(MAX_DRIVERS) {
+        for outer in self.drivers(range) {
             let joins = self.clauses_under(range, &outer)?;
             if let Some(path) = self.driven_bitmap(range, &joins, &outer)? {
                 self.add(paths, path);
             }
         }
         Ok(())
+    }
+
+    /// Whether some join of a table can use its indexes only by a bitmap.
+    fn has_bitmap_joins(&mut self, range: usize) -> PgResult<bool> {
+        for index in Vec::from_iter(self.bitmap_indexes(range).cloned()) {
+            if !self.joining_clauses(range, &index)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(self.movable_joins(range).any(|join| needs_bitmap(&join)))
+    }
+
+    fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexFacts>> {
+        self.bases[&range].indexes.iter().filter(|index| index.valid && index.gives_bitmaps_only())
     }
 
     /// A bitmap scan for each row of other relations, if the join's conditions call for one.
@@ -50,16 +62,21 @@ impl LevelPlanner<'_, '_> {
         joins: &[Rc<Clause>],
         outer: &RelSet,
     ) -> PgResult<Option<Path>> {
-        if !joins.iter().any(|join| needs_bitmap(join)) {
+        let mut is_needed = joins.iter().any(|join| needs_bitmap(join));
+        for index in self.bitmap_indexes(range) {
+            is_needed |= !self.match_clauses(range, index, joins)?.is_empty();
+        }
+        if !is_needed {
             return Ok(None);
         }
         let all = [&self.bases[&range].restrictions[..], joins].concat();
-        let bitmap = self.best_bitmap(range, &all, &all, self.loops_under(outer))?;
+        let loops = self.loops_under(outer);
+        let bitmap = self.best_bitmap(range, &all, &all, loops)?;
         let is_driven = |expr: &Expr| self.local_relids(expr).overlaps(outer);
         let Some(bitmap) = bitmap.filter(|bitmap| bitmap.exprs.iter().any(is_driven)) else {
             return Ok(None);
         };
-        let path = self.bitmap_heap(range, &bitmap, &all)?;
+        let path = self.bitmap_heap(range, &bitmap, &all, loops)?;
         let rows = clamp_rows(path.rows * self.clauses_selectivity(joins)?);
         Ok(Some(Path { outer: outer.union(&path.outer), rows, ..path }))
     }
@@ -78,7 +95,7 @@ impl LevelPlanner<'_, '_> {
                 candidates.extend(self.or_bitmap(range, arms, all, loops)?);
             }
         }
-        self.best_intersection(range, candidates, clauses)
+        self.best_intersection(range, candidates, clauses, loops)
     }
 
     /// A bitmap from every index that some of these clauses restrict; all conditions of the table may
@@ -113,7 +130,7 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    pub(super) fn index_bitmap(
+    fn index_bitmap(
         &self,
         range: usize,
         index: &Arc<IndexFacts>,
@@ -201,6 +218,7 @@ impl LevelPlanner<'_, '_> {
         range: usize,
         mut candidates: Vec<Rc<BitmapPath>>,
         clauses: &[Rc<Clause>],
+        loops: f64,
     ) -> PgResult<Option<Rc<BitmapPath>>> {
         candidates.sort_by(|a, b| {
             let cost = self.bitmap_cost(a).total_cmp(&self.bitmap_cost(b));
@@ -209,7 +227,7 @@ impl LevelPlanner<'_, '_> {
         let mut best: Option<(f64, Rc<BitmapPath>)> = None;
         for (at, first) in candidates.iter().enumerate() {
             let mut chosen = first.clone();
-            let mut cost = self.bitmap_heap(range, &chosen, clauses)?.total;
+            let mut cost = self.bitmap_heap(range, &chosen, clauses, loops)?.total;
             let mut parts = vec![first.clone()];
             for other in &candidates[at + 1..] {
                 let overlaps = parts.iter().any(|part| {
@@ -220,7 +238,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 parts.push(other.clone());
                 let both = Rc::new(self.intersection(range, &parts));
-                let new_cost = self.bitmap_heap(range, &both, clauses)?.total;
+                let new_cost = self.bitmap_heap(range, &both, clauses, loops)?.total;
                 if new_cost < cost {
                     (cost, chosen) = (new_cost, both);
                 } else {
@@ -246,12 +264,24 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Reading the rows of a bitmap (`cost_bitmap_heap_scan`).
-    fn bitmap_heap(&self, range: usize, bitmap: &Rc<BitmapPath>, clauses: &[Rc<Clause>]) -> PgResult<Path> {
+    fn bitmap_heap(
+        &self,
+        range: usize,
+        bitmap: &Rc<BitmapPath>,
+        clauses: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
         let base = &self.bases[&range];
         let tuples = clamp_rows(bitmap.selectivity * base.tuples);
         let table = base.pages.max(1.0);
-        let pages = ((2.0 * table * tuples) / (2.0 * table + tuples)).min(table).ceil();
+        // One scan reads no page twice. Later ones find some in the cache.
+        let pages = match loops > 1.0 {
+            true => {
+                (pages_fetched(settings, tuples * loops, table, 0.0, self.all_pages()) / loops).min(table)
+            }
+            false => ((2.0 * table * tuples) / (2.0 * table + tuples)).min(table).ceil(),
+        };
         let (random, sequential) = (settings.random_page_cost, settings.seq_page_cost);
         let per_page =
             if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };

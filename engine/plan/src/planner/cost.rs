@@ -227,6 +227,22 @@ impl Builder<'_> {
         failure.map_or(Ok(cost), Err)
     }
 
+    /// The average bytes of a value: of a table's column as ANALYZE has found them, else by its type.
+    pub(crate) fn value_width(&self, value: &Expr) -> PgResult<i32> {
+        /// Imported statistics may say anything, and widths are added up.
+        const MAX_BYTES: i32 = 1 << 16;
+        if let Expr::Var(var) = super::equivalence::strip_relabel(value)
+            && var.attno > 0
+            && builtin_type(var.type_oid).is_none_or(|info| info.len < 0)
+            && let crate::range::RangeKind::Relation { relid, .. } = self.ranges[var.rt].kind
+            && let Some(stats) =
+                self.ctx.catalog.column_stats(relid, var.attno)?.filter(|stats| stats.width > 0)
+        {
+            return Ok(stats.width.min(MAX_BYTES));
+        }
+        Ok(type_width(value.ty()))
+    }
+
     /// Per-row cost of one node in operator units.
     fn node_cost(&self, node: &Expr) -> PgResult<Cost> {
         let per_row = |units: f64| Cost { startup: 0.0, total: units };

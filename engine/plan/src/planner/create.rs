@@ -28,6 +28,7 @@ impl Builder<'_> {
     pub(crate) fn create(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
         let id = self.create_node(level, path)?;
+        self.mark_presence(level, path, id);
         self.expression_rows = rows_above.max(path.rows);
         // A projection is part of the node that it is computed on.
         if !matches!(path.kind, PathKind::Compute { .. }) {
@@ -66,7 +67,7 @@ impl Builder<'_> {
                 let child = self.create(level, sub)?;
                 Ok(self.node(NodeKind::Material(child)))
             }
-            PathKind::Memoize { sub, keys } => {
+            PathKind::Memoize { sub, keys, first_row_only } => {
                 let child = self.create(level, sub)?;
                 let item = |expr: &Expr| SortItem {
                     expr: expr.clone(),
@@ -75,7 +76,7 @@ impl Builder<'_> {
                     operator: 0,
                 };
                 let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
-                Ok(self.node(NodeKind::Memoize { child, keys }))
+                Ok(self.node(NodeKind::Memoize { child, keys, first_row_only: *first_row_only }))
             }
             PathKind::Compute { sub, range } => self.create_compute(level, sub, *range),
             PathKind::ProjectSet { sub, range } => self.create_project_set(level, sub, *range),

@@ -1,19 +1,26 @@
-//! A subquery that cannot be pulled up, as the inner side of a nested loop: it is planned once more with the join's
-//! conditions inside, so that a few outer rows find theirs by index. Views over UNION ALL are the common case.
+//! Parameterized paths of subqueries that are not pulled up, UNION ALL above all. For each set of relations that may drive
+//! it, the subquery is planned once more with the join's conditions inside, so that outer rows find theirs by index.
 
 use super::clause::Clause;
 use super::inspect;
 use super::level::{BaseRel, LevelPlanner};
 use super::path::{self, Path};
-use super::pushdown::push_down;
-use redoubt_analyze::query::Query;
+use super::pullup::is_plain;
+use super::pushdown::{Pushed, is_plain_union_all, push_down};
+use crate::facts::Rewrite;
+use crate::flatten::any_level;
+use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// A subquery that costs less is not worth planning again.
 const MIN_COST: f64 = 40.0;
-/// How many sets of outer relations are tried.
-const MAX_DRIVERS: usize = 2;
+/// So many plans are tried for any other.
+const MIN_PLANS: usize = 2;
+/// A further one is tried for this much of the subquery's cost per range-table entry, so planning stays a small part of it.
+const COST_PER_PLAN: f64 = 25.0;
+/// Copies of copies would be exponentially many.
+const MAX_NESTING: usize = 2;
 /// How many times cheaper the join's conditions have to make it, since the number of outer rows is a guess.
 const MIN_GAIN: f64 = 3.0;
 
@@ -27,15 +34,21 @@ pub(crate) struct Unplanned {
 impl LevelPlanner<'_, '_> {
     /// Whether a joined subquery may run more often, or less often, than the statement says.
     pub(super) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
+        // Other stored WITH queries run once, whoever reads them.
+        let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
         self.from.len() > 1
             && !base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr))
-            && !inspect::may_have_effects(query)
+            && !inspect::is_volatile_query(query)
+            && !any_level(query, |level| {
+                !level.row_marks.is_empty() || level.rtable.iter().any(is_changing_store)
+            })
     }
 
     pub(super) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {
-        // Copies of copies would be exponentially many.
-        let is_kept =
-            !self.builder.replanning && !query.has_aggs && self.builder.ctx.settings.enable_nestloop;
+        let is_kept = self.builder.replanning < MAX_NESTING
+            && self.builder.allows(Rewrite::ParameterizedSubqueries)
+            && !query.has_aggs
+            && self.builder.ctx.settings.enable_nestloop;
         is_kept.then(|| Box::new(Unplanned { query: query.clone(), places: self.builder.places_of(query) }))
     }
 
@@ -54,23 +67,20 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let places = self.builder.places_of(&unplanned.query);
-        for outer in self.drivers(range)?.into_iter().take(MAX_DRIVERS) {
-            let mut query = unplanned.query.clone();
-            let joins = self.clauses_under(range, &outer)?;
-            let mut has_moved = false;
-            for clause in
-                joins.iter().filter(|clause| clause.equality.is_some() && clause.relids.contains(range))
-            {
-                has_moved |= push_down(self.builder, &mut query, range, &clause.expr)?;
-            }
-            if !has_moved {
+        let mut plans_left = MIN_PLANS + (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
+        for outer in self.drivers(range) {
+            let is_served = |path: &Rc<Path>| path.outer.is_subset_of(&outer) && path.total < MIN_COST;
+            if plans_left == 0 || paths.iter().any(is_served) {
                 continue;
             }
+            let joins = self.clauses_under(range, &outer)?;
+            let Some(query) = self.with_joins(&unplanned.query, range, &joins)? else { continue };
+            plans_left -= 1;
             self.builder.restore_places(&unplanned.places);
-            self.builder.replanning = true;
+            self.builder.replanning += 1;
             let planned =
                 self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
-            self.builder.replanning = false;
+            self.builder.replanning -= 1;
             // Whichever plan is chosen must find its entries where it has put them.
             let is_alike = self.builder.places_of(&unplanned.query) == places;
             self.builder.restore_places(&places);
@@ -83,5 +93,19 @@ impl LevelPlanner<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// A copy of the subquery that tests some of these conditions.
+    fn with_joins(&self, written: &Query, range: usize, joins: &[Rc<Clause>]) -> PgResult<Option<Query>> {
+        // Users count on other kinds of subqueries to filter their rows before a join's condition can fail on them.
+        let takes_any = is_plain_union_all(written)
+            || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
+        let (mut query, mut has_moved) = (written.clone(), false);
+        for join in joins.iter().filter(|join| join.relids.contains(range)) {
+            if takes_any || join.equality.is_some() || self.builder.is_leakproof(&join.expr) {
+                has_moved |= push_down(self.builder, &mut query, range, &join.expr)? != Pushed::Nowhere;
+            }
+        }
+        Ok(has_moved.then_some(query))
     }
 }

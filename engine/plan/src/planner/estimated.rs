@@ -93,10 +93,15 @@ fn is_harmless(call: &Call) -> bool {
             || OTHERS.contains(&&*call.name))
 }
 
-/// What fails in an estimate is reported if a row meets it. An interrupt or a deadlock comes only once.
-pub(super) fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
+/// The result of an attempt that a statement can do without, such as an estimate. If the error matters, running the
+/// statement meets it again.
+///
+/// # Errors
+/// Those that may come only once: an interrupt, a deadlock, a lack of resources.
+pub fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
     let ends_statement = |error: &PgError| {
-        matches!(&error.code().as_str()[..2], "40" | "57") || error.fields().severity >= Severity::Fatal
+        matches!(&error.code().as_str()[..2], "40" | "53" | "57")
+            || error.fields().severity >= Severity::Fatal
     };
     match result {
         Err(error) if ends_statement(&error) => Err(error),

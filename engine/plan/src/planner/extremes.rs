@@ -1,14 +1,15 @@
 //! `min` and `max` need only the first row in the order of their argument. If all aggregates of a level are such, it
 //! is enough to aggregate the first row of each.
 
+use super::finish::{first_row_cost, first_row_of};
 use super::index_paths::matches_column;
 use super::inspect;
 use super::level::{BaseKind, LevelPlanner};
-use super::path::{Path, PathKey, PathKind, order_satisfies};
+use super::path::{Path, PathKey, order_satisfies};
 use super::relset::RelSet;
+use crate::facts::Rewrite;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, types};
 use std::rc::Rc;
 
 /// Strategy numbers of `<` and `>`.
@@ -29,6 +30,7 @@ impl LevelPlanner<'_, '_> {
             || !query.group_by.is_empty()
             || query.grouping_sets.is_some()
             || self.from.len() != 1
+            || !self.builder.allows(Rewrite::MinMax)
             || !self.builder.ctx.settings.enable_indexscan
         {
             return Ok(Vec::new());
@@ -84,7 +86,6 @@ impl LevelPlanner<'_, '_> {
         let not_null = Rc::new(self.make_clause(not_null, true, false, None, RelSet::new())?);
         self.bases.get_mut(&range).expect("registered").restrictions.push(not_null);
         let fraction = std::mem::replace(&mut self.fraction, 1.0);
-        let first_cost = |path: &Path| path.startup + (path.total - path.startup) / path.rows.max(1.0);
         let mut best = None;
         for nulls_first in [key.nulls_first, !key.nulls_first] {
             self.wanted_order = Vec::from_iter(
@@ -95,17 +96,13 @@ impl LevelPlanner<'_, '_> {
                 .paths
                 .iter()
                 .filter(|path| order_satisfies(&path.order, &self.wanted_order));
-            best = ordered.min_by(|a, b| first_cost(a).total_cmp(&first_cost(b))).cloned();
+            best = ordered.min_by(|a, b| first_row_cost(a).total_cmp(&first_row_cost(b))).cloned();
             if best.is_some() {
                 break;
             }
         }
         (self.fraction, self.wanted_order) = (fraction, Vec::new());
         self.bases.get_mut(&range).expect("registered").restrictions.pop();
-        let ty = ColumnType { type_oid: types::INT8, typmod: -1, collation: 0 };
-        let count = Some(Expr::Const { value: Datum::Int8(1), ty });
-        let limit = |sub| PathKind::Limit { sub, offset: None, count, ties: Vec::new(), with_ties: false };
-        Ok(best
-            .map(|path| super::finish::over(&path, path.startup, first_cost(&path), 1.0, Vec::new(), limit)))
+        Ok(best.map(|path| first_row_of(&path, Vec::new())))
     }
 }

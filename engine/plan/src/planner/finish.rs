@@ -9,6 +9,7 @@ use super::inspect;
 use super::level::LevelPlanner;
 use super::path::{self, Path, PathKey, PathKind};
 use super::relset::RelSet;
+use crate::facts::Rewrite;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult, code};
@@ -263,8 +264,15 @@ impl LevelPlanner<'_, '_> {
             };
             let grouped = paths.iter().filter(|path| !on && path::order_satisfies(&path.order, &order));
             for sorted in grouped.cloned().chain(self.in_order(&paths, &full, 0.0)?) {
-                let unique = self.unique(&sorted, &order, groups)?;
-                self.add(&mut result, unique);
+                let unique = match order.is_empty()
+                    && self.builder.allows(Rewrite::DistinctLimit)
+                    && !inspect::is_volatile_query(&self.query)
+                {
+                    // All rows have the same keys.
+                    true => first_row_of(&sorted, sorted.order.clone()),
+                    false => Rc::new(self.unique(&sorted, &order, groups)?),
+                };
+                path::add_path(&mut result, unique, self.fraction > 0.0);
             }
         }
         if !on && self.hashable(&keys, &targets)? {
@@ -366,6 +374,19 @@ pub(crate) fn over(
         width: sub.width,
         order,
     })
+}
+
+/// What a path's first row costs.
+pub(super) fn first_row_cost(path: &Path) -> f64 {
+    path.startup + (path.total - path.startup) / path.rows.max(1.0)
+}
+
+/// A path under `LIMIT 1`.
+pub(super) fn first_row_of(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
+    let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
+    let count = Some(Expr::Const { value: Datum::Int8(1), ty });
+    let limit = |sub| PathKind::Limit { sub, offset: None, count, ties: Vec::new(), with_ties: false };
+    over(path, path.startup, first_row_cost(path), 1.0, order, limit)
 }
 
 /// `wanted`, followed by the keys of `order` that are not in it.

@@ -92,7 +92,10 @@ impl Builder<'_> {
         }
         self.fold_children(expr)?;
         let folded = match expr {
-            Expr::Call(call) => self.fold_call(call)?,
+            Expr::Call(call) => match self.fold_call(call)? {
+                None => self.range_as_bounds(call)?,
+                folded => folded,
+            },
             Expr::Param { number, ty } => {
                 let value = self.ctx.params.and_then(|params| params.get(*number - 1));
                 value.map(|value| Expr::Const { value: value.clone(), ty: *ty })
@@ -518,8 +521,16 @@ fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
     )
 }
 
-/// A field of a constant row.
+/// A field of a constant row, or of one that is made of columns, as a view's is.
 fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
+    if let Expr::Row { fields, .. } = row
+        && !super::inspect::is_volatile(row)
+        && !super::inspect::returns_set(row)
+        && !super::inspect::has_aggregate(row)
+        && !super::inspect::has_window(row)
+    {
+        return fields.get(at).filter(|field| matches!(field, Expr::Var(_)) && field.ty() == ty).cloned();
+    }
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
     record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
 }

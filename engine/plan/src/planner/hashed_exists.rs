@@ -2,13 +2,13 @@
 //! link it with that row, it is asked as `(outer values) IN (SELECT ...) IS TRUE`, which is hashed once.
 
 use super::clause::{conjuncts, operator_of};
+use super::inspect;
 use super::path::{self, Path};
 use super::pullup::{has_level_up, is_plain, reads_changing_store};
 use super::relset::RelSet;
 use super::sublink::{outer_ranges, simplify_exists};
-use super::{cost, inspect};
 use crate::builder::Builder;
-use crate::facts::operator_call;
+use crate::facts::{Rewrite, operator_call};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -26,7 +26,7 @@ const LOOK_UP_COST: f64 = 25.0;
 impl Builder<'_> {
     /// The hashed form of a subquery, if it has one that pays.
     pub(crate) fn hashed_exists(&mut self, link: &SubLink) -> PgResult<Option<Expr>> {
-        if link.kind != SubLinkKind::Exists {
+        if link.kind != SubLinkKind::Exists || !self.allows(Rewrite::HashedExists) {
             return Ok(None);
         }
         let mut written = link.query.clone();
@@ -113,13 +113,7 @@ impl Builder<'_> {
     fn hashed_row_bytes(&self, keys: &[TargetEntry]) -> PgResult<f64> {
         let mut row_bytes = ENTRY_BYTES;
         for key in keys {
-            let mut stats = None;
-            if let Expr::Var(var) = super::equivalence::strip_relabel(&key.expr)
-                && let crate::range::RangeKind::Relation { relid, .. } = self.ranges[var.rt].kind
-            {
-                stats = self.ctx.catalog.column_stats(relid, var.attno)?;
-            }
-            row_bytes += f64::from(stats.map_or(cost::type_width(key.expr.ty()), |stats| stats.width));
+            row_bytes += f64::from(self.value_width(&key.expr)?);
         }
         Ok(row_bytes)
     }

@@ -2,6 +2,7 @@
 
 use super::clause::{Clause, operator_of};
 use super::cost::clamp_rows;
+use super::drivers::with_pairs;
 use super::equivalence::key::have_one_order;
 use super::equivalence::strip_relabel;
 use super::inspect;
@@ -10,7 +11,7 @@ use super::order::DISABLE_COST;
 use super::path::{IndexClause, IndexClauseTest, Path, PathKey, PathKind};
 use super::relset::RelSet;
 use crate::equal::same;
-use crate::facts::{IndexColumn, IndexFacts, IndexForm, OperatorFacts};
+use crate::facts::{IndexColumn, IndexFacts, IndexForm, OperatorFacts, Rewrite};
 use crate::planner::fold::bool_const;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -30,7 +31,7 @@ impl LevelPlanner<'_, '_> {
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let indexes: Vec<Arc<IndexFacts>> = self.bases[&range].indexes.clone();
-        for index in indexes.iter().filter(|index| index.valid) {
+        for index in indexes.iter().filter(|index| index.valid && !index.gives_bitmaps_only()) {
             if !self.predicate_holds(range, index, clauses)? {
                 continue;
             }
@@ -170,7 +171,11 @@ impl LevelPlanner<'_, '_> {
         }
         // Only an order needs values of one kind; else the operator family says what goes together.
         let fits = |facts: Arc<OperatorFacts>| {
-            fits_key(column, facts.left_type) && fits_key(column, facts.right_type)
+            [facts.left_type, facts.right_type].into_iter().all(|declared| {
+                fits_key(column, declared)
+                    || self.builder.allows(Rewrite::CrossTypeIndex)
+                        && redoubt_functions::has_neighbours([column.class_type, declared])
+            })
         };
         if index.is_ordered() && !self.builder.ctx.catalog.operator(operator)?.is_some_and(fits) {
             return Ok(None);
@@ -202,7 +207,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Clauses that join the table with others and that the index can test, those that follow from
     /// equivalence classes included.
-    fn joining_clauses(&mut self, range: usize, index: &IndexFacts) -> PgResult<Vec<IndexClause>> {
+    pub(super) fn joining_clauses(&mut self, range: usize, index: &IndexFacts) -> PgResult<Vec<IndexClause>> {
         let joins: Vec<Rc<Clause>> = self.movable_joins(range).collect();
         let mut found = self.match_clauses(range, index, &joins)?;
         for column in 0..index.key_columns {
@@ -270,30 +275,12 @@ impl LevelPlanner<'_, '_> {
         restrictions: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let mut tried: Vec<RelSet> = Vec::new();
-        let singles: Vec<RelSet> = joins
-            .iter()
-            .map(|condition| condition.clause.relids.difference(&RelSet::single(range)))
-            .collect();
-        for (at, first) in singles.iter().enumerate() {
-            let mut sets = vec![first.clone()];
-            sets.extend(singles[at + 1..].iter().map(|second| first.union(second)));
-            for outer in sets {
-                // Many joined relations would make many combinations that hardly differ.
-                if tried.contains(&outer) || tried.len() >= 10 {
-                    continue;
-                }
-                tried.push(outer.clone());
-                let mut conditions: Vec<IndexClause> = own.to_vec();
-                conditions.extend(
-                    joins
-                        .iter()
-                        .filter(|c| c.clause.relids.difference(&RelSet::single(range)).is_subset_of(&outer))
-                        .cloned(),
-                );
-                conditions.sort_by_key(|condition| condition.column);
-                self.add_index_scans(range, index, &conditions, restrictions, outer, paths)?;
-            }
+        let others = |condition: &IndexClause| condition.clause.relids.difference(&RelSet::single(range));
+        for outer in with_pairs(joins.iter().map(others)) {
+            let mut conditions = own.to_vec();
+            conditions.extend(joins.iter().filter(|join| others(join).is_subset_of(&outer)).cloned());
+            conditions.sort_by_key(|condition| condition.column);
+            self.add_index_scans(range, index, &conditions, restrictions, outer, paths)?;
         }
         Ok(())
     }
@@ -309,8 +296,7 @@ impl LevelPlanner<'_, '_> {
         outer: RelSet,
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        if index.gives_bitmaps_only() && outer.is_empty() {
-            // `add_bitmap_paths` sees to the table's own restrictions.
+        if index.gives_bitmaps_only() {
             return Ok(());
         }
         let index_only = self.covers(range, index, restrictions, conditions);
@@ -326,7 +312,7 @@ impl LevelPlanner<'_, '_> {
         // Without skip scans PostgreSQL takes no order from a B-tree with a list on a later column. An index
         // that knows no order leaves a list to a bitmap, or to the filter.
         let listed = |condition: &IndexClause| matches!(condition.test, IndexClauseTest::AnyOf { .. });
-        if !index.is_ordered() && !index.gives_bitmaps_only() && conditions.iter().any(listed) {
+        if !index.is_ordered() && conditions.iter().any(listed) {
             let others = Vec::from_iter(conditions.iter().filter(|condition| !listed(condition)).cloned());
             return self.add_index_scans(range, index, &others, restrictions, outer, paths);
         }
@@ -398,28 +384,19 @@ impl LevelPlanner<'_, '_> {
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
+        let unread = self.unread(range, index, restrictions, conditions);
         let (index, conditions) = (index.clone(), conditions.to_vec());
-        let (kind, enabled) = if index.gives_bitmaps_only() {
-            let bitmap = Rc::new(self.index_bitmap(range, &index, conditions, loops)?);
-            cost.startup = cost.startup.max(bitmap.total);
-            (PathKind::BitmapHeap { range, bitmap, filter, tested: Vec::new() }, settings.enable_bitmapscan)
-        } else {
-            let unread = self.unread(range, &index, restrictions, &conditions);
-            (
-                PathKind::IndexScan {
-                    range,
-                    index,
-                    conditions,
-                    filter,
-                    backward,
-                    index_only,
-                    by_distance: None,
-                    unread,
-                },
-                settings.enable_indexscan,
-            )
+        let kind = PathKind::IndexScan {
+            range,
+            index,
+            conditions,
+            filter,
+            backward,
+            index_only,
+            by_distance: None,
+            unread,
         };
-        if !enabled {
+        if !settings.enable_indexscan {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
@@ -523,7 +500,8 @@ impl LevelPlanner<'_, '_> {
             .iter()
             .take_while(|key| {
                 let class = &self.classes[key.class];
-                !key.descending && class.members.len() > 1 && class.relids.len() > 1
+                !key.descending
+                    && (class.is_full_join_key || class.members.len() > 1 && class.relids.len() > 1)
             })
             .count();
         order[..merging.max(if helps { wanted } else { 0 })].to_vec()
@@ -546,7 +524,6 @@ fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     let types = [column.class_type, declared];
     // A user's base type is in a family by the functions of a built-in one.
     have_one_order(types)
-        || redoubt_functions::has_neighbours(types)
         || matches!(types, [TEXT, NAME] | [NAME, TEXT])
         || redoubt_functions::builtin_type(declared).is_none()
 }

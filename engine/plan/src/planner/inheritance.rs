@@ -12,15 +12,12 @@ use super::level::{BaseKind, BaseRel, LevelPlanner};
 use super::path::{self, Path, PathKey, PathKind, order_satisfies};
 use super::relset::RelSet;
 use crate::builder::ChildColumns;
-use crate::facts::{TreeTable, column_type};
+use crate::facts::{Rewrite, TreeTable, column_type};
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TupleDesc;
 use std::rc::Rc;
-
-/// Sets of other relations whose rows may drive the scans of a tree, at most.
-pub(super) const MAX_DRIVERS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
     /// The base relation of a table: of one table, or of a tree if other tables have rows of it.
@@ -92,7 +89,7 @@ impl LevelPlanner<'_, '_> {
         self.locals.insert(range);
         let size = self.builder.ctx.catalog.relation_size(table.relid)?;
         let mut base = BaseRel::new(range, BaseKind::Table { relid: table.relid, size });
-        base.width = self.range_width(range);
+        base.width = self.range_width(range)?;
         self.size_base(&mut base, local)?;
         self.bases.insert(range, base);
         Ok(range)
@@ -126,7 +123,9 @@ impl LevelPlanner<'_, '_> {
             paths.push(self.no_rows(range));
         } else {
             self.append_cheapest(range, &live, &mut paths)?;
-            self.append_ordered(range, &live, &mut paths)?;
+            if self.builder.allows(Rewrite::OrderedAppend) {
+                self.append_ordered(range, &live, &mut paths)?;
+            }
             self.append_driven(range, &live, &mut paths)?;
         }
         self.bases.get_mut(&range).expect("registered").paths = paths;
@@ -300,67 +299,30 @@ impl LevelPlanner<'_, '_> {
 
     /// Scans driven by other relations' rows, where an index of some table can use them.
     fn append_driven(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
-        let mut tried: Vec<RelSet> = Vec::new();
-        let singles = self.drivers(range)?;
-        for (at, first) in singles.iter().enumerate() {
-            let mut sets = vec![first.clone()];
-            sets.extend(singles[at + 1..].iter().map(|second| first.union(second)));
-            for outer in sets {
-                if tried.contains(&outer) || tried.len() >= MAX_DRIVERS {
-                    continue;
-                }
-                tried.push(outer.clone());
-                let tested = self.clauses_under(range, &outer)?;
-                let mut children = Vec::with_capacity(live.len());
-                let mut indexed = false;
-                for &member in live {
-                    let joins = self.clauses_of_member(&tested, range, member)?;
-                    let (child, by_index) = self.driven_scan(member, &joins, &outer)?;
-                    children.push(child);
-                    indexed |= by_index;
-                }
-                if indexed {
-                    self.add(paths, self.appended(range, children, outer, Vec::new(), tested));
-                }
+        for outer in self.drivers(range) {
+            let tested = self.clauses_under(range, &outer)?;
+            let mut children = Vec::with_capacity(live.len());
+            let mut indexed = false;
+            for &member in live {
+                let joins = self.clauses_of_member(&tested, range, member)?;
+                let (child, by_index) = self.driven_scan(member, &joins, &outer)?;
+                children.push(child);
+                indexed |= by_index;
+            }
+            if indexed {
+                let scans = self.builder.scans_under(range, &tested, live.len())? as f64;
+                let most =
+                    |of: fn(&Path) -> f64| scans * children.iter().map(|child| of(child)).fold(0.0, f64::max);
+                let (rows, total) = (most(|child| child.rows), most(|child| child.total));
+                let all = self.appended(range, children, outer, Vec::new(), tested);
+                let is_pruned = scans < live.len() as f64 && total < all.total;
+                self.add(
+                    paths,
+                    if is_pruned { Path { rows: rows.min(all.rows), total, ..all } } else { all },
+                );
             }
         }
         Ok(())
-    }
-
-    /// The sets of relations that single conditions join the item with.
-    pub(super) fn drivers(&mut self, range: usize) -> PgResult<Vec<RelSet>> {
-        let own = RelSet::single(range);
-        let mut found: Vec<RelSet> = Vec::new();
-        let clauses = self.bases[&range].join_clauses.iter();
-        let usable = clauses.filter(|clause| is_movable(clause, range) && clause.relids.contains(range));
-        let by_clause = usable.map(|clause| clause.relids.difference(&own));
-        let classes = self.classes.iter().filter(|class| {
-            class.merged_into.is_none()
-                && !class.has_constant
-                && !class.broken.get()
-                && class.members.iter().any(|member| member.relids == own)
-        });
-        let by_class = classes.flat_map(|class| &class.members).map(|member| member.relids.clone());
-        for set in by_clause.chain(by_class) {
-            let elsewhere = !set.is_empty() && !set.contains(range) && set.is_subset_of(&self.from);
-            if elsewhere && !found.contains(&set) {
-                found.push(set);
-            }
-        }
-        Ok(found)
-    }
-
-    /// The conditions that can be tested in the item's scan once these relations' rows are known.
-    pub(super) fn clauses_under(&mut self, range: usize, outer: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
-        let own = RelSet::single(range);
-        let allowed = outer.union(&own);
-        let clauses = self.bases[&range].join_clauses.iter();
-        let mut tested: Vec<Rc<Clause>> = clauses
-            .filter(|clause| is_movable(clause, range) && clause.required.is_subset_of(&allowed))
-            .cloned()
-            .collect();
-        tested.extend(self.implied_join_clauses(outer, &own)?);
-        Ok(tested)
     }
 
     /// The cheapest scan of one table that tests these conditions too, and whether an index helps with them.
@@ -468,11 +430,6 @@ impl crate::builder::Builder<'_> {
         });
         expr
     }
-}
-
-/// Whether a join condition may be tested in the scan of this relation, given the others' rows.
-fn is_movable(clause: &Clause, range: usize) -> bool {
-    !clause.outer_relids.contains(range) && !clause.delayed
 }
 
 fn no_path() -> PgError {

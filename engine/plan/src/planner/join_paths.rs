@@ -2,6 +2,7 @@
 //!
 //! After `add_paths_to_joinrel` (PostgreSQL's src/backend/optimizer/path/joinpath.c).
 
+mod memoize;
 mod merge;
 
 use super::clause::Clause;
@@ -291,34 +292,24 @@ impl LevelPlanner<'_, '_> {
                 let is_doubtful = self.is_doubtful(outer)
                     || self.is_doubtful(inner)
                     || outer.rows < FEW_ROWS && !self.is_table(inner);
-                if is_independent && is_doubtful && (can_hash || material.is_some() && !keeps_rows(inner)) {
+                if is_independent
+                    && is_doubtful
+                    && (can_hash
+                        || material.is_some()
+                            && !keeps_rows(inner)
+                            && !matches!(inner.kind, PathKind::Values { .. }))
+                {
                     continue;
                 }
-                self.nested_loop(pair, outer, self.memoized(outer, inner)?.as_ref().unwrap_or(inner), found)?;
+                self.nested_loop(
+                    pair,
+                    outer,
+                    self.memoized(pair, outer, inner)?.as_ref().unwrap_or(inner),
+                    found,
+                )?;
             }
         }
         Ok(())
-    }
-
-    /// A LATERAL subquery under a cache, if the outer rows repeat its keys. The cost is that of an average scan.
-    fn memoized(&self, outer: &Path, inner: &Rc<Path>) -> PgResult<Option<Rc<Path>>> {
-        let PathKind::Subquery { range, .. } = inner.kind else { return Ok(None) };
-        let keys = &self.bases[&range].cache_keys;
-        if keys.is_empty() || !self.builder.ctx.settings.enable_memoize {
-            return Ok(None);
-        }
-        let misses = self.estimate_groups(keys, outer.rows)? / outer.rows.max(1.0);
-        let kind = |sub| PathKind::Memoize { sub, keys: keys.clone() };
-        Ok((misses <= 0.5).then(|| {
-            super::finish::over(
-                inner,
-                inner.startup * misses,
-                inner.total * misses,
-                inner.rows,
-                Vec::new(),
-                kind,
-            )
-        }))
     }
 
     /// Whether a join that needs the rows of further relations is of any use. Mostly those can as well be joined first,
@@ -373,7 +364,8 @@ impl LevelPlanner<'_, '_> {
             .collect();
         let quals = self.exprs_cost(clauses.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
         let settings = self.builder.ctx.settings;
-        let indexed = clauses.is_empty() && !inner.outer.is_empty();
+        let indexed =
+            clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
         let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
         let mut cost = join_cost::nested_loop(&costing, outer, inner);
         if !settings.enable_nestloop {
@@ -522,7 +514,7 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
         | PathKind::Values { clauses, .. }
         | PathKind::Cte { clauses, .. } => clauses.clone(),
         PathKind::Append { tested, .. } | PathKind::TidScan { conditions: tested, .. } => tested.clone(),
-        PathKind::Material(sub) => tested_inside(sub),
+        PathKind::Material(sub) | PathKind::Memoize { sub, .. } => tested_inside(sub),
         _ => Vec::new(),
     }
 }
@@ -531,11 +523,7 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
 fn keeps_rows(path: &Path) -> bool {
     matches!(
         path.kind,
-        PathKind::Material(_)
-            | PathKind::Cte { .. }
-            | PathKind::Sort { .. }
-            | PathKind::Function { .. }
-            | PathKind::Values { .. }
+        PathKind::Material(_) | PathKind::Cte { .. } | PathKind::Sort { .. } | PathKind::Function { .. }
     )
 }
 

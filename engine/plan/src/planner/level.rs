@@ -39,6 +39,8 @@ pub(crate) struct Level {
     pub from: RelSet,
     /// Ranges of this level.
     pub locals: RelSet,
+    /// The relations whose presence a placeholder reads.
+    pub witnesses: RelSet,
     /// The conditions on each item whose rows are in several tables.
     pub tree_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
 }
@@ -108,6 +110,8 @@ pub(crate) struct BaseRel {
     pub cache_keys: Vec<Expr>,
     /// Of a subquery that join conditions may move into: what it was before it was planned.
     pub unplanned: Option<Box<super::driven_subquery::Unplanned>>,
+    /// Of a subquery: the serial numbers of the ORs of which it tests its own part.
+    pub pushed_ors: Vec<usize>,
     /// Relations of this level that it refers to laterally.
     pub lateral: RelSet,
     pub paths: Vec<Rc<Path>>,
@@ -129,6 +133,7 @@ impl BaseRel {
             indexes: Vec::new(),
             unique_column: None,
             unplanned: None,
+            pushed_ors: Vec::new(),
             cache_keys: Vec::new(),
             lateral: RelSet::new(),
             paths: Vec::new(),
@@ -182,6 +187,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub from: RelSet,
     /// Ranges that some outer join may null-extend.
     pub nullable: RelSet,
+    /// As [`Level::witnesses`].
+    pub witnesses: RelSet,
     pub special: Vec<SpecialJoin>,
     pub classes: Vec<EquivalenceClass>,
     /// Conditions that mention no relation: tested once.

@@ -1,8 +1,11 @@
 //! `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` implies `a.x = 1 OR a.x = 3`, which a scan of `a` can test.
 
-use super::level::{BaseKind, LevelPlanner};
+use super::clause::Clause;
+use super::level::{BaseKind, BaseRel, LevelPlanner};
+use super::pushdown::{Pushed, is_plain_union_all, push_down};
 use super::relset::RelSet;
-use redoubt_analyze::query::Expr;
+use crate::facts::Rewrite;
+use redoubt_analyze::query::{Expr, Query};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -10,22 +13,42 @@ use std::rc::Rc;
 const MAX_SELECTIVITY: f64 = 0.9;
 
 impl LevelPlanner<'_, '_> {
-    /// Adds to a table's conditions what the ORs among its join conditions imply.
-    pub(super) fn restrict_by_ors(&mut self, range: usize) -> PgResult<()> {
-        let base = &self.bases[&range];
-        if !matches!(base.kind, BaseKind::Table { .. }) {
-            return Ok(());
-        }
+    /// The ORs among a relation's join conditions, each with what it implies for the relation.
+    fn implied_by_ors(&self, base: &BaseRel) -> Vec<(Rc<Clause>, Expr)> {
         let movable = base.join_clauses.iter().filter(|clause| clause.pushed_down && !clause.delayed);
-        let ors: Vec<_> = movable.filter(|clause| matches!(clause.expr, Expr::Or(_))).cloned().collect();
-        for or in ors {
-            let Some(implied) = self.implied_for(range, &or.expr) else { continue };
+        let ors = movable.filter(|clause| {
+            matches!(clause.expr, Expr::Or(_)) && self.builder.allows(Rewrite::OrRestrictions)
+        });
+        ors.filter_map(|or| Some((or.clone(), self.implied_for(base.range, &or.expr)?))).collect()
+    }
+
+    /// Gives them to the branches of a UNION ALL, before it is planned.
+    pub(super) fn push_down_ors(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
+        for (or, implied) in self.implied_by_ors(base) {
+            if is_plain_union_all(query)
+                && push_down(self.builder, query, base.range, &implied)? != Pushed::Nowhere
+            {
+                base.pushed_ors.push(or.serial);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds them to a table's conditions.
+    pub(super) fn restrict_by_ors(&mut self, range: usize) -> PgResult<()> {
+        let is_table = matches!(self.bases[&range].kind, BaseKind::Table { .. } | BaseKind::Tree { .. });
+        for (or, implied) in self.implied_by_ors(&self.bases[&range]) {
+            if !is_table && !self.bases[&range].pushed_ors.contains(&or.serial) {
+                continue;
+            }
             let clause = self.make_clause(implied, true, false, None, RelSet::new())?;
             let selectivity = self.clause_selectivity(&clause)?;
             if selectivity > 0.0 && selectivity <= MAX_SELECTIVITY {
                 // The join yields as many rows as before.
                 or.selectivity.set((self.clause_selectivity(&or)? / selectivity).min(1.0));
-                self.place_clause(Rc::new(clause));
+                if is_table {
+                    self.place_clause(Rc::new(clause));
+                }
             }
         }
         Ok(())

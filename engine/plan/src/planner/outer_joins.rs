@@ -5,6 +5,7 @@ use super::equivalence::{Member, strip_relabel};
 use super::inspect;
 use super::level::{JoinTree, LevelPlanner};
 use super::relset::RelSet;
+use crate::facts::Rewrite;
 use crate::join::JoinType;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
@@ -100,8 +101,13 @@ impl LevelPlanner<'_, '_> {
             true
         });
         super::pullup::each_qual(tree, &mut |qual| inspect::each_var(qual, &mut |var| mentions[var.rt] += 1));
-        self.find_anti_joins(tree, &mut mentions);
-        self.remove_below(tree, &mut mentions)
+        if self.builder.allows(Rewrite::AntiJoins) {
+            self.find_anti_joins(tree, &mut mentions);
+        }
+        if self.builder.allows(Rewrite::JoinRemoval) {
+            self.remove_below(tree, &mut mentions)?;
+        }
+        Ok(())
     }
 
     /// `mentions` counts the references to each relation.

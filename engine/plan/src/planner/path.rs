@@ -161,6 +161,7 @@ pub(crate) enum PathKind {
     Memoize {
         sub: Rc<Path>,
         keys: Vec<Expr>,
+        first_row_only: bool,
     },
     /// One row of each set of equal keys.
     Distinct {

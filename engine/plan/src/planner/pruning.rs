@@ -62,6 +62,27 @@ impl Builder<'_> {
         Ok(leaves)
     }
 
+    /// How many of an item's `scans` run for one outer row: those of one partition, if a join gives the key.
+    pub(super) fn scans_under(&self, item: usize, joins: &[Rc<Clause>], scans: usize) -> PgResult<usize> {
+        let RangeKind::Relation { relid, relkind: 'p', .. } = self.ranges[item].kind else {
+            return Ok(scans);
+        };
+        let (facts, own) = (self.ctx.catalog.partition_facts(relid)?, super::relset::RelSet::single(item));
+        let is_outer = |_: &Call, operand: &Expr| {
+            !inspect::mentions(operand, &own)
+                && !inspect::is_volatile(operand)
+                && !visit::any(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
+        };
+        let tests = Finder::new(self, item, joins, &is_outer).tests(&facts)?;
+        let has_key =
+            tests.iter().any(|test| matches!(test, KeyTest::Compare(Comparison { strategy: EQUAL, .. })));
+        Ok(if has_key && facts.key.columns.len() == 1 {
+            scans.div_ceil(facts.partitions.len())
+        } else {
+            scans
+        })
+    }
+
     /// How to choose among the scans of an item's partitions when they start, if more is known then. `joins` are the
     /// conditions with other relations that all of them test.
     pub(super) fn pruning(

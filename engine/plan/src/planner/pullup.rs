@@ -9,9 +9,11 @@ use super::base::empty_query;
 use super::common_conjuncts::canonical_conjuncts;
 use super::inspect;
 use super::level::{JoinTree, LevelPlanner};
+use super::placeholder::{self, PRESENCE};
 use super::prepare::join_tree;
 use super::relset::RelSet;
 use super::sublink::outer_ranges;
+use crate::facts::Rewrite;
 use crate::join::JoinType;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
@@ -91,6 +93,7 @@ impl LevelPlanner<'_, '_> {
         // An outer join that becomes an inner one frees its nullable side; what is pulled up may reduce further joins.
         loop {
             super::prepare::reduce_outer_joins(tree);
+            self.unwrap_placeholders(tree);
             if let Some(range) = self.join_by_lateral_conditions(tree, &tree.relids()) {
                 self.dissolve(tree, range)?;
             } else if self.find_simple(tree, false, false, None).is_none() {
@@ -99,6 +102,7 @@ impl LevelPlanner<'_, '_> {
             while let Some(range) = self.find_simple(tree, false, false, None) {
                 self.dissolve(tree, range)?;
             }
+            self.unwrap_placeholders(tree);
             // Columns may have become constants.
             self.fold_tree(tree)?;
         }
@@ -114,6 +118,7 @@ impl LevelPlanner<'_, '_> {
             }
             JoinTree::Join { join, left, right, quals } => {
                 if let (JoinType::Left, &JoinTree::Rel(range)) = (*join, &**right)
+                    && self.builder.allows(Rewrite::LateralPullup)
                     && let Some(lateral) = self.take_lateral_conditions(range, &left.relids(), level)
                 {
                     quals.extend(lateral);
@@ -135,9 +140,12 @@ impl LevelPlanner<'_, '_> {
         super::clause::conjuncts(query.jointree.quals.take()?, &mut own);
         let lateral = Vec::from_iter(own.extract_if(.., |condition| inspect::mentions(condition, left)));
         query.jointree.quals = Some(Expr::And(own));
+        // Columns that read the left side become placeholders.
+        let targets = std::mem::take(&mut query.target_list);
         if outer_ranges(query).overlaps(level) || lateral.iter().any(has_level_up) {
             return None;
         }
+        query.target_list = targets;
         entry.lateral = false;
         let written = std::mem::replace(&mut self.query.rtable[local], entry);
         if !self.is_simple(range, true) {
@@ -234,7 +242,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// PostgreSQL's `is_simple_subquery`, and what placeholders would be needed for.
+    /// PostgreSQL's `is_simple_subquery`.
     fn is_simple(&self, range: usize, nullable: bool) -> bool {
         let Some(entry) = self.query.rtable.get(self.builder.local_index[range]) else { return false };
         let RteKind::Subquery(query) = &entry.kind else { return false };
@@ -257,41 +265,45 @@ impl LevelPlanner<'_, '_> {
         if query.jointree.items.is_empty() && (nullable || query.jointree.quals.is_some()) {
             return false;
         }
-        let used = self.builder.used_columns(range);
-        // A row that is made of its columns does not become NULL with them.
-        if used.contains(&0) && (nullable || self.query.grouping_sets.is_some()) {
+        self.are_columns_replaceable(range, query, nullable)
+            && !self.builder.ctes.iter().any(|cte| {
+                cte.definition.as_ref().is_some_and(|cte| outer_ranges(&cte.query).contains(range))
+            })
+    }
+
+    /// Whether expressions can stand for the columns of a subquery.
+    fn are_columns_replaceable(&self, range: usize, query: &Query, nullable: bool) -> bool {
+        let (used, from) = (self.builder.used_columns(range), from_ranges(query));
+        let has_sets = self.query.grouping_sets.is_some();
+        // A value that becomes NULL where it is no key of a grouping set has to be a column.
+        let may_compute = !has_sets
+            && (!nullable
+                || self.builder.allows(Rewrite::Placeholders) && placeholder::witness_of(query).is_some());
+        if !may_compute && (used.contains(&0) || self.witnesses.contains(range)) {
             return false;
         }
-        let mut from = RelSet::new();
-        query.jointree.items.iter().for_each(|item| item_ranges(item, &mut from));
-        let visible = query.target_list.iter().filter(|entry| !entry.junk).enumerate();
         let mut seen = Vec::new();
-        for (index, target) in visible {
+        for (attno, target) in (1..).zip(query.target_list.iter().filter(|entry| !entry.junk)) {
             if inspect::is_volatile(&target.expr) {
                 return false;
             }
-            // Two names of one column are two keys of grouping sets. PostgreSQL 15 takes them for one.
-            if self.query.grouping_sets.is_some() && used.contains(&(index as i16 + 1)) {
-                if seen.contains(&&target.expr) && redoubt_version::Behavior::OpaqueGroupingKeys.is_on() {
-                    return false;
-                }
-                seen.push(&target.expr);
+            if !(nullable || has_sets) || !(used.contains(&attno) || used.contains(&0)) {
+                continue;
             }
-            // A value that must become NULL with its side of an outer join, or where it is no key of a grouping set,
-            // has to be a column.
-
-            if (nullable || self.query.grouping_sets.is_some())
-                && used.contains(&(index as i16 + 1))
-                && !self.is_column_of(&target.expr, &from)
+            // Two names of one column are two keys of grouping sets. PostgreSQL 15 takes them for one.
+            if has_sets
+                && seen.contains(&&target.expr)
+                && redoubt_version::Behavior::OpaqueGroupingKeys.is_on()
+            {
+                return false;
+            }
+            seen.push(&target.expr);
+            if !(self.is_column_of(&target.expr, &from) || may_compute && self.fits_placeholder(&target.expr))
             {
                 return false;
             }
         }
-        !self
-            .builder
-            .ctes
-            .iter()
-            .any(|cte| cte.definition.as_ref().is_some_and(|cte| outer_ranges(&cte.query).contains(range)))
+        true
     }
 
     /// Replaces a subquery by its FROM and WHERE, and its columns by their expressions.
@@ -308,6 +320,10 @@ impl LevelPlanner<'_, '_> {
         self.builder.fold_query(&mut query)?;
         let values: Vec<Expr> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
+        let (from, witness) =
+            (from_ranges(&query), placeholder::witness_of(&query).filter(|_| is_nullable(tree, range)));
+        let is_column =
+            Vec::from_iter(witness.iter().flat_map(|_| &values).map(|value| self.is_column_of(value, &from)));
         let inner = join_tree(std::mem::take(&mut query.jointree));
         self.adopt_ranges(&inner, &mut query);
         if lateral {
@@ -321,13 +337,27 @@ impl LevelPlanner<'_, '_> {
         let mut inner = Some(inner);
         replace_rel(tree, range, &mut inner);
         let names = &self.builder.ranges[range].column_names;
-        let mut replace = |var: &Var| match var.attno {
-            _ if var.rt != range => None,
-            0 => {
-                let ty = ColumnType { type_oid: var.type_oid, typmod: -1, collation: 0 };
-                Some(Expr::Row { fields: values.clone(), ty, names: names.clone() })
-            }
-            attno => (attno > 0).then(|| values[attno as usize - 1].clone()),
+        let witnesses = &mut self.witnesses;
+        let mut replace = |var: &Var| {
+            let value = match var.attno {
+                _ if var.rt != range => return None,
+                PRESENCE => super::fold::bool_const(true),
+                0 => {
+                    let ty = ColumnType { type_oid: var.type_oid, typmod: -1, collation: 0 };
+                    Expr::Row { fields: values.clone(), ty, names: names.clone() }
+                }
+                attno => values[usize::try_from(attno - 1).ok()?].clone(),
+            };
+            let Some(witness) = witness.filter(|_| var.attno <= 0 || !is_column[var.attno as usize - 1])
+            else {
+                return Some(value);
+            };
+            witnesses.insert(witness);
+            Some(if var.attno == PRESENCE {
+                placeholder::presence(witness)
+            } else {
+                placeholder::new(witness, value)
+            })
         };
         each_qual(tree, &mut |qual| inspect::replace_vars(qual, &mut replace));
         let mut replace_node = |node: &mut Expr, _: usize| {
@@ -347,8 +377,7 @@ impl LevelPlanner<'_, '_> {
 /// Whether an outer join in the query, or something below it, speaks of the query around it: pulled up, that would decide
 /// about rows which the join keeps (`jointree_contains_lateral_outer_refs`).
 fn has_outer_condition(query: &Query) -> bool {
-    let mut own = RelSet::new();
-    query.jointree.items.iter().for_each(|item| item_ranges(item, &mut own));
+    let own = from_ranges(query);
     let has_lateral = query.rtable.iter().any(|entry| entry.lateral);
     query.jointree.items.iter().any(|item| speaks_of_others(item, &own, has_lateral, false))
 }
@@ -409,6 +438,25 @@ pub(super) fn has_level_up(expr: &Expr) -> bool {
         Expr::Grouping { levels_up, .. } => *levels_up > depth,
         _ => false,
     })
+}
+
+/// Whether an outer join of the tree may put NULLs in the place of a relation's row.
+fn is_nullable(tree: &JoinTree, range: usize) -> bool {
+    match tree {
+        JoinTree::Rel(_) => false,
+        JoinTree::From { items, .. } => items.iter().any(|item| is_nullable(item, range)),
+        JoinTree::Join { join: JoinType::Full, .. } => tree.relids().contains(range),
+        JoinTree::Join { join: JoinType::Left | JoinType::Anti, left, right, .. } => {
+            right.relids().contains(range) || is_nullable(left, range)
+        }
+        JoinTree::Join { left, right, .. } => is_nullable(left, range) || is_nullable(right, range),
+    }
+}
+
+fn from_ranges(query: &Query) -> RelSet {
+    let mut ranges = RelSet::new();
+    query.jointree.items.iter().for_each(|item| item_ranges(item, &mut ranges));
+    ranges
 }
 
 fn item_ranges(item: &FromItem, into: &mut RelSet) {

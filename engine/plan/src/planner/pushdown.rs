@@ -4,32 +4,76 @@
 use super::clause::conjuncts;
 use super::inspect;
 use crate::builder::Builder;
+use crate::facts::Rewrite;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type, collation};
 use redoubt_version::Behavior;
 
-/// Moves a condition over `range` into the subquery that `range` stands for; false if it has to stay outside.
+/// How much of a subquery tests a condition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pushed {
+    Nowhere,
+    /// Some branches of a UNION ALL do.
+    Partly,
+    Wholly,
+}
+
+/// Copies a condition over `range` into the subquery that `range` stands for.
 pub(super) fn push_down(
     builder: &Builder<'_>,
     query: &mut Query,
     range: usize,
     condition: &Expr,
-) -> PgResult<bool> {
+) -> PgResult<Pushed> {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
     // DataFusion does not run all that a subquery may end up in, and has no index to gain.
     let has_subquery = || visit::any(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
-    let moves = is_repeatable(condition)
+    let moves = builder.allows(Rewrite::SubqueryPushdown)
+        && is_repeatable(condition)
         && !(builder.ctx.settings.groups_subqueries && has_subquery())
-        && !super::pullup::has_level_up(condition)
-        && accepts(query, &columns)
-        && !(merges_rows(query) && may_split_groups(builder, condition)?);
-    if moves {
+        && !super::pullup::has_level_up(condition);
+    if moves { push_into(builder, query, range, &columns, condition) } else { Ok(Pushed::Nowhere) }
+}
+
+fn push_into(
+    builder: &Builder<'_>,
+    query: &mut Query,
+    range: usize,
+    columns: &[i16],
+    condition: &Expr,
+) -> PgResult<Pushed> {
+    if accepts(query, columns) && !(merges_rows(query) && may_split_groups(builder, condition)?) {
         insert(query, range, condition);
+        return Ok(Pushed::Wholly);
     }
-    Ok(moves)
+    let mut pushed = Pushed::Nowhere;
+    if is_plain_union_all(query) {
+        let types = types_of(query, columns);
+        for entry in &mut query.rtable {
+            if let RteKind::Subquery(branch) = &mut entry.kind
+                && types_of(branch, columns) == types
+                && push_into(builder, branch, range, columns, condition)? != Pushed::Nowhere
+            {
+                pushed = Pushed::Partly;
+            }
+        }
+    }
+    Ok(pushed)
+}
+
+/// Whether the query's rows are all those of its branches.
+pub(super) fn is_plain_union_all(query: &Query) -> bool {
+    query.set_operation.as_ref().is_some_and(super::cte::is_union_all)
+        && query.limit_count.is_none()
+        && query.limit_offset.is_none()
+}
+
+fn types_of(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
+    let type_of = |attno: &i16| target_of(query, *attno).map(|at| query.target_list[at].expr.ty().type_oid);
+    columns.iter().map(type_of).collect()
 }
 
 /// Whether it takes equal rows together other than by GROUP BY, for which [`having_to_where`] decides.
@@ -161,13 +205,10 @@ fn accepts(query: &Query, columns: &[i16]) -> bool {
             .iter()
             .all(|attno| target_of(query, *attno).is_some_and(|at| accepts_target(query, at)));
     };
-    let type_in =
-        |query: &Query, attno| target_of(query, attno).map(|at| query.target_list[at].expr.ty().type_oid);
     !has_except(operation)
         && query.rtable.iter().all(|entry| match &entry.kind {
             RteKind::Subquery(leaf) => {
-                accepts(leaf, columns)
-                    && columns.iter().all(|attno| type_in(leaf, *attno) == type_in(query, *attno))
+                accepts(leaf, columns) && types_of(leaf, columns) == types_of(query, columns)
             }
             _ => true,
         })

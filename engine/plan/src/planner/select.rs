@@ -6,7 +6,9 @@ use super::path::{Path, PathKind};
 use super::relset::RelSet;
 use super::{inspect, prepare};
 use crate::builder::Builder;
+use crate::range::RangeKind;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use rustc_hash::FxHashMap;
@@ -22,6 +24,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             locals: RelSet::new(),
             from: RelSet::new(),
             nullable: RelSet::new(),
+            witnesses: RelSet::new(),
             special: Vec::new(),
             classes: Vec::new(),
             constants: Vec::new(),
@@ -57,6 +60,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
         let items = self.deconstruct(tree)?;
         self.wanted_order = self.order_wanted()?;
+        self.add_full_join_keys()?;
         self.extremes = self.find_extremes()?;
         for range in self.from.clone().iter() {
             self.open_base(range)?;
@@ -182,6 +186,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             row_marks: query.row_marks,
             from: self.from.clone(),
             locals: self.locals.clone(),
+            witnesses: self.witnesses.clone(),
         };
         PlannedLevel { level: Rc::new(level), paths }
     }
@@ -196,7 +201,35 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
         self.remove_useless_joins(&mut tree)?;
         self.locals = tree.relids();
+        self.narrow_used_columns(&mut tree);
         Ok(tree)
+    }
+
+    /// Forgets the columns of tables that only the dropped outputs of subqueries read, so that an index may cover the rest.
+    fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
+        let Builder { ranges, used, .. } = &mut *self.builder;
+        if self.query.command != CommandType::Select
+            || !ranges.iter().any(|range| matches!(range.kind, RangeKind::Subquery))
+        {
+            return;
+        }
+        let tables: RelSet = self
+            .locals
+            .iter()
+            .filter(|range| matches!(ranges[*range].kind, RangeKind::Relation { .. }))
+            .collect();
+        tables.iter().for_each(|table| used.entry(table).or_default().retain(|attno| *attno <= 0));
+        let mut note = |node: &Expr, _| {
+            if let Expr::Var(var) = node
+                && var.attno > 0
+                && tables.contains(var.rt)
+            {
+                used.entry(var.rt).or_default().insert(var.attno);
+            }
+            true
+        };
+        visit::visit_query(&self.query, 0, &mut note);
+        super::pullup::each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut note));
     }
 }
 

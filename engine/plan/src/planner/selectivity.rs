@@ -6,6 +6,8 @@
 use super::clause::{Clause, operator_of};
 use super::equivalence::strip_relabel;
 use super::level::{BaseKind, LevelPlanner};
+use super::path::{self, Path, PathKind};
+use super::placeholder;
 use crate::facts::ColumnStats;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
@@ -326,8 +328,39 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
+    /// A column of UNION ALL is taken to repeat its values as it does in the largest branch. Which values is left open.
+    fn union_statistics(&self, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
+        let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
+        let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
+        let Some(PathKind::SetLeaf { level, sub, .. }) = largest.map(|branch| &branch.kind) else {
+            return Ok(None);
+        };
+        let target = usize::try_from(attno - 1).ok().and_then(|at| level.targets.get(at));
+        let Some(Expr::Var(column)) = target.map(|target| strip_casts(&target.expr)) else { return Ok(None) };
+        let stats = match (&self.builder.ranges[column.rt].kind, &sub.kind) {
+            (RangeKind::Relation { relid, relkind: 'p', .. }, _) => {
+                self.builder.ctx.catalog.tree_stats(*relid, column.attno)?
+            }
+            (RangeKind::Relation { .. }, _) if column.attno > 0 => {
+                self.statistics(column.rt, column.attno, false)?
+            }
+            (_, PathKind::Subquery { range, sub, .. }) if *range == column.rt => {
+                self.union_statistics(sub, column.attno)?
+            }
+            _ => None,
+        };
+        Ok(stats.map(|stats| {
+            Arc::new(ColumnStats {
+                null_fraction: stats.null_fraction,
+                distinct: stats.distinct,
+                ..ColumnStats::default()
+            })
+        }))
+    }
+
     /// Statistics of a plain column of this level.
     pub(crate) fn column_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
+        let expr = placeholder::parts(expr).map_or(expr, |(_, value)| value);
         let Expr::Var(var) = strip_casts(expr) else { return self.expression_facts(expr) };
         let Some(base) = self.bases.get(&var.rt) else { return Ok(None) };
         let is_bool = var.type_oid == types::BOOL;
@@ -340,6 +373,9 @@ impl LevelPlanner<'_, '_> {
                 let target = usize::try_from(var.attno - 1).ok().and_then(|at| planned.level.targets.get(at));
                 if let Some(Expr::Var(inner)) = target.map(|target| strip_relabel(&target.expr)) {
                     facts.stats = self.statistics(inner.rt, inner.attno, false)?;
+                }
+                if let (None, Some(path)) = (&facts.stats, path::cheapest_total(&planned.paths)) {
+                    facts.stats = self.union_statistics(path, var.attno)?;
                 }
             }
             _ => {}

@@ -11,6 +11,7 @@ use super::path::{self, Path, PathKey, PathKind, SortItem};
 use super::relset::RelSet;
 use crate::aggregate::AggStrategy;
 use crate::builder::Builder;
+use crate::facts::Rewrite;
 use crate::node::{NodeId, NodeKind, RecursiveUnion, SetOperationNode};
 use crate::planner::level::{Level, PlannedLevel};
 use redoubt_analyze::query::*;
@@ -81,6 +82,7 @@ impl LevelPlanner<'_, '_> {
         let order = &order[..demand.order.len()];
         let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
         if self.builder.ctx.settings.enable_indexscan
+            && self.builder.allows(Rewrite::OrderedAppend)
             && branches.len() > 1
             && branches.iter().flatten().any(has_order)
         {

@@ -14,6 +14,16 @@ use redoubt_version::Behavior;
 /// A narrower range says too little about the number of values in it.
 const MIN_SKIPPED_SHARE: f64 = 0.005;
 
+/// A scan that skips goes on to the next leaf where that is near, so it searches for only a share of them.
+const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
+
+/// Whether a list makes so many combinations with the columns before it that a scan skips among its values, and does not
+/// search for each.
+pub fn skips_among(prefixes: usize, values: usize) -> bool {
+    const COMBINATIONS_PER_VALUE: usize = 16;
+    prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)
+}
+
 impl IndexColumn {
     /// How its values are delimited in a B-tree's keys. Only a column that has a layout can be skipped.
     pub fn key_layout(&self) -> Option<Layout> {
@@ -38,7 +48,13 @@ impl LevelPlanner<'_, '_> {
                 has_equality |= match &condition.test {
                     IndexClauseTest::Compare { strategy, .. } => *strategy == 3,
                     IndexClauseTest::AnyOf { array, .. } => {
-                        searches *= array_length(array).max(1.0);
+                        let values = array_length(array).max(1.0);
+                        searches = match skips_among(searches as usize, values as usize) {
+                            true => {
+                                (searches * values).min(searches + f64::from(index.pages) * SEARCHES_PER_PAGE)
+                            }
+                            false => searches * values,
+                        };
                         true
                     }
                     IndexClauseTest::IsNull => true,

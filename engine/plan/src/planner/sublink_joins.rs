@@ -8,6 +8,7 @@ use super::pullup::{has_level_up, is_plain, reads_changing_store};
 use super::relset::RelSet;
 use super::sublink::{outer_ranges, simplify_exists, symbol};
 use crate::builder::column_var;
+use crate::facts::Rewrite;
 use crate::join::JoinType;
 use redoubt_analyze::query::*;
 
@@ -93,6 +94,7 @@ impl LevelPlanner<'_, '_> {
             _ => return Err(Box::new(qual)),
         };
         let converted = match link.kind {
+            _ if !self.builder.allows(Rewrite::SublinkJoins) => None,
             // The join is made inside the tree, where the rows of the others are not to be had.
             _ if outer_ranges(&link.query).overlaps(beside) => None,
             SubLinkKind::Exists => self.exists_join(link, available),

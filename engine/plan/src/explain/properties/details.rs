@@ -3,7 +3,7 @@
 use super::{Explainer, Property};
 use crate::aggregate::Aggregation;
 use crate::explain::expr::Prefix;
-use crate::explain::{NodeDetail, NodeStats};
+use crate::explain::{CacheCounts, NodeDetail, NodeStats};
 use crate::modify::ModifyTable;
 use crate::node::{Filter, GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, SortKey};
 use crate::range::RangeKind;
@@ -95,7 +95,7 @@ impl Explainer<'_> {
                 self.group_properties(&mut list, aggregation)?;
                 self.filter(&mut list, node, Prefix::Aggregate, stats)?;
             }
-            NodeKind::Memoize { child, keys } => {
+            NodeKind::Memoize { child, keys, .. } => {
                 list.push(("Cache Key", self.group_key_list(keys, *child)?));
                 list.push(("Cache Mode", Property::Text("binary".to_owned())));
             }
@@ -312,6 +312,16 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
             list.push(("HashAgg Batches", Property::Part(batches)));
             list.push(("Peak Memory Usage", Property::Part(kib)));
             list.push(("Disk Usage", Property::Part(disk_kib)));
+        }
+        NodeDetail::Cache(CacheCounts { hits, misses, evictions, overflows, peak_kib }) => {
+            let line =
+                format!("Hits: {hits}  Misses: {misses}  Evictions: {evictions}  Overflows: {overflows}");
+            list.push(("", Property::Line(format!("{line}  Memory Usage: {peak_kib}kB"))));
+            list.push(("Cache Hits", Property::Part(hits)));
+            list.push(("Cache Misses", Property::Part(misses)));
+            list.push(("Cache Evictions", Property::Part(evictions)));
+            list.push(("Cache Overflows", Property::Part(overflows)));
+            list.push(("Peak Memory Usage", Property::Part(peak_kib)));
         }
         NodeDetail::Readers(count) => list.push(("Readers", Property::Count(count))),
         NodeDetail::HeapFetches(count) => list.push(("Heap Fetches", Property::Count(count))),

@@ -6,6 +6,7 @@ use crate::node::{NodeId, NodeKind, SetCall};
 use crate::planner::inspect::is_volatile;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
+use crate::planner::placeholder::PRESENCE;
 use crate::program::CallSite;
 use crate::range::RangeKind;
 use crate::scan::*;
@@ -45,6 +46,7 @@ impl Builder<'_> {
                 let mut exprs: Vec<Expr> = conditions.iter().map(|clause| clause.expr.clone()).collect();
                 // A class's equality has no sides of its own.
                 if let Expr::Call(equality) = &mut exprs[0]
+                    && !redoubt_version::Behavior::RevisedExplain.is_on()
                     && conditions[0].pushed_down
                     && conditions[0].relids.len() > 1
                     && conditions[0].right.contains(*range)
@@ -337,7 +339,7 @@ impl Builder<'_> {
     /// Fills in which columns the table scans deliver, once every expression is compiled.
     pub(crate) fn fill_scans(&mut self) {
         let mut by_range = ColumnsByRange::new();
-        for (&(range, attno), &slot) in &self.columns {
+        for (&(range, attno), &slot) in self.columns.iter().filter(|((_, attno), _)| *attno != PRESENCE) {
             by_range.entry(range).or_default().push((attno, slot));
         }
         for columns in by_range.values_mut() {

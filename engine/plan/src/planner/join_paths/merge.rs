@@ -1,12 +1,29 @@
 //! Merge joins: which orders to bring the inputs into, and what that costs.
 
 use super::*;
-use crate::equal;
 use crate::planner::equivalence::key::{EQUAL, LESS, have_one_order};
 use crate::planner::equivalence::strip_relabel;
 use redoubt_functions::Oid;
 
 impl LevelPlanner<'_, '_> {
+    /// A full join has no nested loop, so only a merge of ordered scans gives its first rows early. Its equalities are in
+    /// no class; each side gets one, for which the indexes keep their order.
+    pub(crate) fn add_full_join_keys(&mut self) -> PgResult<()> {
+        let full = self.special.iter().filter(|join| join.join == JoinType::Full && self.fraction > 0.0);
+        let clauses =
+            full.flat_map(|join| self.outward_clauses(&join.left)).filter(|clause| !clause.pushed_down);
+        for clause in Vec::from_iter(clauses.cloned()) {
+            let (Some(equality), Some((left, right))) = (&clause.equality, clause.sides()) else { continue };
+            for (side, type_oid) in [left, right].into_iter().zip(equality.types(true)) {
+                if let (Expr::Var(_), Some(&family)) = (strip_relabel(side), equality.families.first()) {
+                    let class = self.class_for_sort(side, (family, type_oid), clause.collation())?;
+                    self.classes[class].is_full_join_key = true;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Merge joins of the cheapest inputs, sorted as far as they are not.
     pub(super) fn merge_with_sorts(&mut self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
         let mergeable: Vec<Rc<Clause>> = pair
@@ -144,8 +161,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let sort_outer = !path::order_satisfies(&outer.order, &order);
-        let sort_inner = !path::order_satisfies(&inner.order, &order)
-            || !keys.iter().all(|(key, clause)| self.has_both_sides(key.class, clause));
+        let sort_inner = !self.has_inner_order(pair, inner, keys);
         let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
         let key_cost = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?.total;
         let merge = MergeCosting {
@@ -192,13 +208,26 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether an order by the class is one by either side of the clause. A clause that is in no class, such as an outer
-    /// join's, has that of its outer side only.
-    fn has_both_sides(&self, class: usize, clause: &Clause) -> bool {
-        let has = |side| {
-            self.classes[class].members.iter().any(|member| equal::same(&member.expr, strip_relabel(side)))
-        };
-        clause.sides().is_some_and(|(left, right)| has(left) && has(right))
+    /// Whether the inner rows are in the order of the keys. A clause that is in no class, such as an outer join's, has a
+    /// key of its outer side only.
+    fn has_inner_order(&self, pair: &Pair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
+        let mut order: Vec<PathKey> = Vec::new();
+        for (key, clause) in keys {
+            let Some((left, right)) = clause.sides() else { return false };
+            let side =
+                strip_relabel(if clause.joins(pair.outer, pair.inner) == Some(true) { right } else { left });
+            let class = match self.classes[key.class].member_for(side) {
+                Some(_) => Some(key.class),
+                None => self
+                    .find_class(side, &[key.family], clause.collation())
+                    .filter(|class| self.classes[*class].is_full_join_key),
+            };
+            let Some(class) = class else { return false };
+            if !order.iter().any(|known| known.class == class) {
+                order.push(PathKey { class, ..*key });
+            }
+        }
+        path::order_satisfies(&inner.order, &order)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Long values are read only for the rows that a scan's filter and a LIMIT leave. Until then a slot says where its value is.
 
 use super::Pass;
+use crate::facts::Rewrite;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::slot::{Slot, SlotSet};
 
@@ -8,7 +9,7 @@ impl Pass<'_> {
     /// Fills in `late` of scans and `completes` of nodes.
     pub(super) fn postpone_long_values(&mut self) {
         // A row that is checked again after a concurrent update does not come from its scan.
-        if !self.plan.read_only {
+        if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::LateValues) {
             return;
         }
         for at in 0..self.plan.nodes.len() {

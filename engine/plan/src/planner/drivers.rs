@@ -1,0 +1,73 @@
+//! What parameterized paths of all kinds share: whose rows may drive a relation's scan, and what the scan can test then.
+
+use super::clause::Clause;
+use super::inspect;
+use super::level::LevelPlanner;
+use super::relset::RelSet;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// Many joined relations would make many combinations that hardly differ.
+const MAX_DRIVERS: usize = 10;
+
+impl LevelPlanner<'_, '_> {
+    /// The sets of relations that one or two conditions join a relation with.
+    pub(super) fn drivers(&self, range: usize) -> Vec<RelSet> {
+        let own = RelSet::single(range);
+        let clauses = self.bases[&range].join_clauses.iter();
+        let usable = clauses.filter(|clause| is_movable(clause, range) && clause.relids.contains(range));
+        let by_clause = usable.map(|clause| clause.relids.difference(&own));
+        let classes = self.classes.iter().filter(|class| {
+            class.merged_into.is_none()
+                && !class.has_constant
+                && !class.broken.get()
+                && class.members.iter().any(|member| member.relids == own)
+        });
+        let by_class = classes.flat_map(|class| &class.members).map(|member| member.relids.clone());
+        let is_elsewhere =
+            |set: &RelSet| !set.is_empty() && !set.contains(range) && set.is_subset_of(&self.from);
+        with_pairs(by_clause.chain(by_class).filter(is_elsewhere))
+    }
+
+    /// The conditions that can be tested in a relation's scan once these relations' rows are known.
+    pub(super) fn clauses_under(&mut self, range: usize, outer: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
+        let own = RelSet::single(range);
+        let allowed = outer.union(&own);
+        // An outer join's condition requires all of its nullable side. A part of that side may test it early as well.
+        let is_known = |clause: &Clause| {
+            clause.required.is_subset_of(&allowed)
+                || clause.relids.contains(range)
+                    && clause.relids.is_subset_of(&allowed)
+                    && !inspect::is_volatile(&clause.expr)
+        };
+        let clauses = self.bases[&range].join_clauses.iter();
+        let mut tested: Vec<Rc<Clause>> =
+            clauses.filter(|clause| is_movable(clause, range) && is_known(clause)).cloned().collect();
+        tested.extend(self.implied_join_clauses(outer, &own)?);
+        Ok(tested)
+    }
+}
+
+/// The distinct sets and then their pairs, as far as they are worth trying.
+pub(super) fn with_pairs(singles: impl Iterator<Item = RelSet>) -> Vec<RelSet> {
+    let mut sets = Vec::new();
+    let add = |sets: &mut Vec<RelSet>, set| {
+        if sets.len() < MAX_DRIVERS && !sets.contains(&set) {
+            sets.push(set);
+        }
+    };
+    singles.for_each(|set| add(&mut sets, set));
+    let count = sets.len();
+    for first in 0..count {
+        for second in first + 1..count {
+            let pair = sets[first].union(&sets[second]);
+            add(&mut sets, pair);
+        }
+    }
+    sets
+}
+
+/// Whether a join condition may be tested in the scan of this relation, given the others' rows.
+fn is_movable(clause: &Clause, range: usize) -> bool {
+    !clause.outer_relids.contains(range) && !clause.delayed
+}
