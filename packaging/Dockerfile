@@ -1,7 +1,10 @@
 # Build this in the directory that `make package` fills.
 FROM debian:bookworm-slim
 COPY redoubt_*.deb /tmp/
-RUN apt-get update \
+# Kubernetes knows users by number.
+RUN groupadd --system --gid 999 redoubt \
+    && useradd --system --uid 999 --gid 999 --home-dir /var/lib/redoubt --shell /usr/sbin/nologin redoubt \
+    && apt-get update \
     && apt-get install --yes --no-install-recommends /tmp/redoubt_*.deb ca-certificates postgresql-client xz-utils zstd \
     && rm -rf /tmp/redoubt_*.deb /var/lib/apt/lists/*
 COPY container-start /usr/local/bin/

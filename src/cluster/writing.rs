@@ -30,7 +30,8 @@ impl Writing {
         start: &Start,
         home: &Path,
     ) -> Result<Self> {
-        let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
+        let (volume, zones, io_method) =
+            (storage.volume.clone(), storage.zones.clone(), storage.io_method.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
         branch::mark_if_new(engine, instance)?;
@@ -63,8 +64,9 @@ impl Writing {
         Ok(Self {
             storage,
             reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
-            control: Control::serve(home, move || {
-                WriterStatus::of(&volume, &zones, port as u16, archiving::describe())
+            control: Control::serve(home, move || WriterStatus {
+                io_method: io_method.clone(),
+                ..WriterStatus::of(&volume, &zones, port as u16, archiving::describe())
             }),
         })
     }

@@ -4,6 +4,7 @@
 
 use crate::instance::health::Tolerance;
 use redoubt_client::{ChangeStep, Volume};
+use redoubt_io::Choice;
 use redoubt_node::{Counters, ShardHandle};
 use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,9 @@ pub(crate) struct WriterStatus {
     pub(crate) unacked_bytes: u64,
     /// Writes fail for want of space.
     pub(crate) disk_full: bool,
+    /// As [`NodeProcess::io_method`], where the nodes run in the writer's process.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) io_method: Option<String>,
     pub(crate) hedged_reads: u64,
     pub(crate) damaged_reads: u64,
     pub(crate) origin_lsn: Option<u64>,
@@ -120,6 +124,8 @@ pub(crate) struct NodeProcess {
     pub(crate) pid: u32,
     pub(crate) listen: String,
     pub(crate) shards: usize,
+    /// What `redoubt.io_method` has come to, with the reason if that is the second choice.
+    pub(crate) io_method: Option<String>,
     pub(crate) segments: Vec<HeldSegment>,
     pub(crate) log_writes: u64,
     pub(crate) pages_served: u64,
@@ -214,6 +220,7 @@ impl WriterStatus {
                 volume.reserve_while_moving(1, 0),
                 Err(redoubt_client::VolumeError::DiskFull)
             ),
+            io_method: None,
             hedged_reads: status.hedged_reads,
             damaged_reads: status.damaged_reads,
             origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
@@ -232,7 +239,13 @@ impl NodeStatus {
         Self { node, zone, running: Some(false), process: None }
     }
 
-    pub(crate) fn of(node: u16, zone: char, listen: SocketAddr, shards: &[ShardHandle]) -> Self {
+    pub(crate) fn of(
+        node: u16,
+        zone: char,
+        listen: SocketAddr,
+        device: &Choice,
+        shards: &[ShardHandle],
+    ) -> Self {
         let counters: Counters = shards.iter().map(ShardHandle::counters).sum();
         let taking: Vec<_> = shards.iter().flat_map(ShardHandle::taking).collect();
         let held = |(number, shard): (usize, &ShardHandle)| {
@@ -268,6 +281,7 @@ impl NodeStatus {
             pid: std::process::id(),
             listen: listen.to_string(),
             shards: shards.len(),
+            io_method: Some(device.to_string()),
             segments: segments.collect(),
             log_writes: counters.log_writes,
             pages_served: counters.pages_served,

@@ -29,6 +29,8 @@ pub(crate) struct Storage {
     pub(crate) zones: Vec<(NodeId, char)>,
     /// What the nodes have done, where they run in this process.
     pub(crate) nodes: Option<Vec<ShardHandle>>,
+    /// How those reach the disk.
+    pub(crate) io_method: Option<String>,
     /// Stops what runs in this process, once the engine has stopped.
     pub(crate) stop: Box<dyn FnOnce() -> Result<()> + Send>,
 }
@@ -56,7 +58,7 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
         .collect();
     let nodes = Some(cluster.shards());
     let stop = Box::new(|| cluster.shutdown().context("storage nodes"));
-    Ok(Storage { volume, zones, nodes, stop })
+    Ok(Storage { volume, zones, nodes, io_method: Some(device.to_string()), stop })
 }
 
 /// An instance's connections to the storage nodes.
@@ -178,6 +180,6 @@ impl Nodes {
             transport.stop();
             Ok(())
         });
-        Ok(Storage { volume, zones, nodes: None, stop })
+        Ok(Storage { volume, zones, nodes: None, io_method: None, stop })
     }
 }

@@ -64,8 +64,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let Running { shards, listen, is_new, executors, reader } =
         start(&cluster, &entry, options.listen, &settings)?;
-    let (shown, id, zone) = (shards.handles().to_vec(), entry.id, entry.zone);
-    let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &shown));
+    let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
+    let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &chosen, &shown));
     tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
     let is_upgraded = upgrade::nodes::attend(cluster.metadata()?, id)?;
     signals::wait(options.owned);

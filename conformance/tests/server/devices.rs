@@ -1,7 +1,7 @@
 //! The devices of storage nodes: the same results by each, also where the kernel refuses io_uring, and a log that says
 //! which one is in use.
 
-use redoubt_conformance::{Server, scratch_dir, unused_port};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use std::path::Path;
 use std::process::Command;
 
@@ -60,6 +60,11 @@ fn the_same_results_where_io_uring_is_refused() {
     let server = start_refused(&dir);
     assert_eq!(answers(&server), expected, "after kill -9");
     server.psql("INSERT INTO t VALUES (0, 'written without a ring')");
+    let status =
+        Command::new(redoubt_binary()).args(["ctl", "status", "-D"]).arg(&dir).output().expect("it runs");
+    let status = String::from_utf8_lossy(&status.stdout);
+    let culprits = ["under a seccomp profile", "kernel.io_uring_disabled"];
+    assert!(culprits.iter().any(|culprit| status.contains(culprit)), "{status}");
     server.kill();
     let lines = device_lines(&dir);
     assert_eq!(lines.len(), 2, "one line a start: {lines:?}");

@@ -1,6 +1,7 @@
 //! Whether the kernel lets this process have rings.
 
 use io_uring::{IoUring, Probe, opcode};
+use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
 /// What glommio asks of RLIMIT_MEMLOCK before it makes a ring.
@@ -21,7 +22,7 @@ pub(crate) fn refusal() -> Option<String> {
 pub(crate) fn bare_ring_refusal() -> Option<String> {
     let ring = match IoUring::new(4) {
         Ok(ring) => ring,
-        Err(error) => return Some(format!("io_uring is refused: {error}")),
+        Err(error) => return Some(format!("io_uring is refused: {error}{}", culprit(&error))),
     };
     let mut probe = Probe::new();
     if let Err(error) = ring.submitter().register_probe(&mut probe) {
@@ -41,6 +42,21 @@ pub(crate) fn bare_ring_refusal() -> Option<String> {
     ];
     let missing = needed.iter().find(|(_, code)| !probe.is_supported(*code));
     missing.map(|(name, _)| format!("this kernel's io_uring has no {name}"))
+}
+
+/// Who has refused a ring, as the end of a sentence. The error alone does not tell a filter from the kernel's setting.
+fn culprit(error: &std::io::Error) -> &'static str {
+    let has_line =
+        |path, line| std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|own| own == line));
+    let is_disabled =
+        ["1", "2"].into_iter().any(|level| has_line("/proc/sys/kernel/io_uring_disabled", level));
+    match Errno::from_io_error(error) {
+        Some(Errno::PERM) if is_disabled => ", by the setting kernel.io_uring_disabled",
+        Some(Errno::PERM | Errno::NOSYS) if has_line("/proc/self/status", "Seccomp:\t2") => {
+            ", under a seccomp profile; Redoubt's seccomp.json allows it"
+        }
+        _ => "",
+    }
 }
 
 fn locked_memory() -> Option<String> {
