@@ -1,0 +1,46 @@
+"""What the tests ask of the bed. They run inside it: `bed run python3 -m unittest`."""
+
+import json
+import os
+import subprocess
+import time
+from pathlib import Path
+
+PROJECT = Path(__file__).resolve().parents[2]
+PATIENCE_S = 600
+
+# The tests delete pods and drain nodes.
+if os.environ.get("KUBECONFIG") != "/mnt/kubeconfig":
+    raise SystemExit("this runs only inside the bed: make test-kubernetes")
+
+
+class CommandFailed(AssertionError):
+    """Its text has the command's output."""
+
+
+def run(*command, stdin="", **options):
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=2 * PATIENCE_S, **options)
+    if done.returncode != 0:
+        raise CommandFailed(f"{' '.join(map(str, command))}\n{done.stdout}{done.stderr}")
+    return done.stdout.strip()
+
+
+def kubectl(*arguments, stdin=""):
+    return run("kubectl", *arguments, stdin=stdin)
+
+
+def get(*arguments):
+    return json.loads(kubectl("get", "-o", "json", *arguments))
+
+
+def wait_for(what, check):
+    """Returns the first true answer of `check`. A command that fails is no answer."""
+    deadline, failure = time.monotonic() + PATIENCE_S, None
+    while time.monotonic() < deadline:
+        try:
+            if answer := check():
+                return answer
+        except CommandFailed as error:
+            failure = error
+        time.sleep(1)
+    raise AssertionError(f"waited in vain until {what}") from failure
