@@ -24,12 +24,13 @@ pub(crate) use router::{BoundRouter, RouterHandle};
 pub(crate) use waking::Awake;
 
 use crate::backup::archiving;
+use crate::datadir::joining::Machine;
 use crate::datadir::owner;
 use crate::datadir::requests::{self, Call};
 use crate::error::{Error, Result};
 use crate::instance::reports::WriterStatus;
 use link::{Link, Order, Request};
-use redoubt_session::cluster::Member;
+use redoubt_session::cluster::{Member, Role};
 use router::remote::Command;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -109,6 +110,14 @@ pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
         Ok((_, Order::Members(members))) => Some(members),
         _ => None,
     }
+}
+
+/// Whether the writer runs in this directory, and has a reader.
+pub(crate) fn can_hand_over(directory: &Path) -> Result<bool> {
+    let (machine, members) = (Machine::read(directory)?, members(directory).unwrap_or_default());
+    let is_here = |member: &Member| machine.as_ref().is_none_or(|machine| machine.id == member.id);
+    Ok(members.iter().any(|member| member.role == Role::Writer && is_here(member))
+        && members.iter().any(|member| member.role == Role::Reader))
 }
 
 /// Makes a reader the writer. Returns the new writer when it serves.

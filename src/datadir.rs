@@ -12,6 +12,7 @@ pub(crate) mod join_token;
 pub(crate) mod joining;
 pub(crate) mod members;
 pub(crate) mod metadata;
+pub(crate) mod new_cluster;
 pub(crate) mod options;
 pub(crate) mod owner;
 pub(crate) mod permissions;

@@ -69,7 +69,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Embedded(#[from] redoubt_embedded::ClusterError),
     #[error(transparent)]
-    Etcd(#[from] redoubt_etcd::SetupError),
+    StoreSetup(#[from] redoubt_metadata::SetupError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]

@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("node", &["crypto", "page", "protocol", "io"]),
     ("client", &["page", "protocol"]),
     ("embedded", &["page", "protocol", "io", "node", "client"]),
-    ("etcd", &["client"]),
+    ("metadata", &["client"]),
     ("quic", &["page", "protocol", "io", "node", "client"]),
     ("archive", &["crypto", "page", "protocol", "io", "client"]),
     ("sim", &["crypto", "page", "protocol", "io", "node"]),

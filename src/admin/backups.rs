@@ -4,8 +4,10 @@
 
 use crate::admin::status::Status;
 use crate::backup::archiving::{self, Question};
+use crate::backup::cloning::machines;
 use crate::backup::drill::Drilled;
 use crate::cluster::{Recipient, archive_view};
+use crate::datadir::directory::Mode;
 use crate::error::{Error, Result};
 use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
 use crate::progress;
@@ -134,6 +136,17 @@ pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
 
 pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
     Ok(archiving::open(place, CatalogSource::Store)?.drop_snapshot(name)?)
+}
+
+/// Deletes an archive. Returns whether there was one.
+pub(crate) fn destroy(place: &str) -> Result<bool> {
+    if Mode::of(Path::new(place)).is_some() {
+        return Err(format!("\"{place}\" is a cluster's directory; name the archive itself").into());
+    }
+    Ok(redoubt_archive::destroy(
+        redoubt_archive::Location::parse(place, Path::new(""))?,
+        machines::is_origin,
+    )?)
 }
 
 /// Releases a hold on the archive or on one of its snapshots.

@@ -7,17 +7,44 @@ use crate::datadir::topology::Topology;
 use crate::error::Result;
 use redoubt_client::{MirroredMetadata, Placement};
 use redoubt_protocol::NodeId;
+use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 
 /// How often `drain` looks how far the writer is.
 const LOOK: Duration = Duration::from_millis(250);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum State {
     Active,
     Draining,
     Spare,
+}
+
+/// A member that has joined and was not removed, whether it runs or not.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+pub(crate) enum Registered {
+    Node { id: u16, name: Option<String>, zone: char, state: State },
+    Instance { id: u16, name: Option<String> },
+}
+
+impl Registered {
+    /// Writes nothing to the member's directory, so any user who can read that may ask.
+    pub(crate) fn all(machine: &Machine) -> Result<Vec<Self>> {
+        let store = machine.connect()?;
+        let (registry, placement) = (Registry::read(&store)?, Placement::read(&store)?);
+        let nodes = registry.nodes.iter().map(|&NodeEntry { id, zone }| Self::Node {
+            id,
+            name: registry.name_of(true, id),
+            zone,
+            state: state(id, &placement),
+        });
+        let instances =
+            registry.instances().map(|id| Self::Instance { id, name: registry.name_of(false, id) });
+        Ok(nodes.chain(instances).collect())
+    }
 }
 
 pub(crate) struct NodeRow {
@@ -29,19 +56,19 @@ pub(crate) struct NodeRow {
 /// The storage nodes of a cluster, as its metadata have them.
 pub(crate) struct Nodes {
     machine: Machine,
-    etcd: MirroredMetadata,
+    store: MirroredMetadata,
 }
 
 impl Nodes {
     pub(crate) fn of(directory: &Path) -> Result<Self> {
         match Topology::of(directory)? {
-            Topology::Machine(machine) => Ok(Self { etcd: machine.store()?, machine }),
+            Topology::Machine(machine) => Ok(Self { store: machine.store()?, machine }),
             _ => Err("only a cluster made with redoubt cluster init can change its nodes".into()),
         }
     }
 
     pub(crate) fn list(&self) -> Result<Vec<NodeRow>> {
-        let (registry, placement) = (self.machine.registry(&self.etcd)?, Placement::read(&self.etcd)?);
+        let (registry, placement) = (self.machine.registry(&self.store)?, Placement::read(&self.store)?);
         let row = |entry: NodeEntry| NodeRow {
             segments: placement.segments.get(&entry.node()).copied().unwrap_or(0),
             state: state(entry.id, &placement),
@@ -62,11 +89,18 @@ impl Nodes {
         let NodeRow { entry, state, .. } = self.find(id)?;
         if state != State::Active {
             // First here, where members keep copies: an opening asks the node even if etcd forgets the next step.
-            Registry::change(&self.etcd, |registry| {
+            Registry::change(&self.store, |registry| {
                 registry.never_added.remove(&id);
                 Ok(())
             })?;
-            Placement::add(&self.etcd, entry.node(), entry.protocol_zone())?;
+            Placement::add(&self.store, entry.node(), entry.protocol_zone())?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn begin_drain(&self, id: u16) -> Result<()> {
+        if self.find(id)?.state != State::Spare {
+            Placement::drain(&self.store, NodeId::new(id))?;
         }
         Ok(())
     }
@@ -74,10 +108,8 @@ impl Nodes {
     /// Returns when the node holds no segment. `report` gets the number that are left whenever it changes.
     pub(crate) fn drain(&self, id: u16, report: impl Fn(usize)) -> Result<()> {
         let (node, mut said) = (NodeId::new(id), None);
-        if self.find(id)?.state != State::Spare {
-            Placement::drain(&self.etcd, node)?;
-        }
-        while let Some(left) = Placement::read(&self.etcd)?.segments.remove(&node) {
+        self.begin_drain(id)?;
+        while let Some(left) = Placement::read(&self.store)?.segments.remove(&node) {
             if said.replace(left) != Some(left) {
                 report(left);
             }
@@ -90,7 +122,7 @@ impl Nodes {
         if self.find(id)?.state != State::Spare {
             return Err(format!("node {id} has to be drained first").into());
         }
-        Registry::change(&self.etcd, |registry| {
+        Registry::change(&self.store, |registry| {
             registry.nodes.retain(|entry| entry.id != id);
             Ok(())
         })

@@ -1,8 +1,10 @@
 //! What all members of a cluster say of themselves.
 
+use crate::admin::nodes::Registered;
 use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
 use crate::datadir::control;
+use crate::datadir::joining::Machine;
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
@@ -25,6 +27,9 @@ pub(crate) struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) instances: Option<Vec<Member>>,
     pub(crate) nodes: Vec<NodeStatus>,
+    /// See [`Status::with_members`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) members: Option<Vec<Registered>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) standby: Option<StandbyStatus>,
 }
@@ -62,6 +67,16 @@ impl Status {
             });
         }
         Ok(status)
+    }
+
+    /// On several machines, adds the members that the metadata store lists, if it answers.
+    pub(crate) fn with_members(self, dir: &Path) -> Result<Self> {
+        let members = Machine::read(dir)?.and_then(|machine| {
+            Registered::all(&machine)
+                .inspect_err(|error| tracing::warn!(%error, "the members are not listed"))
+                .ok()
+        });
+        Ok(Self { members, ..self })
     }
 
     fn as_reported(dir: &Path) -> Result<Self> {

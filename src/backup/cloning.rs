@@ -11,6 +11,7 @@ use crate::datadir::config;
 use crate::datadir::copies;
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::{Joining, Machine};
+use crate::datadir::shared_config;
 use crate::error::{Error, Result};
 use crate::progress;
 use redoubt_archive::{Archive, CatalogSource, Origin, Plan};
@@ -105,8 +106,10 @@ pub(crate) fn run(
     restore::make_directory(from, source, target, directory, mode, joining, |archive, plan, dir, mode| {
         copies::choose(dir, copies)?;
         let origin = begin(archive, plan, reading, dir)?;
-        // Its first base backup would take the space that it has saved.
-        config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
+        if !shared_config::is_declared(dir)? {
+            // Its first base backup would take the space that it has saved.
+            config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
+        }
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
         match Machine::read(dir)? {
             Some(machine) => machines::make_volume(archive, is_snapshot, &origin, dir, &machine)?,

@@ -59,6 +59,12 @@ impl Reservation {
         Ok((self.purpose != Some(Purpose::Restore) || self.source.is_none()) && Placement::exists(metadata)?)
     }
 
+    /// The LSN of which an interrupted restore or clone has left pages on the nodes.
+    pub(super) fn begun_at(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
+        let has_pages = Placement::exists(metadata)?;
+        Ok(self.source.as_ref().filter(|_| has_pages).map(|(_, lsn)| Lsn::new(*lsn)))
+    }
+
     pub(crate) fn take(metadata: &dyn MetadataStore, purpose: Purpose) -> Result<Self> {
         update_json(metadata, KEY, |found: &mut Self| {
             match (purpose, found.has_data(metadata)?) {

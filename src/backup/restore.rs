@@ -11,6 +11,7 @@ use crate::datadir::directory::{self, Mode};
 use crate::datadir::join_token::Token;
 use crate::datadir::joining::{Joining, Machine, Part};
 use crate::datadir::members::Cluster;
+use crate::datadir::shared_config;
 use crate::error::{Class, Context, Result};
 use crate::progress;
 use redoubt_archive::{
@@ -99,6 +100,38 @@ pub(crate) fn make_directory<T>(
     make_whole(dir, mode, joining, |unfinished| make(&archive, &plan, unfinished, mode))
 }
 
+/// For a command that is repeated until its cluster has a volume: the target that is still to be reached. If there is none,
+/// `dir` is left fit for `redoubt start --join`.
+pub(crate) fn remaining(
+    target: RecoveryTarget,
+    dir: &Path,
+    joining: &Joining,
+) -> Result<Option<RecoveryTarget>> {
+    if Mode::of(dir).is_some() && Machine::read(dir)?.is_some() {
+        return joining.enter(dir, Part::Instance).map(|_| None);
+    }
+    let metadata = metadata_of(joining)?;
+    let reservation = Reservation::read(&*metadata)?;
+    if !reservation.has_data(&*metadata)? {
+        return Ok(Some(match (target, reservation.begun_at(&*metadata)?) {
+            // These move on with the archive, and the nodes take only the moment that they have begun with.
+            (RecoveryTarget::Log(Target::Latest | Target::Name(_)), Some(lsn)) => {
+                RecoveryTarget::Log(Target::Lsn(lsn))
+            }
+            (target, _) => target,
+        }));
+    }
+    // An attempt may have ended between the volume and the directory.
+    if check_empty(dir).is_ok() {
+        let mut left =
+            [UNFINISHED, DOWNLOADS].into_iter().map(|name| dir.join(name)).filter(|path| path.exists());
+        left.try_for_each(fs::remove_dir_all)?;
+    } else if Mode::of(&dir.join(UNFINISHED)).is_some() {
+        directory::move_up(&dir.join(UNFINISHED), dir)?;
+    }
+    Ok(None)
+}
+
 /// What an interrupted attempt has left does not count.
 pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     let is_left_over =
@@ -148,7 +181,7 @@ pub(crate) fn make_whole<T>(
 
 /// The store of a token's cluster, to be read before joining.
 fn metadata_of(joining: &Joining) -> Result<Box<dyn redoubt_client::MetadataStore>> {
-    Ok(Box::new(Token::decode(joining.join.as_deref().unwrap_or(""))?.store()?))
+    Ok(Box::new(Token::resolve(joining.join.as_deref().unwrap_or(""))?.store()?))
 }
 
 fn begin(dir: &Path, joining: Option<&Joining>) -> Result<()> {
@@ -199,7 +232,10 @@ pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
 }
 
 pub(crate) fn write_files(dir: &Path, files: &Files) -> Result<()> {
+    if shared_config::is_declared(dir)? {
+        return Ok(());
+    }
     let mut known = files.iter().filter(|(name, _)| archiving::FILES.contains(&name.as_str()));
     known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))?;
-    Machine::read(dir)?.map_or(Ok(()), |_| crate::datadir::shared_config::publish_unchecked(dir))
+    Machine::read(dir)?.map_or(Ok(()), |_| shared_config::publish_unchecked(dir))
 }

@@ -33,6 +33,12 @@ pub(crate) enum Arguments {
     },
     /// Reads every object, and restores every base backup with its log into a temporary file.
     Verify(Which),
+    /// Deletes a whole archive with its snapshots, unless a clone needs it. Stop its cluster first.
+    Destroy {
+        /// The archive.
+        #[arg(short = 'D', long = "from", value_name = "LOCATION")]
+        place: String,
+    },
 }
 
 #[derive(Args)]
@@ -93,6 +99,11 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             text.extend(drilled.warnings.iter().map(|warning| format!("for older moments, {warning}\n")));
             output::either(json, &drilled, &text)
         }
+        Arguments::Destroy { place } => output::line(if backups::destroy(&place)? {
+            "the archive is deleted"
+        } else {
+            "there is no archive"
+        }),
         Arguments::Verify(Which { place, json }) => verify(&place, json),
     }
 }

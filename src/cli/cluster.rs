@@ -2,23 +2,26 @@
 
 use crate::cli::{Place, output};
 use crate::datadir::copies;
-use crate::datadir::joining::{self, Joining, Machine};
+use crate::datadir::joining::{Joining, Machine};
+use crate::datadir::new_cluster::NewCluster;
 use crate::datadir::registry::Registry;
+use crate::datadir::shared_config::Declared;
 use crate::datadir::topology::Topology;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
 use redoubt_protocol::Copies;
 use redoubt_version::PostgresVersion;
+use std::path::PathBuf;
 
 const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
 
 /// `redoubt cluster`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Arguments {
-    /// Makes a cluster in etcd, and prints a token that admits machines to it. Keep the token secret.
+    /// Makes a cluster in a metadata store, and prints a token that admits machines to it. Keep the token secret.
     #[command(after_help = ETCD_VARIABLES)]
     Init {
-        /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS
+        /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS. In a pod also kubernetes://NAMESPACE/SECRET, which is its own token.
         #[arg(long, value_name = "URL")]
         metadata: String,
         /// Pages of 8 KiB in a segment of the volume. 1310720 (10 GiB) by default.
@@ -30,6 +33,12 @@ pub(crate) enum Arguments {
         /// The major version of PostgreSQL that the cluster is: 15 or 18. 15 by default.
         #[arg(long, value_name = "MAJOR")]
         postgres_version: Option<PostgresVersion>,
+        /// A folder with the cluster's postgresql.conf, pg_hba.conf and pg_ident.conf. A restore or a clone keeps them.
+        #[arg(long, value_name = "DIR")]
+        config: Option<PathBuf>,
+        /// Does nothing if the store holds a cluster already.
+        #[arg(long)]
+        if_missing: bool,
         #[command(flatten)]
         token: Lifetime,
     },
@@ -53,10 +62,10 @@ pub(crate) enum Arguments {
         #[command(flatten)]
         place: Place,
     },
-    /// Fills an etcd that has lost the cluster's metadata, from any member's directory.
+    /// Fills a store that has lost the cluster's metadata, from any member's directory.
     #[command(after_help = ETCD_VARIABLES)]
     Rebuild {
-        /// Where etcd is from now on. Run it for every member then, while they are stopped.
+        /// Where the store is from now on. Run it for every member then, while they are stopped.
         #[arg(long, value_name = "URL")]
         metadata: Option<String>,
         #[command(flatten)]
@@ -77,7 +86,7 @@ pub(crate) struct JoinArguments {
     /// Makes a new directory a member of the cluster for which `redoubt cluster init` or `token` printed this token.
     #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
     join: Option<String>,
-    /// The address or host name at which other machines reach this member; by default the address from which it reaches etcd.
+    /// The address or host name at which other machines reach this member; by default the address from which it reaches the metadata store.
     #[arg(long, value_name = "HOST")]
     advertise: Option<String>,
 }
@@ -90,8 +99,15 @@ impl From<JoinArguments> for Joining {
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
-        Arguments::Init { metadata, segment_pages, copies, postgres_version, token } => {
-            output::line(joining::init(&metadata, segment_pages, copies, postgres_version, token.lifetime_s)?)
+        Arguments::Init { metadata, segment_pages, copies, postgres_version, config, if_missing, token } => {
+            let configuration = config.as_deref().map(Declared::read).transpose()?;
+            let token_lifetime_s = token.lifetime_s;
+            let new = NewCluster { segment_pages, copies, postgres_version, configuration, token_lifetime_s };
+            match new.make(&metadata)? {
+                Some(token) => output::line(token),
+                None if if_missing => Ok(()),
+                None => Err(format!("{metadata} holds a cluster already").into()),
+            }
         }
         Arguments::Token { revoke_all: true, place, .. } => {
             join_token::revoke_all(&member(&place)?)?;

@@ -1,9 +1,9 @@
 //! `redoubt ctl config`.
 
 use crate::cli::output;
-use crate::datadir::shared_config::{self, SharedConfig};
+use crate::datadir::shared_config::{self, Declared, SharedConfig};
 use crate::datadir::topology::Topology;
-use crate::error::Result;
+use crate::error::{Context, Result};
 use std::path::PathBuf;
 
 /// Arguments of `redoubt ctl config`.
@@ -24,6 +24,15 @@ pub(crate) enum Arguments {
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
+    /// Replaces the cluster's whole configuration, also what ALTER SYSTEM has set, and has all instances reload.
+    ///
+    /// Standard input is a JSON object with the texts of "postgresql.conf", "pg_hba.conf" and "pg_ident.conf". The answer lists
+    /// those of the settings that only a start applies.
+    Replace {
+        /// The directory of any member of the cluster.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
@@ -35,6 +44,13 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let text =
                 if lines.is_empty() { "this directory has the cluster's configuration\n" } else { &lines };
             output::either(json, &serde_json::json!({ "differences": differences }), text)
+        }
+        Arguments::Replace { directory } => {
+            Topology::of(&directory)?;
+            let declared: Declared =
+                serde_json::from_reader(std::io::stdin().lock()).context("standard input")?;
+            declared.replace(&directory)?;
+            output::line(serde_json::json!({ "start_settings": declared.start_settings()? }).to_string())
         }
         Arguments::Publish { directory } => {
             Topology::of(&directory)?;

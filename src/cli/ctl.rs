@@ -30,6 +30,9 @@ pub(crate) enum Command {
         /// The reader; by default the one that is furthest.
         #[arg(long, value_name = "INSTANCE", value_parser = parse_instance)]
         to: Option<u16>,
+        /// Does nothing unless the writer runs in this directory and has a reader. For a machine that is about to stop.
+        #[arg(long)]
+        if_writer: bool,
     },
     /// Adds, drains and removes the storage nodes of a cluster on several machines.
     Node(nodes::Arguments),
@@ -77,7 +80,10 @@ pub(super) fn run(command: Command) -> Result<()> {
     match command {
         Command::Status { directory, json } => status::run(&directory, json),
         Command::Check(arguments) => check::run(arguments),
-        Command::Failover { directory, to } => {
+        Command::Failover { directory, if_writer: true, .. } if !cluster::can_hand_over(&directory)? => {
+            output::line("no writer with a reader runs here")
+        }
+        Command::Failover { directory, to, .. } => {
             output::line(format!("{} is the writer", cluster::failover(&directory, to)?.name()))
         }
         Command::Node(arguments) => nodes::run(arguments),

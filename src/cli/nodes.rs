@@ -17,6 +17,9 @@ pub(crate) struct Arguments {
     /// The directory of any member of the cluster.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
+    /// With drain: returns at once. The node is a spare when its segments have moved.
+    #[arg(long)]
+    no_wait: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -32,12 +35,16 @@ enum Action {
 }
 
 /// Prints the table of nodes as it is afterwards.
-pub(super) fn run(Arguments { action, node, directory }: Arguments) -> Result<()> {
+pub(super) fn run(Arguments { action, node, directory, no_wait }: Arguments) -> Result<()> {
+    if no_wait && action != Action::Drain {
+        return Err("--no-wait is for drain".into());
+    }
     let nodes = Nodes::of(&directory)?;
     if let Some(id) = node {
         match action {
             Action::List => _ = nodes.find(id)?,
             Action::Add => nodes.add(id)?,
+            Action::Drain if no_wait => nodes.begin_drain(id)?,
             Action::Drain => nodes.drain(id, |left| eprintln!("node {id}: segments left: {left}"))?,
             Action::Remove => nodes.remove(id)?,
         }

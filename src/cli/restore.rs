@@ -15,6 +15,8 @@ use redoubt_protocol::Copies;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
+const NOT_MISSING: &str = "the cluster has its volume already\n";
+
 /// Arguments of `redoubt restore`.
 #[derive(Args)]
 #[command(mut_arg("advertise", |advertise| advertise.requires("join")))]
@@ -36,6 +38,9 @@ pub(crate) struct Arguments {
     /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
     standby: bool,
+    /// With --join: does nothing if the cluster has its volume, and goes on with an attempt that was interrupted.
+    #[arg(long, requires = "join", conflicts_with = "standby")]
+    if_missing: bool,
     #[command(flatten)]
     joining: super::cluster::JoinArguments,
 }
@@ -100,6 +105,9 @@ pub(crate) struct CloneArguments {
     /// With --join: the address or host name at which other machines reach this one.
     #[arg(long, value_name = "HOST", requires = "join")]
     advertise: Option<String>,
+    /// With --join: does nothing if the cluster has its volume, and goes on with an attempt that was interrupted.
+    #[arg(long, requires = "join")]
+    if_missing: bool,
     /// One JSON document instead of text.
     #[arg(long)]
     json: bool,
@@ -127,7 +135,7 @@ impl From<TargetArguments> for RecoveryTarget {
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
-    let Arguments { from, directory, target, processes, copies, standby, joining } = arguments;
+    let Arguments { from, directory, target, processes, copies, standby, if_missing, joining } = arguments;
     let joining = Some(Joining::from(joining)).filter(|joining| joining.join.is_some());
     // A cluster's token may still be in the environment of someone who wants a local copy of that cluster.
     let is_left_over = |joining: &Joining| {
@@ -136,7 +144,8 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     };
     let joining = match joining {
         Some(joining)
-            if is_left_over(&joining)
+            if !if_missing
+                && is_left_over(&joining)
                 && !std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--join")) =>
         {
             tracing::warn!(
@@ -147,7 +156,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         Some(_) if processes => return Err("--processes cannot be used with --join".into()),
         joining => joining,
     };
-    let target = prepare(&from, target)?;
+    let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| if_missing))? else {
+        return output::print(NOT_MISSING);
+    };
     let make = if standby { standby::make } else { restore::make };
     let at = restore::make_directory(
         &from,
@@ -163,12 +174,21 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     branch::check_files(&directory)
 }
 
-/// Before the archive at `from` is read.
-fn prepare(from: &str, target: TargetArguments) -> Result<RecoveryTarget> {
+/// Before the archive at `from` is read. Nothing if the cluster of `if_missing` has its volume.
+fn prepare(
+    from: &str,
+    target: TargetArguments,
+    dir: &Path,
+    if_missing: Option<&Joining>,
+) -> Result<Option<RecoveryTarget>> {
     redoubt_archive::outlast_outages();
-    let (has_answered, target) = (backups::flush(from), target.into());
+    let target = match if_missing {
+        Some(joining) => restore::remaining(target.into(), dir, joining)?,
+        None => Some(target.into()),
+    };
+    let has_answered = target.is_some() && backups::flush(from);
     // These mean the newest of their kind. Other targets are in a stale archive, or refused.
-    if has_answered && matches!(target, RecoveryTarget::Log(Target::Latest | Target::Name(_))) {
+    if has_answered && matches!(target, Some(RecoveryTarget::Log(Target::Latest | Target::Name(_)))) {
         backups::check_current(from).context("run this where the writer is, or give --lsn or --time")?;
     }
     Ok(target)
@@ -194,10 +214,13 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         join,
         copies,
         advertise,
+        if_missing,
         json,
     } = arguments;
     let joining = join.is_some().then_some(Joining { join, advertise });
-    let target = prepare(&from, target)?;
+    let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| if_missing))? else {
+        return output::either(json, &json!({}), NOT_MISSING);
+    };
     let at = cloning::run(
         &from,
         &target,

@@ -8,10 +8,12 @@ use crate::instance::health::Tolerance;
 use crate::instance::reports::{GroupStatus, HeldSegment, NodeStatus, SegmentStatus, WriterStatus};
 use redoubt_session::cluster::Member;
 use redoubt_version::PostgresVersion;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) fn run(directory: &Path, json: bool) -> Result<()> {
     let status = Status::seen_from(directory)?;
+    let status = if json { status.with_members(directory)? } else { status };
     output::either(json, &status, &status.standby.as_ref().map_or_else(|| table(&status), standby_table))
 }
 
@@ -30,6 +32,10 @@ fn table(status: &Status) -> String {
             .map(|_| "disk        full: writes fail until space is freed\n"),
     );
     out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.copies, writer.tolerates?))));
+    let of_nodes = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.io_method);
+    let io_methods: BTreeSet<_> =
+        of_nodes.chain(writer.and_then(|writer| writer.io_method.as_ref())).collect();
+    out.extend(io_methods.iter().map(|method| format!("I/O         {method}\n")));
     let proofs = writer.iter().flat_map(|writer| &writer.archiver).flat_map(super::backups::proof_rows);
     out.extend(proofs.map(|(label, value)| format!("{label:<11} {value}\n")));
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {

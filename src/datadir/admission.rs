@@ -1,9 +1,10 @@
-//! A running member's watch over etcd: it keeps its copy of the metadata and its list of admitted certificates current,
+//! A running member's watch over the store: it keeps its copy of the metadata and its list of admitted certificates current,
 //! and stops when it has been removed.
 
 use crate::datadir::join_token::GrantAges;
 use crate::datadir::joining::Machine;
-use crate::datadir::registry::{Certificate, Registry};
+use crate::datadir::metadata::{self, ClusterStore};
+use crate::datadir::registry::{Certificate, REGISTRY_KEY, Registry};
 use crate::error::{Error, Result};
 use redoubt_client::{MetadataStore, MirroredMetadata};
 use redoubt_quic::{Admitted, Identity};
@@ -19,10 +20,9 @@ const MAX_LOGGED: usize = 16;
 
 /// Starts the watch, for the life of the process. Returns the identity with which the member accepts connections.
 pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
-    let (store, own, admitted) = (machine.store()?, machine.identity()?, Admitted::default());
-    let (identity, machine) = (machine.identity()?.admitting(admitted.clone()), machine.clone());
-    let mut grants = GrantAges::default();
-    let listed = match refresh(&store, &machine, &own, &mut grants) {
+    let (mut watch, admitted) = (Watch::new(machine)?, Admitted::default());
+    let identity = machine.identity()?.admitting(admitted.clone());
+    let listed = match watch.refresh() {
         Err(Error::Metadata(_)) => BTreeSet::new(),
         listed => listed?,
     };
@@ -31,7 +31,7 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
         // With several servers of etcd the errors take turns, so all since the last success are remembered.
         let mut logged = BTreeSet::new();
         loop {
-            match refresh(&store, &machine, &own, &mut grants) {
+            match watch.refresh() {
                 Ok(listed) => {
                     admitted.set(listed, thread::current());
                     logged.clear();
@@ -70,19 +70,44 @@ pub(crate) fn follow(store: &Arc<dyn MetadataStore>) -> Result<Admitted> {
     Ok(admitted)
 }
 
-/// Returns the fingerprints of all members.
-fn refresh(
-    store: &MirroredMetadata,
-    machine: &Machine,
-    identity: &Identity,
-    grants: &mut GrantAges,
-) -> Result<BTreeSet<String>> {
-    let registry = Registry::change(store, |registry| {
-        grants.expire(registry);
-        enrol(registry, machine, identity).map(drop)
-    })?;
-    store.synchronize()?;
-    Ok(registry.fingerprints())
+struct Watch {
+    machine: Machine,
+    identity: Identity,
+    remote: ClusterStore,
+    /// The same, with the member's copy.
+    store: MirroredMetadata,
+    grants: GrantAges,
+    /// The write of the store up to which the copy is complete.
+    copied: Option<u64>,
+}
+
+impl Watch {
+    fn new(machine: &Machine) -> Result<Self> {
+        let (remote, identity) = (machine.connect()?, machine.identity()?);
+        let store = metadata::with_copy(&machine.directory, remote.clone())?;
+        Ok(Self {
+            machine: machine.clone(),
+            identity,
+            remote,
+            store,
+            grants: GrantAges::default(),
+            copied: None,
+        })
+    }
+
+    /// Returns the fingerprints of all members.
+    fn refresh(&mut self) -> Result<BTreeSet<String>> {
+        let registry = Registry::change(&self.store, |registry| {
+            self.grants.expire(registry);
+            enrol(registry, &self.machine, &self.identity).map(drop)
+        })?;
+        let seen = self.remote.last_write_seen();
+        if seen.is_none() || seen != self.copied {
+            self.store.synchronize()?;
+            self.copied = seen.filter(|_| self.store.read_copy(REGISTRY_KEY).is_ok());
+        }
+        Ok(registry.fingerprints())
+    }
 }
 
 /// A member's entry, which is added if the member has a number but no entry yet.
@@ -103,7 +128,7 @@ pub(super) fn enrol<'a>(
         return Err(Error::Removed(name));
     }
     let at = at.unwrap_or_else(|| {
-        registry.certificates.push(Certificate { is_node, id, fingerprint, authority_key: None });
+        registry.certificates.push(Certificate { is_node, id, name: None, fingerprint, authority_key: None });
         registry.certificates.len() - 1
     });
     Ok(&mut registry.certificates[at])

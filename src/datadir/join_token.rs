@@ -1,15 +1,15 @@
 //! Join tokens. A token holds a random secret. For as long as it is in force, the registry holds the key of the cluster's
-//! certificate authority, encrypted with that secret.
+//! certificate authority, encrypted with that secret. On Kubernetes the store's URL serves as a token.
 
 use crate::datadir::admission;
 use crate::datadir::joining::Machine;
-use crate::datadir::metadata::ClusterEtcd;
-use crate::datadir::registry::Registry;
+use crate::datadir::metadata::ClusterStore;
+use crate::datadir::registry::{REGISTRY_KEY, Registry};
 use crate::error::{Error, Result};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use redoubt_client::{MemoryMetadata, MirroredMetadata};
+use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
-use redoubt_etcd::{Access, Etcd};
+use redoubt_metadata::{Access, Kubernetes, RemoteStore};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Instant, UNIX_EPOCH};
@@ -36,6 +36,9 @@ enum Proof {
     Key {
         authority_key: String,
     },
+    /// Kubernetes has let this process read the store.
+    #[serde(skip)]
+    Access,
 }
 
 /// The registry's side of a token.
@@ -57,11 +60,11 @@ pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -
     let (identity, mut text) = (machine.identity()?, String::new());
     Registry::change(&machine.store()?, |registry| {
         let earlier = earlier
-            .and_then(|text| Token::decode(text).ok())
+            .and_then(|text| Token::resolve(text).ok())
             .filter(|token| token.cluster == registry.cluster);
         let given = earlier.and_then(|token| match token.proof {
             Proof::Key { authority_key } => Some(authority_key),
-            Proof::Secret { .. } => token.authority_key(registry).ok(),
+            Proof::Secret { .. } | Proof::Access => token.authority_key(registry).ok(),
         });
         let own = &mut admission::enrol(registry, machine, &identity)?.authority_key;
         let key = own.as_ref().and_then(|sealed| sealed.open(identity.derived_key())).or(given);
@@ -86,7 +89,15 @@ pub(crate) fn revoke_all(machine: &Machine) -> Result<()> {
 }
 
 impl Token {
-    pub(crate) fn decode(text: &str) -> Result<Self> {
+    /// What `--join` was given. For a URL, the store is asked which cluster it holds.
+    pub(crate) fn resolve(text: &str) -> Result<Self> {
+        if Kubernetes::is_url(text) {
+            let stored = RemoteStore::new(text, &Access::default())?.read(REGISTRY_KEY)?;
+            let stored =
+                stored.ok_or_else(|| MetadataError::Failed(format!("{text} holds no cluster yet")))?;
+            let cluster = Registry::decode(&stored.value)?.cluster;
+            return Ok(Self { metadata: text.into(), cluster, proof: Proof::Access });
+        }
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim()).unwrap_or_default();
         serde_json::from_slice(&bytes).map_err(|_| "--join: this is not a cluster's token".into())
     }
@@ -96,9 +107,9 @@ impl Token {
         Ok(MirroredMetadata::new(Box::new(self.connect()?), Box::new(MemoryMetadata::default())))
     }
 
-    pub(super) fn connect(&self) -> Result<ClusterEtcd> {
-        let etcd = Etcd::new(&self.metadata, &Access::default().with_environment())?;
-        Ok(ClusterEtcd::new(etcd, &self.metadata, self.cluster))
+    pub(super) fn connect(&self) -> Result<ClusterStore> {
+        let remote = RemoteStore::new(&self.metadata, &Access::default().with_environment())?;
+        Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
     /// Enters a new token in the registry, and returns its text.
@@ -128,6 +139,12 @@ impl Token {
     /// Fails unless the token is in force.
     pub(super) fn authority_key(&self, registry: &Registry) -> Result<String> {
         let (key, has_expired) = match &self.proof {
+            Proof::Access => {
+                return Ok(registry
+                    .authority_key
+                    .clone()
+                    .ok_or("a cluster that was made in etcd needs a token")?);
+            }
             Proof::Key { authority_key } => {
                 ((!registry.refuses_key_tokens).then(|| authority_key.clone()), false)
             }

@@ -1,19 +1,19 @@
-//! A cluster on several machines: `redoubt cluster init`, and what `--join` makes of a directory.
+//! A cluster on several machines: what `--join` makes of a directory.
 //!
 //! ```text
-//! DIR/machine.json   where etcd is and how to log in, this member's number, its address
+//! DIR/machine.json   where the store is and how to log in, this member's number, its address
 //! DIR/tls/           its certificate and key, and the authority's certificate; not the authority's key
 //! ```
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::join_token::{SealedKey, Token};
 use crate::datadir::members::NodeEntry;
-use crate::datadir::metadata::{self, COPY_FOLDER, ClusterEtcd};
-use crate::datadir::registry::{Certificate, REGISTRY_KEY, Registry, ZONES};
+use crate::datadir::metadata::{self, COPY_FOLDER, ClusterStore};
+use crate::datadir::registry::{Certificate, Registry, ZONES};
 use crate::datadir::shared_config;
 use crate::error::{Context, Error, Result};
-use redoubt_client::{MetadataError, MetadataStore, MirroredMetadata};
-use redoubt_etcd::{Access, Etcd};
+use redoubt_client::{MetadataStore, MirroredMetadata};
+use redoubt_metadata::{Access, RemoteStore};
 use redoubt_protocol::Copies;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{Identity, MemberName, tls};
@@ -38,7 +38,7 @@ pub(crate) struct Joining {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Machine {
     #[serde(skip)]
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) metadata: String,
     #[serde(default)]
     etcd: Access,
@@ -76,15 +76,15 @@ impl Machine {
         Registry::read(store)
     }
 
-    /// etcd alone: nothing is written to the member's directory.
-    pub(crate) fn connect(&self) -> Result<ClusterEtcd> {
+    /// The store alone: nothing is written to the member's directory.
+    pub(crate) fn connect(&self) -> Result<ClusterStore> {
         let directory = self.directory.clone();
         let stored_user = move || Self::read_stored(&directory).ok()??.etcd.user;
-        Ok(ClusterEtcd::new(
-            Etcd::new(&self.metadata, &self.etcd)?.with_renewed_user(stored_user),
-            &self.metadata,
-            self.cluster,
-        ))
+        let remote = match RemoteStore::new(&self.metadata, &self.etcd)? {
+            RemoteStore::Etcd(etcd) => RemoteStore::Etcd(etcd.with_renewed_user(stored_user)),
+            other => other,
+        };
+        Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
     /// For a start: the member may have come back with its disk at another address.
@@ -148,6 +148,7 @@ impl Machine {
         registry.certificates.push(Certificate {
             is_node,
             id,
+            name: std::env::var("REDOUBT_MEMBER_NAME").ok(),
             fingerprint: identity.fingerprint(),
             authority_key,
         });
@@ -155,46 +156,6 @@ impl Machine {
         registry.never_added.extend((is_node && registry.copies() == Copies::One).then_some(id));
         Ok(())
     }
-}
-
-/// Makes a cluster in etcd. Returns its first join token.
-pub(crate) fn init(
-    metadata: &str,
-    segment_pages: Option<u64>,
-    copies: Option<Copies>,
-    postgres_version: Option<redoubt_version::PostgresVersion>,
-    lifetime_s: u64,
-) -> Result<String> {
-    let (etcd, cluster) = (Etcd::new(metadata, &Access::default().with_environment())?, getrandom::u64()?);
-    let mut registry = Registry {
-        cluster,
-        segment_pages,
-        copies: copies.map(Copies::count),
-        postgres_version: postgres_version.map(|version| version.major()),
-        refuses_key_tokens: true,
-        ..Registry::default()
-    };
-    let token = Token::grant(&mut registry, metadata, &tls::new_authority_key()?, lifetime_s)?;
-    let (stored, taken) = (etcd.read(REGISTRY_KEY)?, format!("{metadata} holds a cluster already"));
-    if stored
-        .as_ref()
-        .is_some_and(|stored| !Registry::decode(&stored.value).is_ok_and(|old| old.is_abandoned()))
-    {
-        return Err(taken.into());
-    }
-    redoubt_crypto::is_on().then(redoubt_crypto::MasterKeys::get).transpose()?;
-    match etcd.compare_and_set(
-        REGISTRY_KEY,
-        stored.map(|stored| stored.revision),
-        &serde_json::to_vec(&registry)?,
-    ) {
-        Err(MetadataError::Conflict) => return Err(taken.into()),
-        written => written?,
-    };
-    if redoubt_crypto::is_on() {
-        shared_config::admit(&Token::decode(&token)?.store()?)?;
-    }
-    Ok(token)
 }
 
 /// What a directory joins as.
@@ -207,7 +168,9 @@ pub(crate) enum Part {
 impl Joining {
     /// Joins if it is asked to and has not yet. Returns the member that the directory is, if it is one.
     pub(crate) fn enter(&self, dir: &Path, part: Part) -> Result<Option<Machine>> {
-        let token = self.join.as_deref().map(Token::decode).transpose()?;
+        // A URL says nothing new to a member of that store, which may have to be rebuilt from this very directory.
+        let joined = Mode::of(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
+        let token = self.join.as_deref().filter(|_| self.join != joined).map(Token::resolve).transpose()?;
         if let Some(token) = &token
             && Mode::of(dir).is_none()
             && directory::examine(dir, Mode::Processes)? != Found::Cluster
@@ -241,8 +204,8 @@ impl Joining {
                 Some(zone.filter(|zone| ZONES.contains(zone)).ok_or("a node needs --zone a, b or c")?)
             }
         };
-        let etcd = token.connect()?;
-        let registry = Registry::read(&etcd)?;
+        let store = token.connect()?;
+        let registry = Registry::read(&store)?;
         token.authority_key(&registry)?;
         if zone.is_some_and(|zone| !ZONES[..registry.copies().zones()].contains(&zone)) {
             return Err("a cluster with one copy has only zone a".into());
@@ -254,7 +217,7 @@ impl Joining {
             cluster: token.cluster,
             id: 0,
             is_node: zone.is_some(),
-            address: find_address(self.advertise.as_deref(), etcd.servers())?,
+            address: find_address(self.advertise.as_deref(), store.servers())?,
             advertise: self.advertise.clone(),
         };
         shared_config::admit(&token.store()?)?;
@@ -267,7 +230,7 @@ impl Joining {
     }
 }
 
-/// The address of this machine that `--advertise` names, or else the one from which it reaches etcd's `servers`.
+/// The address of this machine that `--advertise` names, or else the one from which it reaches the store's `servers`.
 fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
     let Some(host) = advertise else { return own_address(servers, sources_towards) };
     if let Ok(address) = host.parse() {
@@ -280,7 +243,7 @@ fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
     }
     let resolved = (host, 0).to_socket_addrs().into_iter().flatten();
     let mut own: Vec<_> = resolved.map(|at| at.ip()).filter(|address| is_own(*address)).collect();
-    // Members reach each other within one family of addresses, which is most likely that of etcd.
+    // Members reach each other within one family of addresses, which is most likely that of the store.
     let sources: Vec<_> = servers.iter().flat_map(|server| sources_towards(server)).collect();
     own.sort_by_key(|address| sources.iter().all(|source| source.is_ipv4() != address.is_ipv4()));
     own_address(servers, |_| own.clone()).map_err(|_| Error::Unresolved(host.into()))
@@ -298,7 +261,9 @@ fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>
     };
     let mut sources = servers.iter().flat_map(|server| sources_towards(server));
     let found = sources.find(|source| !source.is_loopback() || servers.iter().all(is_local));
-    Ok(found.ok_or("the route to etcd does not tell this machine's address; give it with --advertise")?)
+    Ok(found.ok_or(
+        "the route to the metadata store does not tell this machine's address; give it with --advertise",
+    )?)
 }
 
 /// The addresses that this machine would send from. Nothing is sent.

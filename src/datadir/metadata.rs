@@ -1,4 +1,4 @@
-//! A directory's way to the cluster's metadata: etcd or `DIR/meta/`, and this member's copy in `DIR/meta-copy/`.
+//! A directory's way to the cluster's metadata: etcd, Kubernetes or `DIR/meta/`, and this member's copy in `DIR/meta-copy/`.
 
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::{REGISTRY_KEY, Registry};
@@ -7,10 +7,11 @@ use crate::error::{Context, Result};
 use parking_lot::Mutex;
 use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, Revised};
 use redoubt_embedded::SharedFileMetadata;
-use redoubt_etcd::Etcd;
+use redoubt_metadata::RemoteStore;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) const STORE_FOLDER: &str = "meta";
@@ -52,7 +53,7 @@ fn files(folder: &Path) -> Result<SharedFileMetadata> {
         .context(format!("metadata in \"{}\"", folder.display()))
 }
 
-/// Writes a member's copy back to a store that has lost it. With `url`, the member uses that etcd from now on.
+/// Writes a member's copy back to a store that has lost it. With `url`, the member uses that store from now on.
 /// Other members then add what they have that is newer, and the writer adds the layout.
 pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
     match Topology::of(dir)? {
@@ -67,9 +68,9 @@ pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
     Ok(open(dir)?.synchronize()?)
 }
 
-fn restore_registry(ClusterEtcd { etcd, url, cluster, .. }: &ClusterEtcd, dir: &Path) -> Result<()> {
+fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, dir: &Path) -> Result<()> {
     loop {
-        let stored = etcd.read(REGISTRY_KEY)?;
+        let stored = remote.read(REGISTRY_KEY)?;
         match stored.as_ref().and_then(|stored| Registry::decode(&stored.value).ok()) {
             Some(registry) if registry.cluster == *cluster => return Ok(()),
             Some(registry) if registry.has_had_members() => {
@@ -81,43 +82,56 @@ fn restore_registry(ClusterEtcd { etcd, url, cluster, .. }: &ClusterEtcd, dir: &
         let copied = files(&dir.join(COPY_FOLDER))?.read(REGISTRY_KEY)?;
         let copied =
             copied.ok_or("this member has no copy of the metadata; use another member's directory")?;
-        match etcd.compare_and_set(REGISTRY_KEY, stored.map(|stored| stored.revision), &copied.value) {
+        match remote.compare_and_set(REGISTRY_KEY, stored.map(|stored| stored.revision), &copied.value) {
             Ok(_) | Err(MetadataError::Conflict) => {}
             Err(error) => return Err(error.into()),
         }
     }
 }
 
-/// An etcd that counts as down while it lacks the cluster's registry. Members do not fill an empty etcd by themselves:
+/// A store that counts as down while it lacks the cluster's registry. Members do not fill an empty one by themselves:
 /// it may be a second one beside the real one.
-pub(crate) struct ClusterEtcd {
-    etcd: Etcd,
+#[derive(Clone)]
+pub(crate) struct ClusterStore {
+    remote: Arc<RemoteStore>,
     url: String,
     cluster: u64,
-    checked_at: Mutex<Option<Instant>>,
+    checked_at: Arc<Mutex<Option<Instant>>>,
 }
 
-impl ClusterEtcd {
-    pub(super) fn new(etcd: Etcd, url: &str, cluster: u64) -> Self {
-        Self { etcd, url: url.into(), cluster, checked_at: Mutex::default() }
+impl ClusterStore {
+    pub(super) fn new(remote: RemoteStore, url: &str, cluster: u64) -> Self {
+        Self { remote: Arc::new(remote), url: url.into(), cluster, checked_at: Arc::default() }
     }
 
-    /// As [`check_writable`], and adds nothing to etcd's history.
+    /// As [`check_writable`], and adds nothing to the store's history.
     pub(crate) fn probe(&self) -> Result<(), MetadataError> {
-        self.check(true).and_then(|()| self.etcd.probe())
+        self.check(true).and_then(|()| self.remote.probe())
     }
 
     pub(super) fn servers(&self) -> &[String] {
-        self.etcd.servers()
+        self.remote.servers()
+    }
+
+    /// Differs when any key has changed between two reads. Nothing if the store cannot tell.
+    pub(super) fn last_write_seen(&self) -> Option<u64> {
+        match &*self.remote {
+            RemoteStore::Kubernetes(kubernetes) => kubernetes.last_write_seen(),
+            RemoteStore::Etcd(_) => None,
+        }
     }
 
     fn read_registry(&self) -> Result<Revised, MetadataError> {
+        self.own_registry(self.remote.read(REGISTRY_KEY)?)
+    }
+
+    fn own_registry(&self, found: Option<Revised>) -> Result<Revised, MetadataError> {
         let is_own =
             |found: &Revised| Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster);
-        let found = self.etcd.read(REGISTRY_KEY)?.filter(is_own);
+        let found = found.filter(is_own);
         *self.checked_at.lock() = found.as_ref().map(|_| Instant::now());
         found.ok_or_else(|| {
-            let advice = "if etcd has lost its data, run redoubt cluster rebuild";
+            let advice = "if it has lost its data, run redoubt cluster rebuild";
             MetadataError::Failed(format!("{} does not hold this cluster; {advice}", self.url))
         })
     }
@@ -128,23 +142,28 @@ impl ClusterEtcd {
     }
 }
 
-impl MetadataStore for ClusterEtcd {
+impl MetadataStore for ClusterStore {
     fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
         if key == REGISTRY_KEY {
             return self.read_registry().map(Some);
         }
-        let found = self.etcd.read(key)?;
+        if let RemoteStore::Kubernetes(kubernetes) = &*self.remote {
+            // One request gives both.
+            let mut found = kubernetes.read_range(&[REGISTRY_KEY.into(), key.into()])?.into_iter();
+            return self.own_registry(found.next().flatten()).map(|_| found.next().flatten());
+        }
+        let found = self.remote.read(key)?;
         // The absence of a mirrored key is checked against the copy.
         self.check(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
     }
 
     fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
-        let found = self.etcd.read_range(keys)?;
+        let found = self.remote.read_range(keys)?;
         self.check(found.contains(&None)).map(|()| found)
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         self.check(expected.is_none())?;
-        self.etcd.compare_and_set(key, expected, value)
+        self.remote.compare_and_set(key, expected, value)
     }
 }

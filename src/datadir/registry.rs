@@ -35,6 +35,9 @@ pub(crate) struct Registry {
     pub(super) grants: Vec<Grant>,
     /// Whether the tokens of earlier releases are refused, which hold the authority's key and never expire.
     pub(super) refuses_key_tokens: bool,
+    /// In a Secret of Kubernetes, where the right to change it stands in for a token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) authority_key: Option<String>,
 }
 
 /// A member's certificate. Other members accept only those that are listed.
@@ -42,6 +45,9 @@ pub(crate) struct Registry {
 pub(super) struct Certificate {
     pub(super) is_node: bool,
     pub(super) id: u16,
+    /// `REDOUBT_MEMBER_NAME` when it joined. A member that takes the place of a lost one has the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) name: Option<String>,
     pub(super) fingerprint: String,
     /// Encrypted for this member, so that it can issue tokens.
     pub(super) authority_key: Option<SealedKey>,
@@ -83,6 +89,10 @@ impl Registry {
         (1..=self.last_instance).filter(|id| !self.removed_instances.contains(id))
     }
 
+    pub(crate) fn name_of(&self, is_node: bool, id: u16) -> Option<String> {
+        self.certificates.iter().find(|listed| (listed.is_node, listed.id) == (is_node, id))?.name.clone()
+    }
+
     /// Those of all members' certificates.
     pub(crate) fn fingerprints(self) -> BTreeSet<String> {
         self.certificates.into_iter().map(|listed| listed.fingerprint).collect()
@@ -118,7 +128,10 @@ impl Registry {
 
     /// Nobody has joined, and nobody can any more.
     pub(super) fn is_abandoned(&self) -> bool {
-        !self.has_had_members() && self.refuses_key_tokens && self.grants.iter().all(Grant::has_expired)
+        !self.has_had_members()
+            && self.authority_key.is_none()
+            && self.refuses_key_tokens
+            && self.grants.iter().all(Grant::has_expired)
     }
 
     pub(super) fn last_id(&mut self, is_node: bool) -> &mut u16 {

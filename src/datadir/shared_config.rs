@@ -4,9 +4,12 @@
 //! store: a start or a reload publishes their edits, and other members' changes are written into them. On one machine all
 //! instances have the same files, and the record only tells them of reloads.
 
+mod declared;
 mod files;
 mod record;
 mod tls;
+
+pub(crate) use declared::{Declared, is_declared};
 
 use crate::datadir::config::{self, AUTO_FILE};
 use crate::datadir::joining::Machine;
@@ -101,7 +104,7 @@ pub(crate) struct SharedConfig {
 
 /// Refuses a new member that would not encrypt as the cluster does. The first one decides, and gives it the default rules.
 pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
-    let own = if redoubt_crypto::is_on() { MasterKeys::get()?.current().to_string() } else { OFF.into() };
+    let own = encryption_of_process()?;
     let is_new = !Placement::exists(store)?;
     let record = update(store, |record| {
         if is_new && record.0.is_empty() {
@@ -417,8 +420,7 @@ impl SharedConfig {
     }
 
     fn author(&self) -> Author {
-        let id = self.member.as_ref().map_or(0, |(machine, _)| machine.id);
-        Author { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
+        author(self.member.as_ref().map_or(0, |(machine, _)| machine.id))
     }
 
     /// Keeps other threads and processes from the files.
@@ -441,6 +443,15 @@ fn inherit(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedF
         let is_default = key == HBA_FILE && files::rules_in(&value) == files::rules_in(DEFAULT_HBA_FILE);
         replica.record.seed(&key, &value, if is_default { DEFAULT } else { INHERITED });
     }
+}
+
+fn author(id: u16) -> Author {
+    Author { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
+}
+
+/// The value of [`ENCRYPTION`] for a directory that this process would make.
+fn encryption_of_process() -> Result<String> {
+    Ok(if redoubt_crypto::is_on() { MasterKeys::get()?.current().to_string() } else { OFF.into() })
 }
 
 fn keys_of(file: &SharedFile, values: &BTreeMap<String, String>, record: &Record) -> BTreeSet<String> {

@@ -1,4 +1,4 @@
-//! Whether etcd would let a failover happen. A cluster that runs writes nothing there, and would find out only in need.
+//! Whether the metadata store would let a failover happen. A cluster that runs writes nothing there, and would find out only in need.
 
 use crate::datadir::joining::Machine;
 use crate::error::{Error, Result};
@@ -11,20 +11,25 @@ const METRIC: &str = "redoubt_metadata_writable";
 /// Keeps the metric and the log up to date for the life of the process, if the directory has joined a cluster.
 pub(super) fn start(directory: &Path) -> Result<()> {
     let Some(machine) = Machine::read(directory)? else { return Ok(()) };
-    let (etcd, mut was_writable) = (machine.connect()?, true);
-    metrics::describe_gauge!(METRIC, "Whether etcd answers this instance and takes writes: 1 or 0.");
+    let (store, mut was_writable) = (machine.connect()?, true);
+    metrics::describe_gauge!(
+        METRIC,
+        "Whether the metadata store answers this instance and takes writes: 1 or 0."
+    );
     let watch = move || loop {
-        let probed = etcd.probe();
+        let probed = store.probe();
         metrics::gauge!(METRIC).set(u8::from(probed.is_ok()));
         match (std::mem::replace(&mut was_writable, probed.is_ok()), probed) {
-            (true, Err(error)) => tracing::warn!(%error, "etcd takes no writes; there can be no failover"),
-            (false, Ok(())) => tracing::info!("etcd takes writes again"),
+            (true, Err(error)) => {
+                tracing::warn!(%error, "the metadata store takes no writes; there can be no failover")
+            }
+            (false, Ok(())) => tracing::info!("the metadata store takes writes again"),
             _ => {}
         }
         std::thread::park_timeout(INTERVAL);
     };
     std::thread::Builder::new()
-        .name("redoubt-etcd".into())
+        .name("redoubt-metadata".into())
         .spawn::<_, ()>(watch)
         .map(drop)
         .map_err(Error::Threads)

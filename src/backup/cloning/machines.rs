@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::Path;
 
+/// Followed by the number of the clone's cluster.
+const SNAPSHOT_PREFIX: &str = "clone-";
+
 /// What the metadata say of a clone's origin.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SharedOrigin {
@@ -36,9 +39,11 @@ pub(super) fn make_volume(
     dir: &Path,
     machine: &Machine,
 ) -> Result<()> {
-    shared_config::publish_unchecked(dir)?;
+    if !shared_config::is_declared(dir)? {
+        shared_config::publish_unchecked(dir)?;
+    }
     let (place, lsn) = (archive.location().absolute().to_string(), origin.lsn());
-    let snapshot = (!is_snapshot).then(|| format!("clone-{:016x}", machine.cluster));
+    let snapshot = (!is_snapshot).then(|| format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster));
     let shared = SharedOrigin { archive: place.clone(), snapshot, lsn: lsn.get(), state: State::Attached };
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
     reservation::fill_cluster(dir, &place, new, |volume| {
@@ -57,6 +62,13 @@ pub(super) fn make_volume(
         volume.inherit(&super::opener(dir))?;
         branch::open(volume, Source::MayHaveGoneOn)
     })
+}
+
+/// Whether a snapshot of this name was made for a clone.
+pub(crate) fn is_origin(snapshot: &str) -> bool {
+    snapshot
+        .strip_prefix(SNAPSHOT_PREFIX)
+        .is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
 }
 
 /// Makes an instance's origin, if its volume needs one and it has none.

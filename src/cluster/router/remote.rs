@@ -51,10 +51,10 @@ impl Command {
     }
 
     fn forward(self, machine: &Machine) -> Result<Value> {
-        let (etcd, admitted) = (machine.connect()?, Admitted::default());
-        admitted.set(Registry::read(&etcd)?.fingerprints(), thread::current());
+        let (store, admitted) = (machine.connect()?, Admitted::default());
+        admitted.set(Registry::read(&store)?.fingerprints(), thread::current());
         let identity = Arc::new(machine.identity()?.admitting(admitted));
-        let (router, overview) = choose(store::routers(&etcd)?.1.into_values(), &identity)?;
+        let (router, overview) = choose(store::routers(&store)?.1.into_values(), &identity)?;
         let limit = match self {
             Self::Overview => return Ok(overview),
             Self::Request { limit, .. } => limit.map(|limit| limit + PATIENCE),

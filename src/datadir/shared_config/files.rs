@@ -11,7 +11,7 @@ use std::{fs, io};
 
 pub(super) const MAIN_FILE: &str = "postgresql.conf";
 pub(super) const HBA_FILE: &str = "pg_hba.conf";
-const IDENT_FILE: &str = "pg_ident.conf";
+pub(super) const IDENT_FILE: &str = "pg_ident.conf";
 
 /// Settings that are never shared.
 const OF_AN_INSTANCE: &[&str] = &[

@@ -44,7 +44,7 @@ pub use origin::Origin;
 pub use replay::Restored;
 pub use restore::{Archive, CatalogSource, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
-pub use store::outlast_outages;
+pub use store::{destroy, outlast_outages};
 pub use verify::Findings;
 pub use writing::{Backtrack, fill_volume};
 

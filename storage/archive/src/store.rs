@@ -7,6 +7,7 @@
 //! ```
 
 mod conditional;
+mod destroying;
 mod retrying;
 
 use std::fs::{self, DirBuilder, File};
@@ -37,6 +38,7 @@ use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 use crate::s3;
 pub(crate) use conditional::Version;
+pub use destroying::destroy;
 pub use retrying::outlast_outages;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";

@@ -22,7 +22,7 @@ pub struct Access {
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The URL is malformed.
-    #[error("\"{0}\" is not of the form etcd[s]://HOST[:PORT],...[/NAME]")]
+    #[error("\"{0}\" is not of the form etcd[s]://HOST[:PORT],...[/NAME] or kubernetes://NAMESPACE/SECRET")]
     Url(String),
     /// The options do not fit together.
     #[error("{0}")]

@@ -1,9 +1,11 @@
 //! What every metadata store promises.
 
+mod kubernetes;
+
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, Revised};
 use redoubt_conformance::{etcd, unused_port};
 use redoubt_embedded::SharedFileMetadata;
-use redoubt_etcd::{Access, Etcd, SetupError};
+use redoubt_metadata::{Access, Etcd, SetupError};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 

@@ -1,13 +1,7 @@
-//! The metadata store of a cluster on several machines: etcd, through the JSON gateway of its version 3 API.
-//!
-//! Every call blocks. Reads are linearizable.
+//! etcd, through the JSON gateway of its version 3 API.
 
-mod access;
-mod agent;
-mod resolver;
-
-pub use access::{Access, SetupError};
-
+use crate::access::{Access, SetupError};
+use crate::agent;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore, Revised};
@@ -203,9 +197,7 @@ impl Etcd {
         if status.is_success() && answer["header"].is_object() {
             return Ok(answer);
         }
-        let text = String::from_utf8_lossy(&body);
-        let reason = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or(text.trim());
-        let reason = reason.chars().filter(|letter| !letter.is_control()).take(300).collect();
+        let reason = crate::reason_in(&answer, &body);
         Err(CallError::Refused {
             status: status.as_u16(),
             code: answer["code"].as_u64().unwrap_or(0),

@@ -1,0 +1,63 @@
+//! `redoubt cluster init`.
+
+use crate::datadir::join_token::Token;
+use crate::datadir::registry::{REGISTRY_KEY, Registry};
+use crate::datadir::shared_config::{self, Declared};
+use crate::error::Result;
+use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
+use redoubt_metadata::{Access, Kubernetes, RemoteStore};
+use redoubt_protocol::Copies;
+use redoubt_quic::tls;
+use redoubt_version::PostgresVersion;
+
+/// What a cluster on several machines is made with.
+pub(crate) struct NewCluster {
+    pub(crate) segment_pages: Option<u64>,
+    pub(crate) copies: Option<Copies>,
+    pub(crate) postgres_version: Option<PostgresVersion>,
+    pub(crate) configuration: Option<Declared>,
+    pub(crate) token_lifetime_s: u64,
+}
+
+impl NewCluster {
+    /// Makes it in the store at `url`. Returns what `--join` takes, or nothing if the store holds a cluster already.
+    pub(crate) fn make(&self, url: &str) -> Result<Option<String>> {
+        let connect = || RemoteStore::new(url, &Access::default().with_environment());
+        let store = connect()?;
+        let (revision, stored) =
+            store.read(REGISTRY_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
+        if stored.is_some_and(|stored| !Registry::decode(&stored).is_ok_and(|old| old.is_abandoned())) {
+            return Ok(None);
+        }
+        redoubt_crypto::is_on().then(redoubt_crypto::MasterKeys::get).transpose()?;
+        let mut registry = Registry {
+            cluster: getrandom::u64()?,
+            segment_pages: self.segment_pages,
+            copies: self.copies.map(Copies::count),
+            postgres_version: self.postgres_version.map(|version| version.major()),
+            refuses_key_tokens: true,
+            ..Registry::default()
+        };
+        let token = if Kubernetes::is_url(url) {
+            registry.authority_key = Some(tls::new_authority_key()?);
+            url.into()
+        } else {
+            Token::grant(&mut registry, url, &tls::new_authority_key()?, self.token_lifetime_s)?
+        };
+        // Before the registry, or a member that waits would join with the default access rules.
+        if let Some(configuration) = &self.configuration {
+            configuration.initialise(&MirroredMetadata::new(
+                Box::new(connect()?),
+                Box::new(MemoryMetadata::default()),
+            ))?;
+        }
+        match store.compare_and_set(REGISTRY_KEY, revision, &serde_json::to_vec(&registry)?) {
+            Err(MetadataError::Conflict) => return Ok(None),
+            written => written?,
+        };
+        if redoubt_crypto::is_on() {
+            shared_config::admit(&Token::resolve(&token)?.store()?)?;
+        }
+        Ok(Some(token))
+    }
+}

@@ -1,0 +1,115 @@
+//! A configuration that is given whole, from outside any member's directory, as an operator of Kubernetes does.
+
+use super::files::{HBA_FILE, IDENT_FILE, MAIN_FILE, key_of};
+use super::record::{Author, DEFAULT, Record};
+use super::{ENCRYPTION, SharedConfig, note_reload};
+use crate::datadir::config::{self, AUTO_FILE, Assignment};
+use crate::datadir::options::Start;
+use crate::datadir::settings;
+use crate::error::{Context, Result};
+use redoubt_client::MetadataStore;
+use redoubt_session::settings::{Context as SettingContext, Parameter};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+/// The record has this key once its configuration was declared.
+const DECLARED: &str = "declared";
+
+/// The texts of the files.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Declared {
+    #[serde(rename = "postgresql.conf")]
+    settings: String,
+    #[serde(rename = "pg_hba.conf")]
+    rules: String,
+    #[serde(rename = "pg_ident.conf", default)]
+    maps: String,
+}
+
+/// Whether a directory's cluster was given its configuration. An archive's files do not replace that.
+pub(crate) fn is_declared(dir: &Path) -> Result<bool> {
+    let Some((_, store)) = SharedConfig::of(dir)?.member else { return Ok(false) };
+    Ok(super::read(&*store)?.1.value(DECLARED).is_some())
+}
+
+impl Declared {
+    pub(crate) fn read(folder: &Path) -> Result<Self> {
+        let read = |name| fs::read_to_string(folder.join(name)).context(folder.join(name).display());
+        let maps = folder.join(IDENT_FILE).exists().then(|| read(IDENT_FILE)).transpose()?;
+        Ok(Self { settings: read(MAIN_FILE)?, rules: read(HBA_FILE)?, maps: maps.unwrap_or_default() })
+    }
+
+    /// For a cluster that nobody can join yet.
+    pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
+        let (values, encryption) = (self.checked_values()?, super::encryption_of_process()?);
+        let change = |record: &mut Record| {
+            record.0.remove(ENCRYPTION);
+            record.seed(ENCRYPTION, &encryption, DEFAULT);
+            assign(record, &values, super::author(0));
+        };
+        super::update(store, change).map(drop)
+    }
+
+    /// Makes it the configuration of a member's cluster, and has all instances reload.
+    pub(crate) fn replace(&self, dir: &Path) -> Result<()> {
+        let (values, shared) = (self.checked_values()?, SharedConfig::of(dir)?);
+        if !shared.spans_machines() {
+            return Err("this needs a cluster made with redoubt cluster init".into());
+        }
+        shared.change(|record, author| {
+            assign(record, &values, author);
+            note_reload(record, author);
+        })
+    }
+
+    /// Those of its settings that only a start applies.
+    pub(crate) fn start_settings(&self) -> Result<BTreeSet<String>> {
+        let needs_start = |name: &String| {
+            Parameter::by_name(name)
+                .is_some_and(|known| known.definition().context == SettingContext::Postmaster)
+        };
+        Ok(config::parse(&self.settings)?.into_iter().map(|line| line.name).filter(needs_start).collect())
+    }
+
+    /// By key of the record. Sizes and paths are shared as ALTER SYSTEM shares them.
+    fn checked_values(&self) -> Result<BTreeMap<String, String>> {
+        let scratch = tempfile::tempdir()?;
+        let folder = format!("{}/", scratch.path().display());
+        self.load_in(scratch.path()).map_err(|error| error.to_string().replace(&folder, ""))?;
+        let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (DECLARED, "")];
+        let mut values = BTreeMap::from(texts.map(|(key, text)| (key.to_owned(), text.to_owned())));
+        for Assignment { name, value } in config::parse(&self.settings)? {
+            if name.starts_with("redoubt.") && Parameter::by_name(&name).is_none() {
+                return Err(format!("unrecognized configuration parameter \"{name}\"").into());
+            }
+            let key = key_of(MAIN_FILE, &name).or_else(|| key_of(AUTO_FILE, &name));
+            values.insert(key.ok_or(format!("parameter \"{name}\" belongs to each instance"))?, value);
+        }
+        Ok(values)
+    }
+
+    /// As a start would, but for certificates, which only the instances have.
+    fn load_in(&self, dir: &Path) -> Result<()> {
+        for (name, text) in [(MAIN_FILE, &self.settings), (HBA_FILE, &self.rules), (IDENT_FILE, &self.maps)] {
+            fs::write(dir.join(name), text)?;
+        }
+        let loaded = settings::load_settings(&Start { directory: dir.into(), ..Start::default() }, true)?;
+        settings::refuse_scaling(&loaded)?;
+        settings::shard_options(&loaded)?;
+        settings::load_rules(dir, &loaded, None, true).map(drop)
+    }
+}
+
+/// Settings that are not among `values` are reset.
+fn assign(record: &mut Record, values: &BTreeMap<String, String>, author: Author) {
+    let settings = record.0.keys().filter(|key| key.starts_with(MAIN_FILE) || key.starts_with(AUTO_FILE));
+    for key in settings.chain(values.keys()).cloned().collect::<BTreeSet<_>>() {
+        let value = values.get(&key).map(String::as_str);
+        if record.value(&key) != value {
+            record.set(&key, value, author);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Deleting a whole archive.
+
+use futures_util::{StreamExt, TryStreamExt};
+
+use super::{Store, VOLUME_PREFIX};
+use crate::error::{ArchiveError, Result};
+use crate::location::Location;
+use crate::{holds, snapshot};
+
+/// Deletes the one volume's archive that is at a location or in a folder there, with its snapshots. Nothing else there is
+/// touched. Returns whether there was one. After an interruption it can be repeated.
+///
+/// # Errors
+/// When a clone holds the archive, a snapshot's name `is_of_clone`, there are several volumes, or the store fails.
+pub fn destroy(location: Location, is_of_clone: impl Fn(&str) -> bool) -> Result<bool> {
+    let found = Store::existing(location)?.map(Store::only_volume).transpose()?;
+    let Some(store) = found.filter(Store::is_of_volume) else { return Ok(false) };
+    refuse_if_held(&store)?;
+    for name in store.folders(snapshot::FOLDER)? {
+        let kept = Store::open(store.location.join(snapshot::FOLDER).join(&name))?;
+        refuse_if_held(&kept)?;
+        if is_of_clone(&name) && kept.has_objects_in("")? {
+            return Err(ArchiveError::Refused(format!(
+                "a clone needs snapshot \"{name}\"; detach that clone, or drop the snapshot if the clone is gone"
+            )));
+        }
+    }
+    let had_objects = store.has_objects_in("")?;
+    store.destroy()?;
+    if store.location.directory().is_none() {
+        let rest = || store.objects.list(Some(&store.prefix)).map_ok(|object| object.location).boxed();
+        store.ask(async || store.objects.delete_stream(rest()).map_ok(drop).try_collect::<()>().await)?;
+    }
+    Ok(had_objects)
+}
+
+fn refuse_if_held(store: &Store) -> Result<()> {
+    holds::expire(store)?.first().map_or(Ok(()), |hold| {
+        Err(ArchiveError::Refused(format!(
+            "a clone still reads from the archive; start that, or delete it and run: redoubt ctl backup release {}",
+            hold.time.0
+        )))
+    })
+}
+
+impl Store {
+    /// Whether its folder has a name that an archiver gives. `volume-1` may be anybody's.
+    fn is_of_volume(&self) -> bool {
+        let name =
+            self.location.directory().map_or(self.prefix.filename(), |path| path.file_name()?.to_str());
+        name.and_then(|name| name.strip_prefix(VOLUME_PREFIX))
+            .is_some_and(|id| id.len() == 16 && id.bytes().all(|digit| digit.is_ascii_hexdigit()))
+    }
+}

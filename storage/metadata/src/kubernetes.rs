@@ -1,0 +1,218 @@
+//! All keys of a cluster in one Secret, which is replaced under the condition of its `resourceVersion`.
+//!
+//! One object lets a Role name exactly what members may touch: `get` and `update` of this Secret. Somebody else creates it.
+
+mod records;
+
+use crate::access::{Access, SetupError};
+use crate::agent::RenewedAgent;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use parking_lot::Mutex;
+use records::Records;
+use redoubt_client::{MetadataError, MetadataStore, Revised};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use ureq::http::{Method, Request};
+
+const SCHEME: &str = "kubernetes://";
+const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// Within the Secret's `data`.
+const FIELD: &str = "records";
+/// A kept connection may lead to a server that is gone, so a read is soon tried on a new one.
+const FIRST_PATIENCE: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a write is repeated while other keys' writes come first, or answers are lost.
+const WRITE_LIMIT: Duration = Duration::from_secs(10);
+const MAX_RETRY_PAUSE_MS: u64 = 200;
+
+/// How the API is reached.
+#[derive(Clone, Debug)]
+pub struct ServiceAccount {
+    /// `HOST:PORT`.
+    pub server: String,
+    /// Holds `ca.crt` and `token`. The kubelet renews both in place.
+    pub folder: PathBuf,
+}
+
+impl ServiceAccount {
+    /// What Kubernetes gives to every container.
+    pub(crate) fn of_pod() -> Result<Self, SetupError> {
+        let [Ok(host), Ok(port)] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
+        else {
+            return Err(SetupError::Options(
+                "a kubernetes:// URL works only in a pod: KUBERNETES_SERVICE_HOST is not set",
+            ));
+        };
+        let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        Ok(Self { server, folder: ACCOUNT_FOLDER.into() })
+    }
+}
+
+/// See the module.
+pub struct Kubernetes {
+    account: ServiceAccount,
+    /// Of the Secret.
+    address: String,
+    agent: RenewedAgent,
+    /// The last text of [`FIELD`] and its meaning. Nearly every read finds it unchanged.
+    decoded: Mutex<(String, Arc<Records>)>,
+}
+
+impl Kubernetes {
+    /// Whether a text is meant as the URL of such a store.
+    pub fn is_url(text: &str) -> bool {
+        text.starts_with(SCHEME)
+    }
+
+    /// `kubernetes://NAMESPACE/SECRET`. Nothing is asked yet.
+    ///
+    /// # Errors
+    /// When that is not the URL's form, or the account has no certificate of the API's authority.
+    pub fn new(url: &str, account: &ServiceAccount) -> Result<Self, SetupError> {
+        let is_name = |name: &str| {
+            name.starts_with(char::is_alphanumeric)
+                && name.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '-' | '.'))
+        };
+        let (namespace, name) = url
+            .strip_prefix(SCHEME)
+            .and_then(|rest| rest.split_once('/'))
+            .filter(|(namespace, name)| is_name(namespace) && is_name(name))
+            .ok_or_else(|| SetupError::Url(url.into()))?;
+        let access = Access { cacert: Some(account.folder.join("ca.crt")), ..Access::default() };
+        Ok(Self {
+            account: account.clone(),
+            address: format!("https://{}/api/v1/namespaces/{namespace}/secrets/{name}", account.server),
+            agent: RenewedAgent::new(&access, true)?,
+            decoded: Mutex::default(),
+        })
+    }
+
+    /// A dry run of a write, which passes authorisation and admission and stores nothing.
+    ///
+    /// # Errors
+    /// When a real write would fail.
+    pub fn probe(&self) -> Result<(), MetadataError> {
+        match self.call(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), PATIENCE) {
+            Ok(_) | Err(MetadataError::Conflict) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Identifies the last write, of any key, that a read has seen. Nothing is asked.
+    pub fn last_write_seen(&self) -> Option<u64> {
+        self.decoded.lock().1.last_receipt()
+    }
+
+    pub(crate) fn servers(&self) -> &[String] {
+        std::slice::from_ref(&self.account.server)
+    }
+
+    /// Returns the Secret.
+    fn call(
+        &self,
+        method: Method,
+        query: &str,
+        body: &str,
+        patience: Duration,
+    ) -> Result<Value, MetadataError> {
+        let path = self.account.folder.join("token");
+        let token = std::fs::read_to_string(&path).map_err(|error| {
+            MetadataError::Failed(format!("could not read \"{}\": {error}", path.display()))
+        })?;
+        let exchange = || -> Result<_, ureq::Error> {
+            let request = Request::builder()
+                .method(method)
+                .uri(format!("{}{query}", self.address))
+                .header("Authorization", format!("Bearer {}", token.trim()))
+                .header("Content-Type", "application/json")
+                .header("User-Agent", "redoubt");
+            let agent = self.agent.current();
+            let mut response = match body {
+                "" => agent
+                    .run(agent.configure_request(request.body(())?).timeout_global(Some(patience)).build()),
+                _ => agent
+                    .run(agent.configure_request(request.body(body)?).timeout_global(Some(patience)).build()),
+            }?;
+            Ok((response.status().as_u16(), response.body_mut().read_to_vec()?))
+        };
+        let place = format!("Kubernetes' API at {}", self.account.server);
+        let (status, body) =
+            exchange().map_err(|error| MetadataError::Failed(format!("{place}: {error}")))?;
+        let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+        // Without a version, the next write would be unconditional.
+        let is_secret =
+            answer["metadata"]["resourceVersion"].as_str().is_some_and(|version| !version.is_empty())
+                && matches!(answer["data"], Value::Null | Value::Object(_));
+        let reason = || format!("{place}: {} (HTTP {status})", crate::reason_in(&answer, &body));
+        match status {
+            200 if is_secret => Ok(answer),
+            200 => Err(MetadataError::Failed(format!("{place}: the answer is not a Secret"))),
+            409 => Err(MetadataError::Conflict),
+            401 | 403 => Err(MetadataError::Denied(reason())),
+            _ => Err(MetadataError::Failed(reason())),
+        }
+    }
+
+    /// A request that names no `resourceVersion` gets the newest state, and not a cache's.
+    fn fetch(&self) -> Result<(Value, Arc<Records>), MetadataError> {
+        let get = |patience| self.call(Method::GET, "", "", patience);
+        let secret = get(FIRST_PATIENCE).or_else(|_| get(PATIENCE))?;
+        let (text, mut decoded) = (secret["data"][FIELD].as_str().unwrap_or_default(), self.decoded.lock());
+        if decoded.0 != text {
+            let records = BASE64_STANDARD.decode(text).ok().and_then(|bytes| Records::decode(&bytes));
+            let damaged = || MetadataError::Damaged(format!("\"{FIELD}\" of {}", self.address));
+            *decoded = (text.into(), Arc::new(records.ok_or_else(damaged)?));
+        }
+        Ok((secret, decoded.1.clone()))
+    }
+}
+
+impl MetadataStore for Kubernetes {
+    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+        Ok(self.fetch()?.1.get(key).cloned())
+    }
+
+    /// Any keys will do, in any order.
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+        let records = self.fetch()?.1;
+        Ok(keys.iter().map(|key| records.get(key).cloned()).collect())
+    }
+
+    fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
+        let receipt = getrandom::u64().map_err(|error| MetadataError::Failed(error.to_string()))?;
+        // The revision of the first attempt that may have been stored without an answer.
+        let (begun, mut in_doubt, mut pause_ms) = (Instant::now(), None, 4);
+        loop {
+            let (mut secret, records) = self.fetch()?;
+            if let Some(revision) = records.revision_of(receipt) {
+                return Ok(revision);
+            }
+            if records.get(key).map(|found| found.revision) != expected {
+                // The Secret has changed, so an attempt that is still on its way will be refused.
+                return Err(match in_doubt.is_none_or(|revision| records.has_receipts_from(revision)) {
+                    true => MetadataError::Conflict,
+                    false => MetadataError::Failed(format!("it is not known whether {key} was written")),
+                });
+            }
+            let (revision, bytes) = records.encode_with(key, value, receipt)?;
+            secret["data"][FIELD] = BASE64_STANDARD.encode(bytes).into();
+            let failure = match self.call(Method::PUT, "", &secret.to_string(), PATIENCE) {
+                Ok(_) => return Ok(revision),
+                Err(MetadataError::Conflict) => format!("other writes kept coming before that of {key}"),
+                Err(MetadataError::Failed(reason)) => {
+                    in_doubt.get_or_insert(revision);
+                    reason
+                }
+                Err(error) => return Err(error),
+            };
+            if begun.elapsed() > WRITE_LIMIT {
+                return Err(MetadataError::Failed(failure));
+            }
+            // The receipt is random, which keeps rivals from meeting again.
+            std::thread::park_timeout(Duration::from_millis((pause_ms + receipt % pause_ms) / 2));
+            pause_ms = MAX_RETRY_PAUSE_MS.min(2 * pause_ms);
+        }
+    }
+}

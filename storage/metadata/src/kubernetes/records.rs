@@ -1,0 +1,116 @@
+//! What the Secret holds: a byte for the format, then a zstd frame. Its numbers have 64 bits, little-endian.
+//!
+//! ```text
+//! revision | count | receipt ... | (length, key, revision, length, value) ...
+//! ```
+//!
+//! Revisions are counted here, since a `resourceVersion` is opaque and belongs to the whole object.
+
+use redoubt_client::{MetadataError, Revised};
+use std::collections::BTreeMap;
+use std::io::Read;
+
+const FORMAT: u8 = 1;
+const RECEIPTS_KEPT: usize = 32;
+/// Kubernetes' limit for a Secret.
+const MAX_PACKED_BYTES: usize = 1 << 20;
+const MAX_PLAIN_BYTES: usize = 32 << 20;
+/// The last eighth of both limits is for existing values up to this size, so that elections go on in a full store.
+const SMALL_VALUE_BYTES: usize = 1024;
+
+#[derive(Clone, Default)]
+pub(super) struct Records {
+    /// Of the last write.
+    revision: u64,
+    /// The random numbers of the last writes, the newest first. A write whose answer was lost finds itself by them: the value
+    /// cannot tell, because two processes may write the same one.
+    receipts: Vec<u64>,
+    values: BTreeMap<String, Revised>,
+}
+
+impl Records {
+    pub(super) fn get(&self, key: &str) -> Option<&Revised> {
+        self.values.get(key)
+    }
+
+    pub(super) fn last_receipt(&self) -> Option<u64> {
+        self.receipts.first().copied()
+    }
+
+    pub(super) fn revision_of(&self, receipt: u64) -> Option<u64> {
+        self.revision.checked_sub(self.receipts.iter().position(|kept| *kept == receipt)? as u64)
+    }
+
+    pub(super) fn has_receipts_from(&self, revision: u64) -> bool {
+        self.revision.saturating_sub(self.receipts.len() as u64) < revision
+    }
+
+    /// The revision of one more write, and the bytes after it.
+    pub(super) fn encode_with(
+        &self,
+        key: &str,
+        value: &[u8],
+        receipt: u64,
+    ) -> Result<(u64, Vec<u8>), MetadataError> {
+        let mut next = Self { revision: self.revision + 1, ..self.clone() };
+        next.receipts.insert(0, receipt);
+        next.receipts.truncate(RECEIPTS_KEPT);
+        let before = next.values.insert(key.into(), Revised { revision: next.revision, value: value.into() });
+        let (plain, mut packed) = (next.plain(), vec![FORMAT]);
+        packed.extend(
+            zstd::bulk::compress(&plain, 0).map_err(|error| MetadataError::Failed(error.to_string()))?,
+        );
+        let may_use_reserve =
+            before.is_some_and(|before| value.len() <= before.value.len().max(SMALL_VALUE_BYTES));
+        let allowed = |limit: usize| if may_use_reserve { limit } else { limit - limit / 8 };
+        if packed.len() > allowed(MAX_PACKED_BYTES) || plain.len() > allowed(MAX_PLAIN_BYTES) {
+            return Err(MetadataError::Failed(format!("{key} does not fit: a Secret holds at most 1 MiB")));
+        }
+        Ok((next.revision, packed))
+    }
+
+    /// Nothing if the bytes are damaged. No bytes are a new store.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Self::default());
+        }
+        let (frame, mut plain) = (zstd::Decoder::new(bytes.strip_prefix(&[FORMAT])?).ok()?, Vec::new());
+        frame
+            .take(MAX_PLAIN_BYTES as u64 + 1)
+            .read_to_end(&mut plain)
+            .ok()
+            .filter(|read| *read <= MAX_PLAIN_BYTES)?;
+        let rest = &mut plain.as_slice();
+        let revision = take_number(rest).filter(|revision| *revision < u64::MAX)?;
+        let receipts = (0..take_number(rest)?).map(|_| take_number(rest)).collect::<Option<_>>()?;
+        let mut values = BTreeMap::new();
+        while !rest.is_empty() {
+            let key = String::from_utf8(take_bytes(rest)?).ok()?;
+            values.insert(key, Revised { revision: take_number(rest)?, value: take_bytes(rest)? });
+        }
+        Some(Self { revision, receipts, values })
+    }
+
+    fn plain(&self) -> Vec<u8> {
+        let head = [self.revision, self.receipts.len() as u64];
+        let mut out: Vec<u8> =
+            head.iter().chain(&self.receipts).flat_map(|number| number.to_le_bytes()).collect();
+        for (key, Revised { revision, value }) in &self.values {
+            out.extend_from_slice(&(key.len() as u64).to_le_bytes());
+            out.extend_from_slice(key.as_bytes());
+            out.extend_from_slice(&revision.to_le_bytes());
+            out.extend_from_slice(&(value.len() as u64).to_le_bytes());
+            out.extend_from_slice(value);
+        }
+        out
+    }
+}
+
+fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?))
+}
+
+fn take_bytes(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let length = usize::try_from(take_number(rest)?).ok()?;
+    Some(rest.split_off(..length)?.to_vec())
+}

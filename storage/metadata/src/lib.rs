@@ -1,0 +1,83 @@
+//! The metadata stores of a cluster on several machines: etcd, and Kubernetes' API.
+//!
+//! Every call blocks. Reads are linearizable.
+
+mod access;
+mod agent;
+mod etcd;
+mod kubernetes;
+mod resolver;
+
+pub use access::{Access, SetupError};
+pub use etcd::Etcd;
+pub use kubernetes::{Kubernetes, ServiceAccount};
+
+use redoubt_client::{MetadataError, MetadataStore, Revised};
+
+/// The store that a URL names.
+pub enum RemoteStore {
+    /// `etcd://` or `etcds://`.
+    Etcd(Etcd),
+    /// `kubernetes://`.
+    Kubernetes(Kubernetes),
+}
+
+impl RemoteStore {
+    /// `access` is for etcd; Kubernetes is reached as the pod's service account. Nothing is asked yet.
+    ///
+    /// # Errors
+    /// When the URL is malformed, or the credentials do not fit it.
+    pub fn new(url: &str, access: &Access) -> Result<Self, SetupError> {
+        match Kubernetes::is_url(url) {
+            true => Kubernetes::new(url, &ServiceAccount::of_pod()?).map(Self::Kubernetes),
+            false => Etcd::new(url, access).map(Self::Etcd),
+        }
+    }
+
+    /// Asks whether a write would be taken, and stores nothing.
+    ///
+    /// # Errors
+    /// When a real write would fail.
+    pub fn probe(&self) -> Result<(), MetadataError> {
+        match self {
+            Self::Etcd(etcd) => etcd.probe(),
+            Self::Kubernetes(kubernetes) => kubernetes.probe(),
+        }
+    }
+
+    /// Each as `HOST:PORT`.
+    pub fn servers(&self) -> &[String] {
+        match self {
+            Self::Etcd(etcd) => etcd.servers(),
+            Self::Kubernetes(kubernetes) => kubernetes.servers(),
+        }
+    }
+
+    fn store(&self) -> &dyn MetadataStore {
+        match self {
+            Self::Etcd(etcd) => etcd,
+            Self::Kubernetes(kubernetes) => kubernetes,
+        }
+    }
+}
+
+impl MetadataStore for RemoteStore {
+    fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
+        self.store().read(key)
+    }
+
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
+        self.store().read_range(keys)
+    }
+
+    fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
+        self.store().compare_and_set(key, expected, value)
+    }
+}
+
+/// What a server gives as its reason, fit for a line of the log.
+fn reason_in(answer: &serde_json::Value, body: &[u8]) -> String {
+    let text = String::from_utf8_lossy(body);
+    let reason = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or(text.trim());
+    reason.chars().filter(|letter| !letter.is_control()).take(300).collect()
+}

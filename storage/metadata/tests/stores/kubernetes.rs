@@ -1,0 +1,201 @@
+//! The store in a Secret: on a real API server, and on a model of one, which can lose answers.
+
+use super::check_store;
+use parking_lot::Mutex;
+use redoubt_client::{MetadataError, MetadataStore};
+use redoubt_metadata::{Kubernetes, ServiceAccount};
+use serde_json::{Value, json};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::Arc;
+use std::{fs, thread};
+
+const URL: &str = "kubernetes://default/store";
+
+/// Fills a store to the limit of a Secret.
+fn check_limit(store: &Kubernetes) {
+    let election = store.compare_and_set("election", None, b"1").expect("set");
+    let mut keys = (0..).map(|number| format!("group-{number}"));
+    for bytes in [256 << 10, 32 << 10, 4096, 512] {
+        let refusal =
+            keys.by_ref().take(20).find_map(|key| store.compare_and_set(&key, None, &noise(bytes)).err());
+        assert!(refusal.expect("it is full").to_string().contains("at most 1 MiB"));
+    }
+    store.compare_and_set("election", Some(election), &noise(1000)).expect("there can still be a failover");
+}
+
+fn noise(bytes: usize) -> Vec<u8> {
+    let mut noise = vec![0; bytes];
+    getrandom::fill(&mut noise).expect("random");
+    noise
+}
+
+#[test]
+#[ignore = "make test-kubernetes runs it, inside its bed"]
+fn a_real_api_server() {
+    assert_eq!(std::env::var("KUBECONFIG").as_deref(), Ok("/mnt/kubeconfig"), "this is not the bed");
+    let folder = tempfile::tempdir().expect("a directory");
+    let shell = |script: &str| {
+        let status = Command::new("sh").args(["-ec", script]).current_dir(&folder).status();
+        assert!(status.expect("sh runs").success(), "{script}");
+    };
+    let clear = "kubectl delete --ignore-not-found secret,serviceaccount,role,rolebinding store";
+    let new_account = "kubectl create serviceaccount store; kubectl create token store >token";
+    shell(&format!(
+        "{clear}; {new_account}; cp /mnt/ca.crt .
+         kubectl create role store --verb get,update --resource secrets --resource-name store"
+    ));
+    let account = ServiceAccount { server: "10.96.0.1:443".into(), folder: folder.path().into() };
+    let store = Kubernetes::new(URL, &account).expect("a URL");
+    assert!(matches!(store.probe(), Err(MetadataError::Denied(_))));
+    shell("kubectl create rolebinding store --role store --serviceaccount default:store");
+    super::wait(|| store.read("a").is_err_and(|error| error.to_string().contains("not found")));
+    shell("kubectl create secret generic store; kubectl label secret store kept=yes");
+    check_store(&store);
+
+    shell("kubectl delete serviceaccount store");
+    super::wait(|| matches!(store.read("a"), Err(MetadataError::Denied(_))));
+    shell(new_account);
+    super::wait(|| store.probe().is_ok());
+    check_limit(&store);
+    shell(&format!("kubectl get secrets -l kept=yes | grep -q store; {clear}"));
+}
+
+/// The next write gets no answer.
+struct Loss {
+    is_stored: bool,
+    /// Runs before the client notices.
+    meanwhile: Box<dyn FnOnce() + Send>,
+}
+
+struct Model {
+    account: ServiceAccount,
+    token: Mutex<&'static str>,
+    secret: Mutex<Value>,
+    loss: Mutex<Option<Loss>>,
+}
+
+impl Model {
+    fn start() -> (Arc<Self>, tempfile::TempDir) {
+        let (folder, listener) =
+            (tempfile::tempdir().expect("a directory"), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate");
+        fs::write(folder.path().join("ca.crt"), own.cert.pem()).expect("written");
+        fs::write(folder.path().join("token"), "first\n").expect("written");
+        let key = own.signing_key.serialize_der().try_into().expect("a key");
+        let tls =
+            rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .and_then(|tls| {
+                    tls.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key)
+                });
+        let server = listener.local_addr().expect("bound").to_string();
+        let model = Arc::new(Self {
+            account: ServiceAccount { server, folder: folder.path().into() },
+            token: Mutex::new("first"),
+            secret: Mutex::new(json!({ "metadata": { "resourceVersion": "v" } })),
+            loss: Mutex::default(),
+        });
+        let (served, tls) = (model.clone(), Arc::new(tls.expect("valid")));
+        thread::spawn(move || {
+            for socket in listener.incoming().flatten() {
+                let (model, tls) =
+                    (served.clone(), rustls::ServerConnection::new(tls.clone()).expect("valid"));
+                let mut stream = BufReader::new(rustls::StreamOwned::new(tls, socket));
+                thread::spawn(move || while model.answer(&mut stream).is_ok() {});
+            }
+        });
+        (model, folder)
+    }
+
+    fn connect(&self) -> Kubernetes {
+        Kubernetes::new(URL, &self.account).expect("a URL")
+    }
+
+    fn answer(&self, stream: &mut BufReader<impl Read + Write>) -> io::Result<()> {
+        let head: Vec<_> = stream.lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let header = |name| head.iter().find_map(|line| line.strip_prefix(name));
+        let mut body =
+            vec![0; header("content-length: ").map_or(0, |bytes| bytes.parse().expect("a number"))];
+        stream.read_exact(&mut body)?;
+        let is_write = head.first().ok_or(io::ErrorKind::UnexpectedEof)?.starts_with("PUT");
+        let loss = self.loss.lock().take_if(|_| is_write);
+        let status = match header("authorization: Bearer ") == Some(*self.token.lock()) {
+            true if is_write && loss.as_ref().is_none_or(|loss| loss.is_stored) => {
+                self.update(serde_json::from_slice(&body)?)
+            }
+            true => 200,
+            false => 401,
+        };
+        if let Some(loss) = loss {
+            (loss.meanwhile)();
+            return Err(io::ErrorKind::ConnectionReset.into());
+        }
+        let body = self.secret.lock().to_string();
+        stream.get_mut().write_all(
+            format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes(),
+        )
+    }
+
+    fn update(&self, mut new: Value) -> u16 {
+        let (mut secret, version) = (self.secret.lock(), &mut new["metadata"]["resourceVersion"]);
+        if *version != secret["metadata"]["resourceVersion"] {
+            return 409;
+        }
+        *version = format!("{:?}", noise(8)).into();
+        *secret = new;
+        200
+    }
+}
+
+#[test]
+fn a_model_of_the_api() {
+    let (model, folder) = Model::start();
+    let store = model.connect();
+    check_store(&store);
+    *model.token.lock() = "second";
+    assert!(matches!(store.read("a"), Err(MetadataError::Denied(_))));
+    fs::write(folder.path().join("token"), "second").expect("written");
+    check_limit(&store);
+}
+
+#[test]
+fn a_write_whose_answer_is_lost_learns_what_became_of_it() {
+    let outcome = |is_stored, rival_writes| {
+        let (model, _folder) = Model::start();
+        let rival = model.connect();
+        let meanwhile = Box::new(move || {
+            for _ in 0..rival_writes {
+                let revision = rival.read("a").expect("read").map(|found| found.revision);
+                rival.compare_and_set("a", revision, b"same").expect("set");
+            }
+        });
+        *model.loss.lock() = Some(Loss { is_stored, meanwhile });
+        model.connect().compare_and_set("a", None, b"same")
+    };
+    assert_eq!([outcome(true, 0), outcome(false, 0), outcome(true, 31)], [Ok(1), Ok(1), Ok(1)]);
+    assert_eq!(outcome(false, 1), Err(MetadataError::Conflict));
+    assert_eq!(outcome(true, 32), Err(MetadataError::Failed("it is not known whether a was written".into())));
+}
+
+#[test]
+fn damage_is_not_taken_for_an_empty_store() {
+    let (model, _folder) = Model::start();
+    let store = model.connect();
+    store.compare_and_set("a", None, b"value").expect("set");
+    let whole = model.secret.lock()["data"]["records"].as_str().expect("text").to_owned();
+    for length in 1..whole.len() {
+        model.secret.lock()["data"]["records"] = whole[..length].into();
+        assert!(matches!(store.read("a"), Err(MetadataError::Damaged(_))), "{length}");
+    }
+    for answer in
+        [json!([]), json!({ "metadata": {} }), json!({ "metadata": { "resourceVersion": "1" }, "data": 1 })]
+    {
+        *model.secret.lock() = answer;
+        assert!(matches!(store.compare_and_set("a", None, b""), Err(MetadataError::Failed(_))));
+    }
+    for wrong in ["a", "a/", "/b", "a/b/c", "a/..", "a/b?c", "A/b"] {
+        assert!(Kubernetes::new(&format!("kubernetes://{wrong}"), &model.account).is_err(), "{wrong}");
+    }
+}
