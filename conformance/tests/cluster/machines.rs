@@ -2,6 +2,7 @@
 //! own thread is in a fourth namespace, with the bridge.
 
 mod copies;
+mod declared;
 mod joining;
 mod loopback;
 mod metadata;
