@@ -49,7 +49,7 @@ help:
 	@echo "make build          the binary alone: $(BIN)  (PROFILE=dev, also for run and docs, is the build of make test)"
 	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
 	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
-	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=; PGO=1 packs make optimize's binary; REDOUBT_BIN= packs that binary)"
+	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=1 packs make optimize's binary; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
@@ -84,6 +84,8 @@ optimize:
 WITH_PGO := $(filter 1,$(PGO))
 package: $(if $(REDOUBT_BIN),,$(if $(WITH_PGO),optimize,build))
 	@packaging/build $(or $(REDOUBT_BIN),$(BIN)$(if $(WITH_PGO),-optimized)) $(DIST)
+	$(if $(OPERATOR_BIN),,tools/operator-cargo build --locked --release)
+	@packaging/build-operator $(or $(OPERATOR_BIN),$(CARGO_TARGET_DIR)/operator/release/redoubt-operator) $(DIST)
 
 test-install:
 	@tools/install-client

@@ -1,0 +1,465 @@
+//! The custom resources. Their comments are what `kubectl explain` prints.
+//!
+//! The schema bounds every number: one object that cannot be decoded would stop the watch of all.
+
+use k8s_openapi::api::core::v1::Toleration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::{CustomResource, CustomResourceExt};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// A Redoubt cluster: storage nodes, a writer and readers.
+#[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[kube(group = "redoubt.dev", version = "v1alpha1", kind = "Cluster", namespaced, status = "ClusterStatus")]
+#[kube(
+    shortname = "rdb",
+    category = "redoubt",
+    doc = "A Redoubt cluster: storage nodes, a writer and readers."
+)]
+#[kube(scale(
+    spec_replicas_path = ".spec.readers",
+    status_replicas_path = ".status.readers",
+    label_selector_path = ".status.readerSelector"
+))]
+#[kube(
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status"
+    ),
+    printcolumn(
+        name = "State",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Settled\")].reason"
+    ),
+    printcolumn(name = "Writer", type_ = "string", json_path = ".status.writer"),
+    printcolumn(name = "Readers", type_ = "integer", json_path = ".status.readers"),
+    printcolumn(name = "Copies", type_ = "string", json_path = ".status.copies"),
+    printcolumn(name = "Postgres", type_ = "integer", json_path = ".status.postgresVersion"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Image", type_ = "string", json_path = ".status.image", priority = 1),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Settled\")].message",
+        priority = 1
+    )
+)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [
+    rule("!has(self.snapshots) || has(self.archive)", "snapshots need an archive"),
+]))]
+pub struct ClusterSpec {
+    /// The server's image. Without it, the cluster follows the chart's `serverImage`.
+    pub image: Option<String>,
+    /// Secrets for pulling the image.
+    #[serde(default)]
+    pub image_pull_secrets: Vec<String>,
+    /// The major version of PostgreSQL: by default 15, or that of a restore's or clone's source.
+    #[schemars(extend("enum" = [15, 18]))]
+    pub postgres_version: Option<i32>,
+    /// Permits changes that stop the cluster: a new major version, or an image with other formats.
+    #[serde(default)]
+    pub allow_downtime: bool,
+    /// Instances beside the writer.
+    #[serde(default = "number::<1>")]
+    #[schemars(range(min = 0, max = 15))]
+    pub readers: i32,
+    /// Copies of the data, each on a storage node. It cannot change.
+    #[serde(default = "number::<6>")]
+    #[schemars(extend("enum" = [1, 3, 6]))]
+    pub copies: i32,
+    /// Values of `topology.kubernetes.io/zone` for the storage nodes; by default the first three. `[]` ignores zones.
+    pub zones: Option<Vec<String>>,
+    /// The members' volumes.
+    pub storage: Storage,
+    /// The pods of storage nodes.
+    pub nodes: Option<Scheduling>,
+    /// The pods of the writer and the readers.
+    pub instances: Option<Scheduling>,
+    /// A profile that allows io_uring, as a path below the kubelet's seccomp directory.
+    pub seccomp_profile: Option<String>,
+    /// Settings of `postgresql.conf`.
+    #[serde(default)]
+    pub settings: BTreeMap<String, Scalar>,
+    /// Lines of `pg_hba.conf`. By default every role may connect with its password.
+    #[serde(default = "password_for_all")]
+    pub access_rules: Vec<String>,
+    /// Where the continuous backup goes. The cluster gets a folder of its own there.
+    pub archive: Option<Archive>,
+    /// Snapshots on a schedule.
+    pub snapshots: Option<Schedule>,
+    /// A Secret whose entry `keys` has the master keys of encryption at rest, one on each line.
+    pub encryption_secret: Option<String>,
+    /// A Secret with `tls.crt` and `tls.key`, for clients' connections.
+    pub tls_secret: Option<String>,
+    /// Roles to create and keep so. One that leaves the list is not dropped.
+    #[serde(default)]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub roles: Vec<Role>,
+    /// Databases to create. One that leaves the list is not dropped.
+    #[serde(default = "app_database")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub databases: Vec<Database>,
+    /// Where the first data come from.
+    pub source: Option<Source>,
+    /// What is deleted with the Cluster: nothing that holds data, its volumes, or its volumes and its archive.
+    #[serde(default)]
+    pub deletion_policy: DeletionPolicy,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Storage {
+    /// Of each storage node's volume. It can grow if the class allows that.
+    #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_rule()]))]
+    pub size: String,
+    /// Of each instance's volume, which holds caches and temporary files.
+    #[serde(default = "instance_size")]
+    #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_rule()]))]
+    pub instance_size: String,
+    /// It cannot change.
+    pub storage_class_name: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Scheduling {
+    /// As in a container.
+    pub resources: Resources,
+    /// As in a pod.
+    pub node_selector: BTreeMap<String, String>,
+    /// As in a pod.
+    pub tolerations: Vec<Toleration>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Resources {
+    pub requests: BTreeMap<String, Scalar>,
+    pub limits: BTreeMap<String, Scalar>,
+}
+
+/// A string or a whole number.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Scalar(#[schemars(with = "IntOrString")] Value);
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [rule("has(self.url) != has(self.claim)", "give either url or claim")]))]
+pub struct Archive {
+    /// `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`.
+    #[schemars(pattern(r"^s3://[^\s?]+\?\S+$"))]
+    pub url: Option<String>,
+    /// A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
+    pub credentials_secret: Option<String>,
+    /// A PersistentVolumeClaim that all instances can mount at once.
+    pub claim: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Schedule {
+    /// Five fields as in cron, in UTC.
+    pub schedule: String,
+    /// How many of the scheduled snapshots stay.
+    #[serde(default = "number::<7>")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub keep: i32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Role {
+    /// A role that can log in gets the Secret `CLUSTER-NAME`, with `-` for `_`.
+    #[schemars(pattern(ROLE_NAME))]
+    pub name: String,
+    /// A Secret with the entry `password`. Without it, a password is generated.
+    pub password_secret: Option<String>,
+    /// True by default.
+    pub login: Option<bool>,
+    /// CREATEDB. Like the other attributes, it is left as it is unless it is given.
+    pub create_database: Option<bool>,
+    /// CREATEROLE.
+    pub create_role: Option<bool>,
+    /// REPLICATION.
+    pub replication: Option<bool>,
+    /// CONNECTION LIMIT; -1 is none.
+    #[schemars(range(min = -1, max = 1_000_000))]
+    pub connection_limit: Option<i32>,
+    /// Roles that are granted to it. One that leaves the list is revoked.
+    #[serde(default)]
+    #[schemars(inner(pattern(SQL_NAME)))]
+    pub member_of: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Database {
+    #[schemars(pattern(SQL_NAME))]
+    pub name: String,
+    /// It is created with a login unless `roles` lists it.
+    #[schemars(pattern(ROLE_NAME))]
+    pub owner: String,
+    /// Extensions to create in it.
+    #[serde(default)]
+    #[schemars(inner(pattern(SQL_NAME)))]
+    pub extensions: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Source {
+    /// Copies a moment of an archive.
+    Restore(Origin),
+    /// Starts from such a moment without writing its pages to the storage nodes.
+    Clone(Origin),
+    /// Copies a database of a running PostgreSQL, and follows it.
+    Import(Import),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [
+    rule("has(self.cluster) != has(self.archive)", "give either cluster or archive"),
+    rule("has(self.archive) == has(self.folder)", "archive and folder go together"),
+    rule(
+        "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1",
+        "give at most one of time, lsn, restorePoint and snapshot",
+    ),
+]))]
+pub struct Origin {
+    /// A Cluster of this namespace, also one that was deleted with `Retain`.
+    pub cluster: Option<String>,
+    /// Any other archive.
+    pub archive: Option<Archive>,
+    /// The folder within `archive`, as in its Cluster's `status.archiveFolder`.
+    pub folder: Option<String>,
+    /// A time with its offset from UTC. Without a target, the newest archived moment is taken.
+    pub time: Option<String>,
+    /// A position, as `pg_current_wal_lsn()` gives it.
+    pub lsn: Option<String>,
+    /// A name given to `pg_create_restore_point()`.
+    pub restore_point: Option<String>,
+    /// A snapshot's name.
+    pub snapshot: Option<String>,
+    /// Has a clone copy the shared pages, after which it no longer needs its source.
+    #[serde(default)]
+    pub detach: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Import {
+    /// A Secret whose entry `uri` leads to the database to move.
+    pub uri_secret: String,
+    /// Its name here.
+    #[schemars(pattern(SQL_NAME))]
+    pub database: String,
+    /// Objects to leave out, as for `redoubt import --exclude`.
+    #[serde(default)]
+    pub exclude: Vec<String>,
+    /// Finishes the move. Stop the source's writers first.
+    #[serde(default)]
+    pub cutover: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub enum DeletionPolicy {
+    #[default]
+    Retain,
+    DeleteVolumes,
+    DeleteAll,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterStatus {
+    /// Accepted, Ready, Settled and, where they apply, Archiving and Imported.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
+    /// The writer's pod.
+    pub writer: Option<String>,
+    /// Readers that serve.
+    #[serde(default)]
+    pub readers: i32,
+    /// Selects their pods.
+    pub reader_selector: Option<String>,
+    /// Storage nodes that have caught up, of all.
+    pub copies: Option<String>,
+    /// The writer's image.
+    pub image: Option<String>,
+    /// The major version of PostgreSQL.
+    pub postgres_version: Option<i32>,
+    /// The cluster's folder within its archive.
+    pub archive_folder: Option<String>,
+}
+
+/// What to keep.
+#[derive(CustomResource, Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[kube(group = "redoubt.dev", version = "v1alpha1", kind = "Snapshot", namespaced, status = "SnapshotStatus")]
+#[kube(category = "redoubt", doc = "A moment that a Cluster's archive keeps until this object is deleted.")]
+#[kube(
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status"
+    ),
+    printcolumn(name = "Time", type_ = "string", json_path = ".status.time"),
+    printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
+        priority = 1
+    )
+)]
+pub struct SnapshotSpec {
+    /// A Cluster of this namespace that has an archive.
+    #[schemars(length(min = 1, max = 40))]
+    #[schemars(extend("x-kubernetes-validations" = [rule("self == oldSelf", "a snapshot's cluster cannot change")]))]
+    pub cluster: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotStatus {
+    /// Ready.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
+    /// The moment that is kept.
+    pub time: Option<String>,
+    /// Its position in the log.
+    pub lsn: Option<String>,
+    /// The size of the archived objects that it needs.
+    pub bytes: Option<i64>,
+    /// The archive that has it.
+    pub location: Option<String>,
+}
+
+/// The CustomResourceDefinitions, as the chart has them.
+pub fn definitions() -> String {
+    // Names of Services and pods are made from a cluster's.
+    let names = [
+        (
+            Cluster::crd(),
+            "self.metadata.name.matches('^[a-z][-a-z0-9]{0,39}$')",
+            "the name begins with a letter, and has at most 40 characters and no dot",
+        ),
+        (Snapshot::crd(), "self.metadata.name.size() <= 63", "the name has at most 63 characters"),
+    ];
+    let mut text = String::from("# Generated by `redoubt-operator crds`. Do not edit.\n");
+    for (definition, test, message) in names {
+        let mut definition = json!(definition);
+        definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] =
+            json!([rule(test, message)]);
+        text +=
+            &format!("---\n{}", serde_saphyr::to_string(&definition).expect("JSON can be written as YAML"));
+    }
+    text
+}
+
+impl ClusterSpec {
+    /// The source of a restore or a clone.
+    pub fn origin(&self) -> Option<&Origin> {
+        match &self.source {
+            Some(Source::Restore(origin) | Source::Clone(origin)) => Some(origin),
+            _ => None,
+        }
+    }
+
+    pub fn import(&self) -> Option<&Import> {
+        match &self.source {
+            Some(Source::Import(import)) => Some(import),
+            _ => None,
+        }
+    }
+
+    pub fn is_clone(&self) -> bool {
+        matches!(self.source, Some(Source::Clone(_)))
+    }
+
+    /// Redoubt's own names of the zones that hold copies.
+    pub fn zone_letters(&self) -> &'static [char] {
+        if self.copies == 1 { &['a'] } else { &['a', 'b', 'c'] }
+    }
+
+    /// The listed roles, the superuser and the databases' owners.
+    pub fn all_roles(&self) -> Vec<Role> {
+        let mut roles = self.roles.clone();
+        for name in self.databases.iter().map(|database| database.owner.as_str()).chain([SUPERUSER]) {
+            if roles.iter().all(|role| role.name != name) {
+                roles.push(Role { name: name.into(), ..Role::default() });
+            }
+        }
+        roles
+    }
+}
+
+impl Role {
+    pub fn can_log_in(&self) -> bool {
+        self.login != Some(false)
+    }
+
+    /// What follows the cluster's name in that of its Secret.
+    pub fn secret_suffix(&self) -> String {
+        if self.name == SUPERUSER { "superuser".into() } else { self.name.replace('_', "-") }
+    }
+}
+
+impl Archive {
+    /// Where pods have the claim.
+    pub fn mount_path(&self) -> Option<String> {
+        self.claim.as_ref().map(|claim| format!("/archives/{claim}"))
+    }
+
+    /// A folder of it, as the server is told.
+    pub fn location(&self, folder: &str) -> String {
+        let root = self.mount_path().or(self.url.clone()).unwrap_or_default();
+        let (path, options) = root.split_at(root.find('?').unwrap_or(root.len()));
+        format!("{}/{folder}{options}", path.trim_end_matches('/'))
+    }
+}
+
+impl Scalar {
+    pub fn text(&self) -> String {
+        self.0.as_str().map_or_else(|| self.0.to_string(), String::from)
+    }
+}
+
+pub const SUPERUSER: &str = "postgres";
+const ROLE_NAME: &str = "^[a-z]([a-z0-9_]{0,61}[a-z0-9])?$";
+const SQL_NAME: &str = "^[ -~]{1,63}$";
+
+fn rule(test: &str, message: &str) -> Value {
+    json!({ "rule": test, "message": message })
+}
+
+fn size_rule() -> Value {
+    rule("isQuantity(self)", "give a size such as 100Gi")
+}
+
+fn number<const N: i32>() -> i32 {
+    N
+}
+
+fn instance_size() -> String {
+    "10Gi".into()
+}
+
+fn password_for_all() -> Vec<String> {
+    vec!["host all all all scram-sha-256".into()]
+}
+
+fn app_database() -> Vec<Database> {
+    vec![Database { name: "app".into(), owner: "app".into(), extensions: Vec::new() }]
+}
+
+/// A spec with these fields, and defaults for the rest.
+#[cfg(test)]
+pub fn spec_with(fields: &str) -> ClusterSpec {
+    let mut spec: Value = serde_saphyr::from_str(&format!("{{{fields}}}")).unwrap();
+    spec["storage"]["size"] = json!("1Gi");
+    serde_json::from_value(spec).unwrap()
+}

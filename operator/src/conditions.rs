@@ -1,0 +1,41 @@
+//! The conditions of an object's status. Each change of a condition's reason is an event too.
+
+use crate::error::Result;
+use crate::kubernetes::{Namespace, Object};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::jiff::Timestamp;
+use kube::runtime::events::EventType;
+
+/// Each outcome is named by its condition, which is true if it is `Ok`.
+pub async fn update(
+    namespace: &Namespace,
+    object: &impl Object,
+    before: &[Condition],
+    outcomes: &[(&str, Result)],
+) -> Vec<Condition> {
+    let mut conditions = Vec::new();
+    for (name, outcome) in outcomes {
+        let (status, reason, message) = match outcome {
+            Ok(()) => ("True", *name, String::new()),
+            Err(error) => ("False", error.reason(), error.to_string()),
+        };
+        let old = before.iter().find(|old| old.type_ == *name);
+        if old.is_none_or(|old| old.reason != reason) {
+            let kind =
+                if outcome.is_ok() || reason == "Waiting" { EventType::Normal } else { EventType::Warning };
+            let (reason, note) =
+                if outcome.is_ok() { (name.to_string(), *name) } else { (format!("Not{name}"), &*message) };
+            namespace.event(&object.object_ref(&()), kind, &reason, note).await;
+        }
+        let since = old.filter(|old| old.status == status).map(|old| old.last_transition_time.clone());
+        conditions.push(Condition {
+            type_: name.to_string(),
+            status: status.into(),
+            reason: reason.into(),
+            message,
+            observed_generation: object.meta().generation,
+            last_transition_time: since.unwrap_or_else(|| Time(Timestamp::now())),
+        });
+    }
+    conditions
+}

@@ -1,0 +1,43 @@
+//! The server's configuration files, made from a spec.
+
+use crate::record::Record;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The user's settings and those of the archive, by their names in lower case.
+pub fn settings(record: &Record) -> BTreeMap<String, String> {
+    let given = record.spec.settings.iter().map(|(name, value)| (name.to_lowercase(), value.text()));
+    let (mut settings, location) = (BTreeMap::from_iter(given), record.archive_location());
+    settings.insert("archive_mode".into(), if location.is_some() { "on" } else { "off" }.into());
+    settings.extend(location.map(|location| ("redoubt.archive_location".into(), location)));
+    settings
+}
+
+/// Each file's name with its text. The first access rule admits the operator, which runs psql in the writer's pod.
+pub fn files(record: &Record) -> Value {
+    let line = |(name, value): (String, String)| {
+        format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''"))
+    };
+    json!({
+        "postgresql.conf": String::from_iter(settings(record).into_iter().map(line)),
+        "pg_hba.conf": format!("local all postgres peer map=operator\n{}\n", record.spec.access_rules.join("\n")),
+        "pg_ident.conf": "operator redoubt postgres\n",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::spec_with;
+
+    #[test]
+    fn values_stay_values_and_the_folder_comes_before_the_options() {
+        let spec = spec_with(
+            r#"settings: {A.b: "it's \\", c: 5000000000}, archive: {url: "s3://b/p/?endpoint=http://s/"}"#,
+        );
+        assert_eq!(
+            files(&Record::new(spec, "own".into()))["postgresql.conf"],
+            "a.b = 'it''s \\\\'\narchive_mode = 'on'\nc = '5000000000'\nredoubt.archive_location = 's3://b/p/own?endpoint=http://s/'\n"
+        );
+    }
+}

@@ -1,0 +1,273 @@
+//! What to do next with a cluster's members: a pure function of what is observed. The rules are numbered in the README.
+
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;
+
+use serde::Deserialize;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted {
+    pub copies: usize,
+    pub readers: usize,
+    /// The first instance has to fill the volume from an archive. A second would make an empty one.
+    pub is_restoring: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    /// What the instances' StatefulSet asks for now.
+    pub instance_replicas: usize,
+    pub seats: Vec<Seat>,
+    /// The cluster's own list of its members, unless no pod has answered.
+    pub members: Option<Vec<Member>>,
+}
+
+/// A name in a StatefulSet, with the pod and the claim that it has now.
+#[derive(Clone, Debug)]
+pub struct Seat {
+    pub name: String,
+    pub kind: Kind,
+    pub ordinal: usize,
+    pub pod: Option<Pod>,
+    pub claim: Claim,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Node,
+    Instance,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Pod {
+    pub health: Health,
+    pub revision: Revision,
+    pub is_writer: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Health {
+    Terminating,
+    /// Its server does not run.
+    Down,
+    /// It runs, and nothing more is known.
+    Unknown,
+    /// It runs, and is known not to serve yet.
+    Behind,
+    /// A node that has caught up, or an instance that is ready in its role.
+    Serving,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Revision {
+    Current,
+    Outdated,
+    /// It cannot run beside current pods.
+    OtherFormats,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Claim {
+    Absent,
+    Present,
+    /// Its volume no longer exists.
+    Lost,
+    /// It goes, with its data, as soon as its pod does.
+    Terminating,
+}
+
+/// An entry of `members` in `redoubt ctl status --json`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Member {
+    pub kind: Kind,
+    pub id: u16,
+    /// The pod that it joined in.
+    pub name: Option<String>,
+    pub state: Option<NodeState>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeState {
+    Active,
+    Draining,
+    Spare,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision {
+    pub runs_nodes: bool,
+    pub instance_replicas: usize,
+    pub step: Step,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    Settled,
+    /// For what.
+    Wait(String),
+    /// A pod, within its disruption budget.
+    Evict(String),
+    /// A pod whose server does not run.
+    DeletePod(String),
+    DeleteClaim(String),
+    SwitchOver(u16),
+    AddNode(u16),
+    DrainNode(u16),
+    RemoveNode(u16),
+    RemoveInstance(u16),
+}
+
+pub fn decide(wanted: Wanted, observed: &Observed) -> Decision {
+    // Rule 7.
+    if observed.seats.iter().any(|seat| seat.pod.is_some_and(|pod| pod.revision == Revision::OtherFormats)) {
+        let runs_nodes = observed.of(Kind::Instance).any(|seat| seat.pod.is_some());
+        return Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) };
+    }
+    let instance_replicas = instance_replicas(wanted, observed);
+    let step = replace_idle(wanted, observed)
+        .or_else(|| mend_membership(observed))
+        .or_else(|| retire_instances(observed, instance_replicas.max(observed.instance_replicas)))
+        .or_else(|| move_writer(wanted, observed))
+        .unwrap_or_else(|| roll(wanted, observed, instance_replicas));
+    Decision { runs_nodes: true, instance_replicas, step }
+}
+
+/// The member that a pod is now: the last to have joined under its name.
+pub fn member_in<'a>(members: &'a [Member], pod: &str) -> Option<&'a Member> {
+    members.iter().filter(|member| member.name.as_deref() == Some(pod)).max_by_key(|member| member.id)
+}
+
+impl Observed {
+    pub fn writer(&self) -> Option<&Seat> {
+        self.seats.iter().find(|seat| seat.is_writer())
+    }
+
+    pub fn serving(&self, kind: Kind) -> impl Iterator<Item = &Seat> {
+        self.of(kind).filter(|seat| seat.is(Health::Serving))
+    }
+
+    fn of(&self, kind: Kind) -> impl Iterator<Item = &Seat> {
+        self.seats.iter().filter(move |seat| seat.kind == kind)
+    }
+}
+
+impl Seat {
+    pub fn is(&self, health: Health) -> bool {
+        self.pod.is_some_and(|pod| pod.health == health)
+    }
+
+    pub fn is_writer(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.is_writer)
+    }
+
+    fn needs_new_pod(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.revision != Revision::Current || self.claim == Claim::Terminating)
+    }
+}
+
+/// Rule 4.
+fn instance_replicas(wanted: Wanted, observed: &Observed) -> usize {
+    let count = wanted.readers + 1;
+    match observed.writer() {
+        _ if wanted.is_restoring => 1,
+        Some(writer) => count.max(writer.ordinal + 1).max(if writer.needs_new_pod() { 2 } else { 1 }),
+        None => count.max(observed.instance_replicas),
+    }
+}
+
+/// Rules 2 and 5: pods that do not serve need not wait for their turn, and a new template may be what they lack.
+fn replace_idle(wanted: Wanted, observed: &Observed) -> Option<Step> {
+    observed.seats.iter().find_map(|seat| {
+        let others = observed.serving(Kind::Node).filter(|other| other.name != seat.name).count();
+        let is_dispensable = seat.kind == Kind::Instance || others > wanted.copies / 2;
+        let step = match seat.pod.map(|pod| pod.health) {
+            _ if seat.claim == Claim::Lost && is_dispensable => Step::DeleteClaim,
+            _ if !seat.needs_new_pod() => return None,
+            Some(Health::Down) if is_dispensable || seat.claim != Claim::Terminating => Step::DeletePod,
+            Some(Health::Behind) if is_dispensable && !seat.is_writer() => Step::Evict,
+            _ => return None,
+        };
+        Some(step(seat.name.clone()))
+    })
+}
+
+/// Rule 6.
+fn mend_membership(observed: &Observed) -> Option<Step> {
+    let members = observed.members.as_deref()?;
+    let has_volume = members.iter().any(|member| member.state == Some(NodeState::Active));
+    members.iter().find_map(|member| {
+        let newest = member_in(members, member.name.as_deref()?)?;
+        let step = match (member.state, member.id == newest.id) {
+            (Some(NodeState::Spare), true) if has_volume => Step::AddNode,
+            (Some(NodeState::Active), false) if newest.state == Some(NodeState::Active) => Step::DrainNode,
+            (Some(NodeState::Spare), false) => Step::RemoveNode,
+            (_, false) if member.kind == Kind::Instance => Step::RemoveInstance,
+            _ => return None,
+        };
+        Some(step(member.id))
+    })
+}
+
+/// The claim goes before the member, because the directory of a removed member could never start again.
+fn retire_instances(observed: &Observed, replicas: usize) -> Option<Step> {
+    observed.writer()?;
+    let mut empty = observed.of(Kind::Instance).filter(|seat| seat.ordinal >= replicas && seat.pod.is_none());
+    empty.find_map(|seat| match seat.claim {
+        Claim::Present | Claim::Lost => Some(Step::DeleteClaim(seat.name.clone())),
+        Claim::Absent => Some(Step::RemoveInstance(member_in(observed.members.as_deref()?, &seat.name)?.id)),
+        Claim::Terminating => None,
+    })
+}
+
+/// Away from a seat that is to go.
+fn move_writer(wanted: Wanted, observed: &Observed) -> Option<Step> {
+    observed.writer().filter(|writer| writer.ordinal > wanted.readers && writer.is(Health::Serving))?;
+    switch_over(observed, wanted.readers + 1)
+}
+
+fn switch_over(observed: &Observed, below: usize) -> Option<Step> {
+    let fit = observed.serving(Kind::Instance).filter(|seat| seat.ordinal < below && !seat.needs_new_pod());
+    let next = fit.min_by_key(|seat| seat.ordinal)?;
+    Some(Step::SwitchOver(member_in(observed.members.as_deref()?, &next.name)?.id))
+}
+
+/// Rules 1 and 3.
+fn roll(wanted: Wanted, observed: &Observed, replicas: usize) -> Step {
+    let Some(writer) = observed.writer() else { return Step::Wait("a writer".into()) };
+    if observed.serving(Kind::Node).count() < wanted.copies {
+        let late = observed.of(Kind::Node).find(|seat| !seat.is(Health::Serving));
+        return Step::Wait(format!("{} to catch up", late.map_or("a storage node", |seat| &seat.name)));
+    }
+    if let Some(node) = observed.of(Kind::Node).find(|seat| seat.needs_new_pod()) {
+        if wanted.copies == 1 && node.claim == Claim::Terminating {
+            return Step::Wait(format!("you: the deleted claim of {} holds the only copy", node.name));
+        }
+        return Step::Evict(node.name.clone());
+    }
+    // A writer that is not ready may be cured by the change, so it holds nothing up.
+    if let Some(late) = observed
+        .of(Kind::Instance)
+        .find(|seat| !seat.is_writer() && (seat.ordinal >= replicas || !seat.is(Health::Serving)))
+    {
+        return Step::Wait(format!(
+            "{} to {}",
+            late.name,
+            if late.ordinal < replicas { "serve" } else { "go" }
+        ));
+    }
+    if observed.of(Kind::Instance).count() < replicas {
+        return Step::Wait("a reader to start".into());
+    }
+    if let Some(reader) = observed.of(Kind::Instance).find(|seat| seat.needs_new_pod() && !seat.is_writer()) {
+        return Step::Evict(reader.name.clone());
+    }
+    match switch_over(observed, replicas) {
+        Some(step) if writer.needs_new_pod() => step,
+        _ if writer.is(Health::Serving) && !writer.needs_new_pod() => Step::Settled,
+        _ => Step::Wait(format!("{} to serve", writer.name)),
+    }
+}

@@ -1,0 +1,383 @@
+//! `decide` and `History` run a model cluster under a seed. Pods die, volumes are lost, the spec changes, reports go missing,
+//! and the operator restarts between any two of its writes. Then the faults end, and the cluster has to settle.
+//!
+//! A tick is a second, and a pass is within one tick. The model has no disruption budget, so the decision alone must be safe.
+
+use super::*;
+use crate::report::{Group, History, Segment, Writer};
+use fastrand::Rng;
+use std::time::Duration;
+
+const FAULTY_TICKS: u64 = 500;
+const HEALING_TICKS: u64 = 1500;
+/// For so long the writer takes a node that has died for connected.
+const SILENCE_TICKS: u64 = 4;
+const MAX_INSTANCES: usize = 4;
+
+/// Each misleads the operator, or changes what it has decided.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Bug {
+    RunningCountsAsCaughtUp,
+    UnknownCountsAsCaughtUp,
+    TerminatingCountsAsServing,
+    HistoryDoesNotAge,
+    EvictsTheWriter,
+    ScalesDownAtOnce,
+    RemovesTheMemberBeforeItsClaim,
+    NeverDrains,
+}
+
+type Verdict = Result<(), &'static str>;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    Absent,
+    Starting,
+    Running,
+    Serving,
+    Terminating,
+}
+
+/// The truth about a seat.
+struct Place {
+    name: String,
+    kind: Kind,
+    ordinal: usize,
+    claim: Claim,
+    /// Whose directory its volume has.
+    member: Option<u16>,
+    phase: Phase,
+    template: u32,
+    container: u64,
+    served_at: Option<u64>,
+}
+
+struct World {
+    rng: Rng,
+    bug: Option<Bug>,
+    now: u64,
+    wanted: Wanted,
+    /// The spec's template, and the one that the StatefulSets have.
+    templates: (u32, u32),
+    replicas: usize,
+    places: Vec<Place>,
+    members: Vec<Member>,
+    last_id: u16,
+    writer: Option<usize>,
+    history: History,
+}
+
+fn run(seed: u64, bug: Option<Bug>) -> Verdict {
+    let mut world = World::new(seed, bug);
+    while world.now < FAULTY_TICKS + HEALING_TICKS {
+        world.now += 1;
+        if world.now < FAULTY_TICKS {
+            world.disturb();
+        }
+        for index in 0..world.places.len() {
+            world.advance(index)?;
+        }
+        if world.pass()? == Step::Settled && world.now > FAULTY_TICKS + SILENCE_TICKS && world.is_as_wanted()
+        {
+            return Ok(());
+        }
+    }
+    Err("it does not settle")
+}
+
+impl World {
+    fn new(seed: u64, bug: Option<Bug>) -> Self {
+        let copies = if seed.is_multiple_of(3) { 3 } else { 6 };
+        let seats =
+            (0..copies).map(|n| (Kind::Node, n)).chain((0..MAX_INSTANCES).map(|n| (Kind::Instance, n)));
+        let place = |(kind, ordinal): (Kind, usize)| Place {
+            name: format!("{}-{ordinal}", kind.label()),
+            kind,
+            ordinal,
+            claim: Claim::Absent,
+            member: None,
+            phase: Phase::Absent,
+            template: 0,
+            container: 0,
+            served_at: None,
+        };
+        Self {
+            rng: Rng::with_seed(seed),
+            bug,
+            now: 0,
+            wanted: Wanted { copies, readers: 1, is_restoring: false },
+            templates: (0, 0),
+            replicas: 0,
+            places: seats.map(place).collect(),
+            members: Vec::new(),
+            last_id: 0,
+            writer: None,
+            history: History::default(),
+        }
+    }
+
+    fn fault(&mut self, one_in: u32) -> bool {
+        self.now < FAULTY_TICKS && self.rng.u32(..one_in) == 0
+    }
+
+    fn serving_nodes(&self) -> usize {
+        self.places.iter().filter(|place| place.kind == Kind::Node && place.phase == Phase::Serving).count()
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.serving_nodes() > self.wanted.copies / 2
+    }
+
+    fn stop(&mut self, index: usize, phase: Phase) {
+        self.writer.take_if(|writer| *writer == index);
+        if ![Phase::Absent, Phase::Terminating].contains(&self.places[index].phase) {
+            self.places[index].phase = phase;
+        }
+    }
+
+    fn disturb(&mut self) {
+        let index = self.rng.usize(..self.places.len());
+        let may_lose =
+            self.serving_nodes() == self.wanted.copies && self.places[index].claim == Claim::Present;
+        match self.rng.u32(..250) {
+            0..2 => self.templates.0 += 1,
+            2..7 => self.wanted.readers = self.rng.usize(..MAX_INSTANCES),
+            7..10 => self.stop(index, Phase::Starting),
+            10..13 => self.stop(index, Phase::Terminating),
+            13..15 if may_lose && self.places.iter().all(|place| place.claim != Claim::Terminating) => {
+                (self.places[index].claim, self.places[index].member) = (Claim::Lost, None);
+                self.stop(index, Phase::Starting);
+            }
+            15 if may_lose => self.places[index].claim = Claim::Terminating,
+            16 if self.rng.bool() => {
+                (0..self.places.len()).for_each(|index| self.stop(index, Phase::Starting))
+            }
+            _ => {}
+        }
+    }
+
+    /// What Kubernetes and the server do by themselves.
+    fn advance(&mut self, index: usize) -> Verdict {
+        let is_wanted = self.places[index].kind == Kind::Node || self.places[index].ordinal < self.replicas;
+        if !is_wanted {
+            self.stop(index, Phase::Terminating);
+        }
+        let (has_quorum, place) = (self.has_quorum(), &mut self.places[index]);
+        let is_namesake = |member: &Member| member.name.as_ref() == Some(&place.name);
+        match place.phase {
+            Phase::Serving => place.served_at = Some(self.now),
+            _ if self.rng.u32(..3) == 0 => {}
+            Phase::Terminating => place.phase = Phase::Absent,
+            Phase::Absent if place.claim == Claim::Terminating => {
+                (place.claim, place.member) = (Claim::Absent, None)
+            }
+            Phase::Absent if is_wanted => {
+                (place.phase, place.template) = (Phase::Starting, self.templates.1);
+                place.claim = if place.claim == Claim::Lost { Claim::Lost } else { Claim::Present };
+            }
+            Phase::Starting if place.claim == Claim::Present && place.member.is_none() => {
+                self.last_id += 1;
+                let state =
+                    if self.members.iter().any(is_namesake) { NodeState::Spare } else { NodeState::Active };
+                let state = (place.kind == Kind::Node).then_some(state);
+                self.members.push(Member {
+                    kind: place.kind,
+                    id: self.last_id,
+                    name: Some(place.name.clone()),
+                    state,
+                });
+                (place.member, place.served_at) = (Some(self.last_id), None);
+            }
+            Phase::Starting if place.member.is_some() => {
+                self.members
+                    .iter()
+                    .find(|member| Some(member.id) == place.member)
+                    .ok_or("a removed member's directory is started")?;
+                (place.phase, place.container) = (Phase::Running, self.rng.u64(..));
+            }
+            Phase::Running if self.rng.u32(..4) == 0 => {
+                let mut namesakes =
+                    Vec::from_iter(self.members.iter_mut().filter(|member| is_namesake(member)));
+                let is_placed = namesakes
+                    .iter()
+                    .all(|one| (one.state == Some(NodeState::Active)) == (Some(one.id) == place.member));
+                if is_placed || (place.kind == Kind::Instance && has_quorum) {
+                    namesakes.retain(|member| member.state == Some(NodeState::Draining));
+                    namesakes.into_iter().for_each(|drained| drained.state = Some(NodeState::Spare));
+                    place.phase = Phase::Serving;
+                }
+            }
+            _ => {}
+        }
+        if place.kind == Kind::Instance && place.phase == Phase::Serving && self.rng.bool() {
+            self.writer.get_or_insert(index);
+        }
+        Ok(())
+    }
+
+    /// The volume is idle, so only the connection tells a node that serves from one that does not.
+    fn writers_report(&self) -> Writer {
+        let segment = |place: &Place| {
+            let ready = place.served_at.is_some_and(|at| self.now <= at + SILENCE_TICKS);
+            Some(Segment { node: place.member?, segment: 0, scl: 1, ready })
+        };
+        let segments = self.places[..self.wanted.copies].iter().filter_map(segment).collect();
+        Writer {
+            postgres_version: None,
+            archiver: None,
+            groups: vec![Group { pg: 0, tail: 1, change: None, segments }],
+        }
+    }
+
+    fn observe(&mut self) -> Observed {
+        let has_report = !self.fault(10);
+        let report = self.writer.filter(|_| has_report).map(|_| self.writers_report());
+        if let Some(report) = &report {
+            let running =
+                self.places.iter().filter(|place| matches!(place.phase, Phase::Running | Phase::Serving));
+            let at = Duration::from_secs(
+                self.now * if self.bug == Some(Bug::HistoryDoesNotAge) { 100 } else { 1 },
+            );
+            self.history.note(at, running.map(|place| place.container.to_string()).collect(), report);
+        }
+        let seat = |(index, place): (usize, &Place)| {
+            let health = match (place.phase, place.kind, &report) {
+                (Phase::Terminating, ..) => Health::Terminating,
+                (Phase::Starting, ..) => Health::Down,
+                (_, Kind::Node, Some(report)) => {
+                    self.history.health(&place.container.to_string(), place.member, report)
+                }
+                (Phase::Serving, Kind::Instance, _) if has_report => Health::Serving,
+                (_, Kind::Instance, _) if has_report => Health::Behind,
+                _ => Health::Unknown,
+            };
+            let health = match (self.bug, health) {
+                (Some(Bug::RunningCountsAsCaughtUp), Health::Behind)
+                | (Some(Bug::UnknownCountsAsCaughtUp), Health::Unknown)
+                | (Some(Bug::TerminatingCountsAsServing), Health::Terminating) => Health::Serving,
+                _ => health,
+            };
+            let revision =
+                if place.template == self.templates.0 { Revision::Current } else { Revision::Outdated };
+            let pod = (place.phase != Phase::Absent).then_some(Pod {
+                health,
+                revision,
+                is_writer: has_report && self.writer == Some(index),
+            });
+            let is_seen = pod.is_some()
+                || place.claim != Claim::Absent
+                || member_in(&self.members, &place.name).is_some();
+            is_seen.then(|| Seat {
+                name: place.name.clone(),
+                kind: place.kind,
+                ordinal: place.ordinal,
+                pod,
+                claim: place.claim,
+            })
+        };
+        let seats = self.places.iter().enumerate().filter_map(seat).collect();
+        Observed {
+            instance_replicas: self.replicas,
+            seats,
+            members: has_report.then(|| self.members.clone()),
+        }
+    }
+
+    fn restarts(&mut self) -> bool {
+        self.fault(60).then(|| self.history = History::default()).is_some()
+    }
+
+    fn pass(&mut self) -> Result<Step, &'static str> {
+        let Decision { instance_replicas, step, .. } = decide(self.wanted, &self.observe());
+        if self.restarts() {
+            return Ok(step);
+        }
+        self.templates.1 = self.templates.0;
+        self.replicas =
+            if self.bug == Some(Bug::ScalesDownAtOnce) { self.wanted.readers + 1 } else { instance_replicas };
+        if self.writer.is_some_and(|writer| self.places[writer].ordinal >= self.replicas) {
+            return Err("the writer is scaled away");
+        }
+        let step = match (self.bug, step) {
+            (Some(Bug::EvictsTheWriter), Step::SwitchOver(_)) => {
+                Step::Evict(self.places[self.writer.unwrap()].name.clone())
+            }
+            (Some(Bug::NeverDrains), Step::DrainNode(_)) => Step::Settled,
+            (Some(Bug::RemovesTheMemberBeforeItsClaim), Step::DeleteClaim(name)) => {
+                let member = member_in(&self.members, &name).filter(|member| member.kind == Kind::Instance);
+                member.map_or(Step::DeleteClaim(name), |member| Step::RemoveInstance(member.id))
+            }
+            (_, step) => step,
+        };
+        if !self.restarts() {
+            self.take(&step)?;
+        }
+        Ok(step)
+    }
+
+    fn take(&mut self, step: &Step) -> Verdict {
+        let named = |name: &str| self.places.iter().position(|place| place.name == name).unwrap();
+        let holder = |id: &u16| self.places.iter().position(|place| place.member == Some(*id));
+        match step {
+            Step::Settled | Step::Wait(_) => {}
+            Step::Evict(name) | Step::DeletePod(name) => {
+                let (index, had_quorum) = (named(name), self.has_quorum());
+                if self.writer == Some(index) {
+                    return Err("the writer goes without a switchover");
+                }
+                self.stop(index, Phase::Terminating);
+                if had_quorum && !self.has_quorum() {
+                    return Err("the write quorum is given up");
+                }
+            }
+            Step::DeleteClaim(name) => {
+                let index = named(name);
+                if self.places[index].kind == Kind::Node && self.places[index].member.is_some() {
+                    return Err("a copy is deleted");
+                }
+                self.places[index].claim = Claim::Terminating;
+            }
+            Step::SwitchOver(id) => self.writer = holder(id),
+            Step::DrainNode(id) | Step::RemoveNode(id) if holder(id).is_some() => {
+                return Err("a copy is deleted");
+            }
+            Step::AddNode(id) | Step::DrainNode(id) => {
+                let state = if *step == Step::AddNode(*id) { NodeState::Active } else { NodeState::Draining };
+                self.members.iter_mut().find(|member| member.id == *id).unwrap().state = Some(state);
+            }
+            Step::RemoveNode(id) | Step::RemoveInstance(id) => self.members.retain(|member| member.id != *id),
+        }
+        Ok(())
+    }
+
+    fn is_as_wanted(&self) -> bool {
+        let (used, unused) = self.places.split_at(self.wanted.copies + self.wanted.readers + 1);
+        used.iter().all(|place| {
+            (place.phase, place.template, place.claim) == (Phase::Serving, self.templates.0, Claim::Present)
+        }) && unused.iter().all(|place| (place.phase, place.claim) == (Phase::Absent, Claim::Absent))
+            && self.members.len() == used.len()
+    }
+}
+
+#[test]
+fn the_write_quorum_is_kept_and_the_cluster_settles() {
+    for seed in 0..std::env::var("OPERATOR_SEEDS").map_or(100, |count| count.parse().expect("a number")) {
+        assert_eq!(run(seed, None), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    for (bug, verdict) in [
+        (Bug::RunningCountsAsCaughtUp, "the write quorum is given up"),
+        (Bug::UnknownCountsAsCaughtUp, "the write quorum is given up"),
+        (Bug::TerminatingCountsAsServing, "the write quorum is given up"),
+        (Bug::HistoryDoesNotAge, "the write quorum is given up"),
+        (Bug::EvictsTheWriter, "the writer goes without a switchover"),
+        (Bug::ScalesDownAtOnce, "the writer is scaled away"),
+        (Bug::RemovesTheMemberBeforeItsClaim, "a removed member's directory is started"),
+        (Bug::NeverDrains, "it does not settle"),
+    ] {
+        assert!((0..500).any(|seed| run(seed, Some(bug)) == Err(verdict)), "{bug:?}");
+    }
+}

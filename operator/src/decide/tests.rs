@@ -1,0 +1,150 @@
+use super::*;
+
+/// A sound cluster of the nodes `n0` to `n5` and some instances from `i0` on, which is the writer. Members' numbers are the
+/// ordinals. Each of the `deviations` is the beginning of seats' names and what is different about them.
+fn observed(instances: usize, deviations: &str) -> Observed {
+    let (mut seats, mut members) = (Vec::new(), Vec::new());
+    for (kind, ordinal) in (0..6).map(|n| (Kind::Node, n)).chain((0..instances).map(|n| (Kind::Instance, n)))
+    {
+        let name = format!("{:.1}{ordinal}", kind.label());
+        let mut pod = Pod { health: Health::Serving, revision: Revision::Current, is_writer: name == "i0" };
+        let state = (kind == Kind::Node).then_some(NodeState::Active);
+        let mut member = Member { kind, id: ordinal as u16, name: Some(name.clone()), state };
+        let (mut claim, mut has_pod) = (Claim::Present, true);
+        let own = deviations
+            .split(", ")
+            .filter_map(|one| one.split_once(' '))
+            .filter(|(of, _)| name.starts_with(of));
+        for word in own.flat_map(|(_, words)| words.split(' ')) {
+            match word {
+                "old" => pod.revision = Revision::Outdated,
+                "other-formats" => pod.revision = Revision::OtherFormats,
+                "down" => pod.health = Health::Down,
+                "behind" => pod.health = Health::Behind,
+                "unknown" => pod.health = Health::Unknown,
+                "writer" | "reader" => pod.is_writer = word == "writer",
+                "gone" => has_pod = false,
+                "lost" => claim = Claim::Lost,
+                "deleted" => claim = Claim::Terminating,
+                "unclaimed" => claim = Claim::Absent,
+                "spare" => member.state = Some(NodeState::Spare),
+                "active" => member.state = Some(NodeState::Active),
+                "then" => {
+                    members.push(member.clone());
+                    member.id += 10;
+                }
+                other => panic!("{other}"),
+            }
+        }
+        members.push(member);
+        seats.push(Seat { name, kind, ordinal, pod: has_pod.then_some(pod), claim });
+    }
+    let instance_replicas =
+        seats.iter().filter(|seat| seat.kind == Kind::Instance && seat.pod.is_some()).count();
+    Observed { instance_replicas, seats, members: Some(members) }
+}
+
+fn wanting(readers: usize) -> Wanted {
+    Wanted { copies: 6, readers, is_restoring: false }
+}
+
+/// With two instances. Each row is the deviations, and the replicas and the step that they lead to.
+#[track_caller]
+fn check(readers: usize, rows: &[(&str, &str)]) {
+    for (deviations, expected) in rows {
+        let Decision { instance_replicas, step, .. } = decide(wanting(readers), &observed(2, deviations));
+        assert_eq!(format!("{instance_replicas} {step:?}").replace('"', ""), *expected, "{deviations}");
+    }
+}
+
+#[test]
+fn an_update_takes_nodes_then_readers_then_the_writer() {
+    check(
+        1,
+        &[
+            ("n old, i old", "2 Evict(n0)"),
+            ("n0 behind, n1 old, i old", "2 Wait(n0 to catch up)"),
+            ("n old unknown", "2 Wait(n0 to catch up)"),
+            ("n old, i0 reader", "2 Wait(a writer)"),
+            ("i old", "2 Evict(i1)"),
+            ("i0 old, i1 behind", "2 Wait(i1 to serve)"),
+            ("i0 old", "2 SwitchOver(1)"),
+            ("i0 old behind", "2 SwitchOver(1)"),
+            ("i0 old reader, i1 writer", "2 Evict(i0)"),
+            ("", "2 Settled"),
+        ],
+    );
+}
+
+#[test]
+fn a_bad_template_stops_at_one_pod_and_can_be_corrected() {
+    check(
+        1,
+        &[
+            ("n0 down, n1 old", "2 Wait(n0 to catch up)"),
+            ("n old, n3 down", "2 DeletePod(n3)"),
+            ("n old, n3 behind", "2 Evict(n3)"),
+            ("n0 gone, n1 gone, n3 old behind", "2 Wait(n0 to catch up)"),
+            ("i old down reader", "2 DeletePod(i0)"),
+        ],
+    );
+}
+
+#[test]
+fn a_lost_volume_is_replaced_while_the_others_have_a_quorum() {
+    check(
+        1,
+        &[
+            ("n2 lost", "2 DeleteClaim(n2)"),
+            ("n2 deleted down", "2 DeletePod(n2)"),
+            ("n2 behind then spare", "2 AddNode(12)"),
+            ("n2 behind then active", "2 DrainNode(2)"),
+            ("n2 spare then active", "2 RemoveNode(2)"),
+            ("i1 then", "2 RemoveInstance(1)"),
+            ("n lost down", "2 Wait(n0 to catch up)"),
+            ("n deleted down", "2 Wait(n0 to catch up)"),
+            ("n spare, i reader", "2 Wait(a writer)"),
+        ],
+    );
+}
+
+#[test]
+fn scaling_down_spares_the_writer() {
+    check(
+        0,
+        &[
+            ("i reader", "2 Wait(a writer)"),
+            ("i0 reader, i1 writer", "2 SwitchOver(0)"),
+            ("", "1 Wait(i1 to go)"),
+            ("i1 gone", "1 DeleteClaim(i1)"),
+            ("i1 gone deleted", "1 Wait(i1 to go)"),
+            ("i1 gone unclaimed", "1 RemoveInstance(1)"),
+        ],
+    );
+}
+
+#[test]
+fn a_writer_without_readers_gets_one_for_its_update() {
+    assert_eq!(decide(wanting(0), &observed(1, "i0 old")).instance_replicas, 2);
+    check(0, &[("i0 old", "2 SwitchOver(1)"), ("i0 old reader, i1 writer", "2 Evict(i0)")]);
+}
+
+#[test]
+fn a_restore_has_one_instance() {
+    assert_eq!(
+        decide(Wanted { is_restoring: true, ..wanting(3) }, &Observed::default()).instance_replicas,
+        1
+    );
+}
+
+#[test]
+fn other_formats_stop_instances_and_then_nodes() {
+    for (deviations, expected) in [
+        ("n other-formats", (true, 0)),
+        ("n5 other-formats, i gone", (false, 0)),
+        ("n gone, i gone", (true, 2)),
+    ] {
+        let decision = decide(wanting(1), &observed(2, deviations));
+        assert_eq!((decision.runs_nodes, decision.instance_replicas), expected, "{deviations}");
+    }
+}

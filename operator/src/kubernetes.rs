@@ -1,0 +1,248 @@
+//! Requests to Kubernetes within one namespace, commands in members' pods among them.
+
+use crate::error::{Error, Result, refuse_if};
+use crate::manifests::{CLUSTER, CONTAINER, DATA, MANAGER, RECORD_ENTRY, REVISION};
+use crate::observe::{container, last_lines, trouble};
+use crate::record::Record;
+use crate::sql;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{ConfigMap, ObjectReference, Pod, Secret};
+use kube::api::{
+    ApiResource, AttachParams, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams,
+    Preconditions,
+};
+use kube::runtime::events::{Event, EventType, Recorder};
+use kube::{Api, Client, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::fmt::Debug;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+
+const FINALIZER: &str = "redoubt.dev/data";
+pub const COMMAND_LIMIT: Duration = Duration::from_secs(45);
+pub const LONG_COMMAND_LIMIT: Duration = Duration::from_secs(3600);
+/// The status of a volume with 13,000 protection groups is well within this.
+const MAX_OUTPUT_BYTES: u64 = 64 << 20;
+
+/// A kind of object that lives in a namespace.
+pub trait Object:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
+{
+}
+impl<K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned> Object
+    for K
+{
+}
+
+pub struct Namespace {
+    pub client: Client,
+    pub recorder: Recorder,
+    pub name: String,
+}
+
+impl Namespace {
+    pub fn api<K: Object>(&self) -> Api<K> {
+        Api::namespaced(self.client.clone(), &self.name)
+    }
+
+    pub async fn get<K: Object>(&self, name: &str) -> Result<Option<K>> {
+        Ok(self.api().get_opt(name).await?)
+    }
+
+    /// From the API server, never from a cache: a decision must see the effect of the one before.
+    pub async fn list<K: Object>(&self, selector: &str) -> Result<Vec<K>> {
+        Ok(self.api().list(&ListParams::default().labels(selector)).await?.items)
+    }
+
+    /// Creates or updates an object, unless its name is taken by one that is not this cluster's.
+    pub async fn apply(&self, object: &Value, dry_run: bool) -> Result<DynamicObject> {
+        let text = |path| object.pointer(path).and_then(Value::as_str).unwrap_or_default();
+        let (name, kind, version) = (text("/metadata/name"), text("/kind"), text("/apiVersion"));
+        let (group, version) = version.split_once('/').unwrap_or(("", version));
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+        let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.name, &resource);
+        let is_foreign = |found: DynamicObject| {
+            json!(found.labels().get(CLUSTER)) != object["metadata"]["labels"][CLUSTER]
+        };
+        refuse_if(
+            api.get_opt(name).await?.is_some_and(is_foreign),
+            format!("{kind} {name} exists, and is not this cluster's"),
+        )?;
+        Ok(api
+            .patch(
+                name,
+                &PatchParams { dry_run, ..PatchParams::apply(MANAGER).force() },
+                &Patch::Apply(object),
+            )
+            .await?)
+    }
+
+    pub async fn merge<K: Object>(&self, object: &K, patch: Value, dry_run: bool) -> Result {
+        let parameters = PatchParams { dry_run, ..PatchParams::default() };
+        Ok(self.api::<K>().patch(&object.name_any(), &parameters, &Patch::Merge(patch)).await.map(drop)?)
+    }
+
+    pub async fn set_status<K: Object>(&self, object: &K, status: Value) -> Result {
+        let patch = Patch::Merge(json!({ "status": status }));
+        Ok(self
+            .api::<K>()
+            .patch_status(&object.name_any(), &PatchParams::default(), &patch)
+            .await
+            .map(drop)?)
+    }
+
+    /// This very object, and not a successor of the same name.
+    pub async fn delete<K: Object>(&self, object: &K) -> Result {
+        match self.api::<K>().delete(&object.name_any(), &only(object)).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            deleted => Ok(deleted.map(drop)?),
+        }
+    }
+
+    pub async fn set_finalizer<K: Object>(&self, object: &K, is_wanted: bool) -> Result {
+        if has_finalizer(object) == is_wanted {
+            return Ok(());
+        }
+        let others = object.finalizers().iter().map(String::as_str).filter(|name| *name != FINALIZER);
+        let finalizers = Vec::from_iter(others.chain(is_wanted.then_some(FINALIZER)));
+        let metadata = json!({ "finalizers": finalizers, "resourceVersion": object.resource_version() });
+        self.merge(object, json!({ "metadata": metadata }), false).await
+    }
+
+    /// An entry of a Secret that a spec names.
+    pub async fn secret(&self, name: &str, key: &str) -> Result<String> {
+        let missing = || Error::Refused(format!("there is no Secret {name} with text in its entry {key}"));
+        self.secret_if_any(name, key).await?.ok_or_else(missing)
+    }
+
+    pub async fn secret_if_any(&self, name: &str, key: &str) -> Result<Option<String>> {
+        let bytes = self.get::<Secret>(name).await?.and_then(|secret| secret.data?.remove(key));
+        Ok(bytes.and_then(|bytes| String::from_utf8(bytes.0).ok()).filter(|text| !text.is_empty()))
+    }
+
+    /// A cluster's record, with the version of its ConfigMap.
+    pub async fn record(&self, cluster: &str) -> Result<Option<(Record, Option<String>)>> {
+        let Some(state) = self.get::<ConfigMap>(&format!("{cluster}-state")).await? else { return Ok(None) };
+        let text = state.data.as_ref().and_then(|data| data.get(RECORD_ENTRY));
+        text.map(|text| Ok((serde_json::from_str(text)?, state.resource_version()))).transpose()
+    }
+
+    /// The clusters of this namespace, retained ones too, that still read from a folder of an archive.
+    pub async fn dependents(&self, folder: &str) -> Result<Vec<(String, Record)>> {
+        let dependent = |state: ConfigMap| {
+            let record: Record = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
+            (record.origin.as_ref()?.1 == folder).then_some((state.labels().get(CLUSTER)?.clone(), record))
+        };
+        Ok(self.list(CLUSTER).await?.into_iter().filter_map(dependent).collect())
+    }
+
+    pub async fn event(&self, about: &ObjectReference, type_: EventType, reason: &str, note: &str) {
+        tracing::info!(namespace = self.name, name = about.name, reason, "{note}");
+        let event = Event {
+            type_,
+            reason: reason.into(),
+            note: Some(last_lines(note)),
+            action: reason.into(),
+            secondary: None,
+        };
+        if let Err(error) = self.recorder.publish(&event, about).await {
+            tracing::warn!(%error, "an event was not recorded");
+        }
+    }
+
+    /// Has a task's pod exist. Once that has succeeded, returns its termination message.
+    pub async fn run_task(&self, task: &Value) -> Result<String> {
+        let name = task["metadata"]["name"].as_str().unwrap_or_default();
+        let running = || Error::Waiting(format!("waiting for the pod {name}"));
+        let is_own = |pod: &Pod| json!(pod.labels().get(CLUSTER)) == task["metadata"]["labels"][CLUSTER];
+        let Some(pod) = self.get::<Pod>(name).await?.filter(is_own) else {
+            return self.apply(task, false).await.and(Err(running()));
+        };
+        let is_same = json!(pod.annotations().get(REVISION)) == task["metadata"]["annotations"][REVISION];
+        if !is_same || pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Failed") {
+            return self.delete(&pod).await.and(Err(running()));
+        }
+        match container(&pod).and_then(|status| status.state.as_ref()?.terminated.as_ref()) {
+            Some(end) if end.exit_code == 0 => Ok(end.message.as_deref().unwrap_or_default().trim().into()),
+            _ => Err(trouble(&pod).map_or_else(running, Error::Refused)),
+        }
+    }
+
+    /// A command of `redoubt` on the directory of a member's pod.
+    pub async fn redoubt(&self, pod: &str, words: &str, input: Option<&str>) -> Result<String> {
+        self.exec(pod, &redoubt_command(words), input, COMMAND_LIMIT).await
+    }
+
+    /// A script, as the superuser on the writer.
+    pub async fn psql(&self, pod: &str, script: &str) -> Result<String> {
+        let options = format!("PGOPTIONS={}", sql::SESSION_OPTIONS);
+        self.exec(
+            pod,
+            &["env", &options, "psql", "-XqAt", "-vON_ERROR_STOP=1", "postgres"],
+            Some(script),
+            COMMAND_LIMIT,
+        )
+        .await
+    }
+
+    /// Returns what the command prints. Its own verdict is `Refused`; whatever may pass by itself is `Waiting`.
+    pub async fn exec(
+        &self,
+        pod: &str,
+        command: &[&str],
+        input: Option<&str>,
+        limit: Duration,
+    ) -> Result<String> {
+        let unanswered = |why: String| Error::Waiting(format!("{pod} did not answer: {why}"));
+        let run = async {
+            let parameters = AttachParams::default().container(CONTAINER).stdin(input.is_some());
+            let started = self.api::<Pod>().exec(pod, command.to_vec(), &parameters).await;
+            let mut process = started.map_err(|error| unanswered(error.to_string()))?;
+            let (stdin, status) = (process.stdin(), process.take_status().expect("it is taken once"));
+            let write = async {
+                if let (Some(mut stdin), Some(input)) = (stdin, input) {
+                    let _the_status_tells =
+                        stdin.write_all(input.as_bytes()).await.and(stdin.shutdown().await);
+                }
+            };
+            let ((), output, errors, status) =
+                tokio::join!(write, read(process.stdout()), read(process.stderr()), status);
+            let status = json!(status);
+            let said = if errors.is_empty() { status["message"].to_string() } else { last_lines(&errors) };
+            match status["details"]["causes"][0]["message"].as_str() {
+                _ if status["status"] == "Success" => Ok(output),
+                // The second is psql's code for an error in its script.
+                Some("1" | "3") => Err(Error::Refused(said)),
+                _ => Err(unanswered(said)),
+            }
+        };
+        tokio::time::timeout(limit, run).await.map_err(|elapsed| unanswered(elapsed.to_string()))?
+    }
+}
+
+/// No word has a space in it.
+pub fn redoubt_command(words: &str) -> Vec<&str> {
+    ["redoubt", "--detailed-exit-codes"].into_iter().chain(words.split(' ')).chain(["-D", DATA]).collect()
+}
+
+/// The same for a command that may outlive the operator. While one runs, the next counts as unanswered.
+pub fn exclusive_command<'a>(lock_file: &'a str, words: &'a str) -> Vec<&'a str> {
+    [vec!["flock", "--nonblock", "--conflict-exit-code=10", lock_file], redoubt_command(words)].concat()
+}
+
+pub fn has_finalizer(object: &impl ResourceExt) -> bool {
+    object.finalizers().iter().any(|name| name == FINALIZER)
+}
+
+pub fn only(object: &impl ResourceExt) -> DeleteParams {
+    DeleteParams::default().preconditions(Preconditions { uid: object.uid(), resource_version: None })
+}
+
+async fn read(stream: Option<impl AsyncRead + Unpin>) -> String {
+    let mut bytes = Vec::new();
+    if let Some(stream) = stream {
+        let _the_status_tells = stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
+    }
+    String::from_utf8_lossy(&bytes).into()
+}

@@ -1,0 +1,203 @@
+//! The Kubernetes objects of a cluster, as pure functions of its record.
+
+mod pods;
+#[cfg(test)]
+mod tests;
+
+use crate::api::{Cluster, Role};
+use crate::config;
+use crate::decide::Kind;
+use crate::record::Record;
+use crate::sql::uri_part;
+use k8s_openapi::ByteString;
+use kube::{Resource, ResourceExt};
+use serde_json::{Value, json};
+
+// Labels.
+pub const CLUSTER: &str = "redoubt.dev/cluster";
+pub const MEMBER: &str = "redoubt.dev/member";
+pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+pub const ROLE: &str = "redoubt.dev/role";
+const ZONE: &str = "redoubt.dev/zone";
+pub const TOPOLOGY_ZONE: &str = "topology.kubernetes.io/zone";
+// Annotations of pods.
+pub const REVISION: &str = "redoubt.dev/revision";
+pub const FORMATS: &str = "redoubt.dev/formats";
+pub const ORIGIN: &str = "redoubt.dev/origin";
+/// The readiness gate of a storage node's pod.
+pub const CAUGHT_UP: &str = "redoubt.dev/caught-up";
+
+pub const MANAGER: &str = "redoubt-operator";
+pub const CONTAINER: &str = "redoubt";
+pub const DATA: &str = "/var/lib/redoubt/data";
+pub const KEYS_FOLDER: &str = "/etc/redoubt/encryption";
+pub const TLS_FOLDER: &str = "/etc/redoubt/tls";
+pub const RECORD_ENTRY: &str = "record.json";
+
+pub struct Manifests<'a> {
+    pub cluster: &'a Cluster,
+    pub record: &'a Record,
+}
+
+impl Kind {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Instance => "instance",
+        }
+    }
+}
+
+impl Cluster {
+    /// The name of one of its objects.
+    pub fn child(&self, suffix: &str) -> String {
+        format!("{}-{suffix}", self.name_any())
+    }
+
+    /// Selects all of them.
+    pub fn selector(&self) -> String {
+        format!("{CLUSTER}={}", self.name_any())
+    }
+}
+
+impl Manifests<'_> {
+    /// What is there before any member is.
+    pub fn surroundings(&self) -> Vec<Value> {
+        const RBAC: &str = "rbac.authorization.k8s.io/v1";
+        let account = self.cluster.child("member");
+        let rule = json!({
+            "apiGroups": [""], "resources": ["secrets"], "verbs": ["get", "update"],
+            "resourceNames": [self.cluster.child("metadata")],
+        });
+        let binding = json!({
+            "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": account },
+            "subjects": [{ "kind": "ServiceAccount", "name": account }],
+        });
+        vec![
+            self.retained("v1", "Secret", "metadata", json!({})),
+            self.owned("v1", "ServiceAccount", "member", json!({})),
+            self.owned(RBAC, "Role", "member", json!({ "rules": [rule] })),
+            self.owned(RBAC, "RoleBinding", "member", binding),
+            self.service("writer"),
+            self.service("readers"),
+            // A single copy has no quorum to keep, and must not make its machine impossible to drain.
+            self.budget(Kind::Node, ((self.record.spec.copies - 1) / 2).max(1)),
+            self.budget(Kind::Instance, 1),
+        ]
+    }
+
+    pub fn stateful_sets(&self, runs_nodes: bool, instance_replicas: usize) -> Vec<Value> {
+        let letters = self.record.spec.zone_letters();
+        let in_zone = if runs_nodes { self.record.spec.copies as usize / letters.len() } else { 0 };
+        let sizes = &self.record.first_storage;
+        let nodes = letters.iter().enumerate().map(|(zone, letter)| {
+            let mut labels = self.labels(Kind::Node.label());
+            labels[ZONE] = json!(letter);
+            let pod = json!({ "metadata": { "labels": labels, "annotations": self.annotations(Kind::Node) }, "spec": self.node(zone) });
+            self.stateful_set(&format!("node-{letter}"), in_zone, pod, &sizes.size)
+        });
+        let metadata = json!({ "labels": self.labels(Kind::Instance.label()), "annotations": self.annotations(Kind::Instance) });
+        let pod = json!({ "metadata": metadata, "spec": self.instance_with_origin() });
+        nodes.chain([self.stateful_set("instance", instance_replicas, pod, &sizes.instance_size)]).collect()
+    }
+
+    /// The record, and the configuration files for the task that makes the cluster.
+    pub fn state(&self) -> Value {
+        let mut data = config::files(self.record);
+        data[RECORD_ENTRY] = json!(json!(self.record).to_string());
+        self.retained("v1", "ConfigMap", "state", json!({ "data": data }))
+    }
+
+    /// What an application needs to connect as a role: to the first database that it owns, or else to the first.
+    pub fn connection(&self, role: &Role, password: &str) -> Value {
+        let spec = &self.record.spec;
+        let database =
+            spec.databases.iter().find(|database| database.owner == role.name).or(spec.databases.first());
+        let database = database.map_or("postgres", |database| &database.name);
+        let host = |service| format!("{}.{}.svc", self.cluster.child(service), self.namespace());
+        let options = if spec.tls_secret.is_some() { "?sslmode=require" } else { "" };
+        let uri = |service| {
+            format!(
+                "postgresql://{}:{}@{}:5432/{}{options}",
+                role.name,
+                uri_part(password),
+                host(service),
+                uri_part(database)
+            )
+        };
+        let entries = [
+            ("username", role.name.clone()),
+            ("password", password.into()),
+            ("dbname", database.into()),
+            ("host", host("writer")),
+            ("port", "5432".into()),
+            ("uri", uri("writer")),
+            ("readers-uri", uri("readers")),
+        ];
+        let data = Value::from_iter(entries.map(|(key, text)| (key, json!(ByteString(text.into())))));
+        self.retained("v1", "Secret", &role.secret_suffix(), json!({ "data": data }))
+    }
+
+    /// Every instance's router carries a connection to the right instance, so a failover changes no Service.
+    fn service(&self, address: &str) -> Value {
+        let ports = json!([{ "name": "postgresql", "port": 5432, "targetPort": address }]);
+        self.owned(
+            "v1",
+            "Service",
+            address,
+            json!({ "spec": { "selector": self.labels(Kind::Instance.label()), "ports": ports } }),
+        )
+    }
+
+    fn budget(&self, kind: Kind, max_unavailable: i32) -> Value {
+        // A node that is not ready yet may be part of the write quorum already.
+        let unhealthy = if kind == Kind::Node { "IfHealthyBudget" } else { "AlwaysAllow" };
+        let spec = json!({
+            "selector": { "matchLabels": self.labels(kind.label()) },
+            "maxUnavailable": max_unavailable,
+            "unhealthyPodEvictionPolicy": unhealthy,
+        });
+        self.owned("policy/v1", "PodDisruptionBudget", kind.label(), json!({ "spec": spec }))
+    }
+
+    fn stateful_set(&self, suffix: &str, replicas: usize, pod: Value, size: &str) -> Value {
+        let claim = json!({
+            "accessModes": ["ReadWriteOnce"],
+            "storageClassName": self.record.first_storage.storage_class_name,
+            "resources": { "requests": { "storage": size } },
+        });
+        let spec = json!({
+            "replicas": replicas,
+            "serviceName": self.cluster.child(suffix),
+            "podManagementPolicy": "Parallel",
+            "updateStrategy": { "type": "OnDelete" },
+            "selector": { "matchLabels": pod["metadata"]["labels"] },
+            "template": pod,
+            "volumeClaimTemplates": [{ "metadata": { "name": "data" }, "spec": claim }],
+        });
+        self.owned("apps/v1", "StatefulSet", suffix, json!({ "spec": spec }))
+    }
+
+    fn labels(&self, member: &str) -> Value {
+        json!({ CLUSTER: self.cluster.name_any(), MEMBER: member })
+    }
+
+    fn namespace(&self) -> String {
+        self.cluster.namespace().unwrap_or_default()
+    }
+
+    /// An object that Kubernetes deletes with the Cluster.
+    fn owned(&self, api_version: &str, kind: &str, suffix: &str, fields: Value) -> Value {
+        let mut object = self.retained(api_version, kind, suffix, fields);
+        object["metadata"]["ownerReferences"] = json!([self.cluster.controller_owner_ref(&())]);
+        object
+    }
+
+    /// An object that stays for as long as the volumes do.
+    fn retained(&self, api_version: &str, kind: &str, suffix: &str, mut object: Value) -> Value {
+        (object["apiVersion"], object["kind"]) = (json!(api_version), json!(kind));
+        let labels = json!({ CLUSTER: self.cluster.name_any(), MANAGED_BY: MANAGER });
+        object["metadata"] = json!({ "name": self.cluster.child(suffix), "labels": labels });
+        object
+    }
+}

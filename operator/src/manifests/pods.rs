@@ -1,0 +1,289 @@
+//! The pods of members, and those of tasks, which run one command until it has succeeded.
+
+use super::{
+    CAUGHT_UP, CONTAINER, DATA, FORMATS, KEYS_FOLDER, Manifests, ORIGIN, REVISION, TLS_FOLDER, TOPOLOGY_ZONE,
+};
+use crate::api::{Archive, Import};
+use crate::config;
+use crate::decide::Kind;
+use crate::record::digest;
+use crate::sql::uri_part;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+/// The image's user and group `redoubt`.
+const USER_ID: u32 = 999;
+
+/// A pod's spec with its one container.
+struct PodSpec {
+    pod: Value,
+    container: Value,
+}
+
+impl Manifests<'_> {
+    /// A pod that lacks one of these is to be replaced. The end of a restore takes one away, so it restarts nothing.
+    pub fn annotations(&self, kind: Kind) -> BTreeMap<&'static str, String> {
+        let spec = if kind == Kind::Node { self.node(0) } else { self.instance().finish() };
+        let credentials = if kind == Kind::Node { "" } else { &self.record.credentials_digest };
+        let revision = digest(format!("{spec} {} {credentials}", self.record.progress.restarts));
+        let mut annotations = BTreeMap::from([(REVISION, revision), (FORMATS, self.record.formats.clone())]);
+        let origin = self.read_origin().filter(|_| kind == Kind::Instance);
+        annotations.extend(origin.map(|origin| (ORIGIN, digest(origin.finish().to_string()))));
+        annotations
+    }
+
+    /// Shows that the image can be pulled and run, and tells its formats.
+    pub fn image_task(&self) -> Value {
+        self.task("image", self.pod(Kind::Instance, &["sh", "-c", "redoubt formats >/dev/termination-log"]))
+    }
+
+    pub fn init_task(&self) -> Value {
+        const FOLDER: &str = "/etc/redoubt/config";
+        let mut pod =
+            self.pod(Kind::Instance, &["redoubt", "cluster", "init", "--if-missing", "--config", FOLDER]);
+        pod.option("metadata", Some(self.metadata_url()));
+        pod.option("copies", Some(self.record.spec.copies));
+        pod.option(
+            "postgres-version",
+            self.record.spec.postgres_version.filter(|_| self.record.origin.is_none()),
+        );
+        pod.mount("config", FOLDER, json!({ "configMap": { "name": self.cluster.child("state") } }));
+        // Corrected files make it another task, which need not wait for the back-off of the failed one.
+        pod.variable(
+            "CONFIGURATION_DIGEST",
+            json!({ "value": digest(config::files(self.record).to_string()) }),
+        );
+        self.admit(&mut pod);
+        self.task("init", pod)
+    }
+
+    pub fn import_task(&self, import: &Import, writer: IpAddr, is_cutover: bool) -> Value {
+        let mut pod = self.pod(Kind::Instance, &["redoubt", "import", "$(SOURCE_URI)"]);
+        let from = |name: &str, key| json!({ "valueFrom": { "secretKeyRef": { "name": name, "key": key } } });
+        pod.variable("SOURCE_URI", from(&import.uri_secret, "uri"));
+        pod.variable("REDOUBT_TARGET_PASSWORD", from(&self.cluster.child("superuser"), "password"));
+        pod.option(
+            "target",
+            Some(format!(
+                "postgres://postgres@{}/{}",
+                SocketAddr::new(writer, 5432),
+                uri_part(&import.database)
+            )),
+        );
+        import.exclude.iter().for_each(|object| pod.option("exclude", Some(object)));
+        pod.arguments(is_cutover.then_some("--cutover"));
+        self.task(if is_cutover { "cutover" } else { "import" }, pod)
+    }
+
+    pub fn destroy_archive_task(&self) -> Option<Value> {
+        let mut pod = self.pod(Kind::Instance, &["redoubt", "ctl", "backup", "destroy"]);
+        pod.option("from", self.record.archive_location());
+        pod.reach(self.record.spec.archive.as_ref()?);
+        self.admit(&mut pod);
+        Some(self.task("destroy-archive", pod))
+    }
+
+    pub(super) fn node(&self, zone: usize) -> Value {
+        let mut node = self.member(Kind::Node, &["node", "-D", DATA]);
+        node.option("zone", self.record.spec.zone_letters().get(zone));
+        node.pod["readinessGates"] = json!([{ "conditionType": CAUGHT_UP }]);
+        if let Some(name) = self.record.zones.get(zone) {
+            node.pod["nodeSelector"][TOPOLOGY_ZONE] = json!(name);
+        }
+        node.finish()
+    }
+
+    pub(super) fn instance_with_origin(&self) -> Value {
+        let mut pod = self.instance().finish();
+        if let Some(mut first) = self.read_origin() {
+            first.container["name"] = json!("origin");
+            pod["initContainers"] = json!([first.container]);
+            first.pod["volumes"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .for_each(|volume| add(&mut pod["volumes"], volume.clone()));
+        }
+        pod
+    }
+
+    fn instance(&self) -> PodSpec {
+        let spec = &self.record.spec;
+        let mut instance = self.member(Kind::Instance, &["start", "-D", DATA]);
+        instance.arguments(["-clisten_addresses=*", "-credoubt.metrics_address=0.0.0.0:9187"]);
+        let ports = [("writer", 5432), ("readers", 5433), ("metrics", 9187)];
+        instance.container["ports"] =
+            json!(ports.map(|(name, port)| json!({ "name": name, "containerPort": port })));
+        let hand_over = ["redoubt", "ctl", "failover", "-D", DATA, "--if-writer"];
+        instance.container["lifecycle"] = json!({ "preStop": { "exec": { "command": hand_over } } });
+        // There is no liveness probe: the router replaces an instance that hangs.
+        instance.container["readinessProbe"] = json!({ "httpGet": { "path": "/readyz", "port": "metrics" }, "periodSeconds": 2, "timeoutSeconds": 5 });
+        if let Some(secret) = &spec.tls_secret {
+            instance.mount_secret("tls", TLS_FOLDER, secret);
+            let files = [("cert", "crt"), ("key", "key")]
+                .map(|(what, end)| format!("-cssl_{what}_file={TLS_FOLDER}/tls.{end}"));
+            instance.arguments(["-cssl=on", &files[0], &files[1]]);
+        }
+        self.record.archives_in_use().for_each(|archive| instance.reach(archive));
+        instance
+    }
+
+    /// What fills the volume before the first instance starts.
+    fn read_origin(&self) -> Option<PodSpec> {
+        let (archive, folder) = self.record.origin.as_ref().filter(|_| !self.record.has_volume())?;
+        let origin = self.record.spec.origin()?;
+        let command: &[_] =
+            if self.record.spec.is_clone() { &["ctl", "clone", DATA] } else { &["restore", "-D", DATA] };
+        let mut pod = self.member(Kind::Instance, command);
+        pod.arguments(["--if-missing"]);
+        pod.option("from", Some(archive.location(folder)));
+        pod.option("join", Some(self.metadata_url()));
+        for (name, value) in [
+            ("time", &origin.time),
+            ("lsn", &origin.lsn),
+            ("name", &origin.restore_point),
+            ("snapshot", &origin.snapshot),
+        ] {
+            pod.option(name, value.as_ref());
+        }
+        pod.reach(archive);
+        Some(pod)
+    }
+
+    fn member(&self, kind: Kind, command: &[&str]) -> PodSpec {
+        let mut member = self.pod(kind, &[&["redoubt"], command, &["--advertise=$(POD_IP)"]].concat());
+        for (name, path) in [("POD_IP", "status.podIP"), ("REDOUBT_MEMBER_NAME", "metadata.name")] {
+            member.variable(name, json!({ "valueFrom": { "fieldRef": { "fieldPath": path } } }));
+        }
+        for (name, value) in [
+            ("REDOUBT_JOIN", &*self.metadata_url()),
+            ("PGDATA", DATA),
+            ("PGHOST", "/tmp"),
+            ("PGUSER", "postgres"),
+        ] {
+            member.variable(name, json!({ "value": value }));
+        }
+        add(
+            &mut member.container["volumeMounts"],
+            json!({ "name": "data", "mountPath": "/var/lib/redoubt" }),
+        );
+        let spreads_zones = kind == Kind::Instance && !self.record.zones.is_empty();
+        for key in spreads_zones.then_some(TOPOLOGY_ZONE).into_iter().chain(["kubernetes.io/hostname"]) {
+            let selector = json!({ "matchLabels": self.labels(kind.label()) });
+            let spread = json!({ "topologyKey": key, "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector });
+            add(&mut member.pod["topologySpreadConstraints"], spread);
+        }
+        self.admit(&mut member);
+        member
+    }
+
+    /// Gives a pod the cluster's metadata and master keys.
+    fn admit(&self, pod: &mut PodSpec) {
+        pod.pod["serviceAccountName"] = json!(self.cluster.child("member"));
+        pod.pod["automountServiceAccountToken"] = json!(true);
+        if let Some(secret) = &self.record.spec.encryption_secret {
+            pod.mount_secret("encryption", KEYS_FOLDER, secret);
+            pod.variable("REDOUBT_KEY_FILE", json!({ "value": format!("{KEYS_FOLDER}/keys") }));
+        }
+    }
+
+    /// Within the Pod Security Standard `restricted`.
+    fn pod(&self, like: Kind, command: &[&str]) -> PodSpec {
+        let spec = &self.record.spec;
+        let scheduling =
+            if like == Kind::Node { &spec.nodes } else { &spec.instances }.clone().unwrap_or_default();
+        let seccomp = match &spec.seccomp_profile {
+            Some(profile) => json!({ "type": "Localhost", "localhostProfile": profile }),
+            None => json!({ "type": "RuntimeDefault" }),
+        };
+        let pod = json!({
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "imagePullSecrets": Value::from_iter(spec.image_pull_secrets.iter().map(|name| json!({ "name": name }))),
+            "nodeSelector": scheduling.node_selector,
+            "tolerations": scheduling.tolerations,
+            "securityContext": {
+                "runAsNonRoot": true, "runAsUser": USER_ID, "runAsGroup": USER_ID,
+                "fsGroup": USER_ID, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": seccomp,
+            },
+        });
+        let container = json!({
+            "name": CONTAINER,
+            "image": spec.image,
+            "command": command,
+            "resources": scheduling.resources,
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+            "securityContext": {
+                "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] },
+            },
+        });
+        let mut pod = PodSpec { pod, container };
+        pod.mount("tmp", "/tmp", json!({ "emptyDir": {} }));
+        pod
+    }
+
+    /// It is placed like an instance, but must find room beside those.
+    fn task(&self, suffix: &str, mut pod: PodSpec) -> Value {
+        pod.pod["restartPolicy"] = json!("OnFailure");
+        pod.container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "128Mi" } });
+        let mut task = self.owned("v1", "Pod", suffix, json!({ "spec": pod.finish() }));
+        task["metadata"]["labels"] = self.labels("task");
+        task["metadata"]["annotations"] = json!({ REVISION: digest(task["spec"].to_string()) });
+        task
+    }
+
+    fn metadata_url(&self) -> String {
+        format!("kubernetes://{}/{}", self.namespace(), self.cluster.child("metadata"))
+    }
+}
+
+impl PodSpec {
+    fn arguments<'a>(&mut self, arguments: impl IntoIterator<Item = &'a str>) {
+        arguments.into_iter().for_each(|argument| add(&mut self.container["command"], json!(argument)));
+    }
+
+    /// The value stays text: Kubernetes would replace `$(NAME)` in it.
+    fn option(&mut self, name: &str, value: Option<impl std::fmt::Display>) {
+        self.arguments(value.map(|value| format!("--{name}={value}").replace('$', "$$")).as_deref());
+    }
+
+    fn variable(&mut self, name: &str, mut source: Value) {
+        source["name"] = json!(name);
+        add(&mut self.container["env"], source);
+    }
+
+    fn mount(&mut self, name: &str, path: &str, mut source: Value) {
+        source["name"] = json!(name);
+        add(&mut self.pod["volumes"], source);
+        add(&mut self.container["volumeMounts"], json!({ "name": name, "mountPath": path }));
+    }
+
+    fn mount_secret(&mut self, name: &str, path: &str, secret: &str) {
+        self.mount(name, path, json!({ "secret": { "secretName": secret, "defaultMode": 0o440 } }));
+    }
+
+    fn reach(&mut self, archive: &Archive) {
+        if let Some(path) = archive.mount_path() {
+            let name = format!("archive-{}", &digest(&path)[..8]);
+            self.mount(&name, &path, json!({ "persistentVolumeClaim": { "claimName": archive.claim } }));
+        }
+        if let Some(secret) = &archive.credentials_secret {
+            add(&mut self.container["envFrom"], json!({ "secretRef": { "name": secret } }));
+        }
+    }
+
+    fn finish(mut self) -> Value {
+        self.pod["containers"] = json!([self.container]);
+        self.pod
+    }
+}
+
+/// Unless the list has it. The list need not exist yet.
+fn add(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(items) if items.contains(&item) => {}
+        Some(items) => items.push(item),
+        None => *list = json!([item]),
+    }
+}

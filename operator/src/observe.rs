@@ -1,0 +1,155 @@
+//! From Kubernetes' objects and the cluster's report to what `decide` takes.
+
+use crate::decide::{self, Claim, Health, Kind, Observed, Revision, Seat, member_in};
+use crate::manifests::{FORMATS, MEMBER, Manifests, ORIGIN, REVISION};
+use crate::report::{History, Report, Role};
+use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
+use std::collections::BTreeMap;
+
+/// One look at a cluster. Pods and claims are by the pod's name.
+#[derive(Default)]
+pub struct Facts {
+    pub pods: BTreeMap<String, Pod>,
+    pub claims: BTreeMap<String, PersistentVolumeClaim>,
+    pub instance_replicas: usize,
+    /// With the pod that has given it.
+    pub report: Option<(String, Report)>,
+}
+
+impl Facts {
+    pub fn report(&self) -> Option<&Report> {
+        self.report.as_ref().map(|(_, report)| report)
+    }
+
+    pub fn running(&self, kind: Kind) -> impl Iterator<Item = &str> {
+        let is_running = move |pod: &Pod| kind_of(pod) == Some(kind) && running_container(pod).is_some();
+        self.pods.iter().filter(move |(_, pod)| is_running(pod)).map(|(name, _)| name.as_str())
+    }
+
+    pub fn writer(&self) -> Option<&str> {
+        self.running(Kind::Instance).find(|pod| self.role(pod) == Some(Role::Writer))
+    }
+
+    pub fn role(&self, pod: &str) -> Option<Role> {
+        let report = self.report()?;
+        let member = member_in(&report.members, pod).filter(|member| member.kind == Kind::Instance)?;
+        report.instances.iter().find(|instance| instance.id == member.id).map(|instance| instance.role)
+    }
+
+    pub fn observed(&self, manifests: &Manifests, history: &History) -> Observed {
+        let members = self.report().map(|report| report.members.clone());
+        let mut kinds = BTreeMap::new();
+        kinds
+            .extend(members.iter().flatten().filter_map(|member| Some((member.name.as_ref()?, member.kind))));
+        kinds.extend(self.claims.iter().filter_map(|(name, claim)| Some((name, kind_of(claim)?))));
+        kinds.extend(self.pods.iter().filter_map(|(name, pod)| Some((name, kind_of(pod)?))));
+        let seat = |(name, kind): (&String, Kind)| {
+            let pod = self.pods.get(name).map(|pod| decide::Pod {
+                health: self.health(pod, kind, history),
+                revision: revision(pod, &manifests.annotations(kind)),
+                is_writer: self.writer() == Some(name),
+            });
+            let claim = match self.claims.get(name) {
+                None => Claim::Absent,
+                Some(claim) if claim.metadata.deletion_timestamp.is_some() => Claim::Terminating,
+                Some(claim) if claim_phase(claim) == Some("Lost") => Claim::Lost,
+                Some(_) => Claim::Present,
+            };
+            Some(Seat {
+                name: name.clone(),
+                kind,
+                ordinal: name.rsplit('-').next()?.parse().ok()?,
+                pod,
+                claim,
+            })
+        };
+        let seats = kinds.into_iter().filter_map(seat).collect();
+        Observed { instance_replicas: self.instance_replicas, seats, members }
+    }
+
+    fn health(&self, pod: &Pod, kind: Kind, history: &History) -> Health {
+        if pod.metadata.deletion_timestamp.is_some() {
+            return Health::Terminating;
+        }
+        let Some(container) = running_container(pod) else { return Health::Down };
+        let (Some(report), name) = (self.report(), pod.name_any()) else { return Health::Unknown };
+        match (kind, report.writer()) {
+            (Kind::Node, None) => Health::Unknown,
+            (Kind::Node, Some(writer)) => {
+                history.health(container, member_in(&report.members, &name).map(|node| node.id), writer)
+            }
+            (Kind::Instance, _) if !has_condition(pod, "Ready") => Health::Behind,
+            (Kind::Instance, _) if matches!(self.role(&name), Some(Role::Writer | Role::Reader)) => {
+                Health::Serving
+            }
+            (Kind::Instance, _) => Health::Unknown,
+        }
+    }
+}
+
+pub fn kind_of(object: &impl ResourceExt) -> Option<Kind> {
+    [Kind::Node, Kind::Instance]
+        .into_iter()
+        .find(|kind| object.labels().get(MEMBER).is_some_and(|label| label == kind.label()))
+}
+
+pub fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.status.as_ref()?.phase.as_deref()
+}
+
+/// Ours, among those that a service mesh may have added.
+pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status
+        .as_ref()?
+        .container_statuses
+        .iter()
+        .flatten()
+        .find(|status| status.name == crate::manifests::CONTAINER)
+}
+
+/// Its id, which is another after each restart.
+pub fn running_container(pod: &Pod) -> Option<&str> {
+    let status = container(pod).filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    status.state.as_ref()?.running.as_ref().and(status.container_id.as_deref())
+}
+
+pub fn has_condition(pod: &Pod, name: &str) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == name && condition.status == "True")
+}
+
+/// Why a pod does not get going, in its own words or Kubernetes'.
+pub fn trouble(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let of_container = |container: &ContainerStatus| {
+        let states = || container.state.iter().chain(&container.last_state);
+        match states().find_map(|state| state.terminated.as_ref()) {
+            Some(end) if end.exit_code == 0 => None,
+            Some(end) => end.message.clone().or(end.reason.clone()),
+            None => states().find_map(|state| state.waiting.as_ref()?.message.clone()),
+        }
+    };
+    let unscheduled = status.conditions.iter().flatten().find(|condition| condition.type_ == "PodScheduled");
+    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let text = containers.find_map(of_container).or_else(|| unscheduled?.message.clone())?;
+    Some(format!("{}: {}", pod.name_any(), last_lines(&text)))
+}
+
+/// A program's last words, short enough for an event.
+pub fn last_lines(text: &str) -> String {
+    let lines = Vec::from_iter(text.trim().lines());
+    let joined = lines[lines.len().saturating_sub(3)..].join(" ");
+    joined[joined.ceil_char_boundary(joined.len().saturating_sub(700))..].into()
+}
+
+fn revision(pod: &Pod, wanted: &BTreeMap<&str, String>) -> Revision {
+    let differs = |key| wanted.get(key).is_some_and(|value| pod.annotations().get(key) != Some(value));
+    if differs(FORMATS) {
+        Revision::OtherFormats
+    } else if differs(REVISION) || differs(ORIGIN) {
+        Revision::Outdated
+    } else {
+        Revision::Current
+    }
+}

@@ -1,0 +1,206 @@
+//! One pass over a Cluster: look, accept its spec or not, take a step, and say where things stand.
+
+mod accept;
+mod contents;
+mod deletion;
+mod members;
+
+use crate::api::{Cluster, ClusterStatus, DeletionPolicy};
+use crate::decide::{Health, Kind, Observed};
+use crate::error::{Error, Result};
+use crate::kubernetes::Namespace;
+use crate::manifests::{Manifests, ROLE};
+use crate::observe::Facts;
+use crate::record::{Record, digest};
+use crate::report::History;
+use crate::{Operator, conditions};
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use kube::{Resource, ResourceExt};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const BUSY_INTERVAL: Duration = Duration::from_secs(3);
+const SETTLED_INTERVAL: Duration = Duration::from_secs(15);
+/// After so long, objects are applied again, in case somebody has changed or deleted them.
+const DRIFT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What passes over one cluster leave for each other. Losing it costs only time.
+#[derive(Default)]
+pub struct Memory {
+    history: History,
+    /// The digest of each object when it was last applied.
+    applied: HashMap<String, (String, Instant)>,
+    /// The digest of the roles, passwords and databases that were last applied.
+    contents: String,
+    /// The pod that has last given a report.
+    reporter: Option<String>,
+}
+
+struct Pass<'a> {
+    operator: &'a Operator,
+    namespace: &'a Namespace,
+    cluster: &'a Cluster,
+    memory: &'a mut Memory,
+    record: Record,
+    /// What the ConfigMap has, and its version. Nothing until a first spec is accepted.
+    stored: Option<(Record, Option<String>)>,
+    facts: Facts,
+}
+
+pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<Action> {
+    let namespace = &operator.namespace_of(&*cached);
+    let Some(cluster) = &namespace.get::<Cluster>(&cached.name_any()).await? else {
+        return Ok(Action::await_change());
+    };
+    let (uid, stored) = (cluster.uid().unwrap_or_default(), namespace.record(&cluster.name_any()).await?);
+    let folder = format!("{}.{}.{uid:.8}", namespace.name, cluster.name_any());
+    let record =
+        stored.clone().map_or_else(|| Record::new(cluster.spec.clone(), folder), |(record, _)| record);
+    let mut memory = operator.take_memory(&uid);
+    let mut pass = Pass {
+        operator: &operator,
+        namespace,
+        cluster,
+        memory: &mut memory,
+        record,
+        stored,
+        facts: Facts::default(),
+    };
+    let is_settled =
+        if cluster.metadata.deletion_timestamp.is_some() { pass.finalize().await } else { pass.run().await };
+    operator.keep_memory(uid, memory);
+    Ok(Action::requeue(if is_settled? { SETTLED_INTERVAL } else { BUSY_INTERVAL }))
+}
+
+impl Pass<'_> {
+    /// No part waits for the success of another: a refused spec or a failing script must not hold up a repair.
+    async fn run(&mut self) -> Result<bool> {
+        self.namespace
+            .set_finalizer(self.cluster, self.cluster.spec.deletion_policy != DeletionPolicy::Retain)
+            .await?;
+        self.look().await?;
+        let accepted = self.accept().await;
+        let mut steps = vec![accepted.clone()];
+        let mut outcomes = vec![("Accepted", accepted)];
+        if self.stored.is_some() {
+            steps.push(self.restore_configuration().await);
+            steps.push(self.tend_members().await);
+            steps.push(self.resize_claims(&self.record.spec.storage.clone(), false).await);
+            steps.push(self.upgrade_postgres().await);
+            if let Some(writer) = self.serving_writer() {
+                steps.push(self.apply_roles(&writer).await);
+                steps.push(self.renew_secrets(&writer).await);
+                steps.push(self.detach(&writer).await);
+                steps.push(self.follow_schedule().await);
+            }
+            if let Some(import) = self.record.spec.import().cloned() {
+                outcomes.push(("Imported", self.import(&import).await));
+            }
+            outcomes.extend(self.record.spec.archive.is_some().then(|| ("Archiving", self.archiving())));
+            steps.push(self.remove_finished_tasks().await);
+            self.save().await?;
+        }
+        let first_failure =
+            steps.into_iter().filter_map(Result::err).min_by_key(|error| matches!(error, Error::Waiting(_)));
+        let is_settled = first_failure.is_none();
+        outcomes.extend([("Ready", self.readiness()), ("Settled", first_failure.map_or(Ok(()), Err))]);
+        self.write_status(&outcomes).await.map(|()| is_settled)
+    }
+
+    fn manifests(&self) -> Manifests<'_> {
+        Manifests { cluster: self.cluster, record: &self.record }
+    }
+
+    fn observed(&self) -> Observed {
+        self.facts.observed(&self.manifests(), &self.memory.history)
+    }
+
+    fn serving_writer(&self) -> Option<String> {
+        self.observed().writer().filter(|seat| seat.is(Health::Serving)).map(|seat| seat.name.clone())
+    }
+
+    /// A pod in which to ask something of the cluster.
+    fn any_member(&self) -> Result<String> {
+        let pod = self.facts.report.as_ref().map(|(pod, _)| pod.clone());
+        pod.ok_or_else(|| Error::Waiting("waiting for a member to answer".into()))
+    }
+
+    /// Fails if another operator has written the record meanwhile.
+    async fn save(&mut self) -> Result {
+        if self.stored.as_ref().is_none_or(|(stored, _)| *stored != self.record) {
+            let mut state = self.manifests().state();
+            if let Some((_, version)) = &self.stored {
+                state["metadata"]["resourceVersion"] = json!(version);
+            }
+            let version = self.namespace.apply(&state, false).await?.resource_version();
+            self.stored = Some((self.record.clone(), version));
+        }
+        Ok(())
+    }
+
+    async fn apply(&mut self, objects: Vec<Value>) -> Result {
+        for object in objects {
+            let (key, now) =
+                (format!("{}{}", object["kind"], object["metadata"]["name"]), digest(object.to_string()));
+            if self
+                .memory
+                .applied
+                .get(&key)
+                .is_none_or(|(before, at)| *before != now || at.elapsed() > DRIFT_INTERVAL)
+            {
+                self.memory.applied.remove(&key);
+                self.namespace.apply(&object, false).await?;
+                self.memory.applied.insert(key, (now, Instant::now()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn event(&self, reason: &str, note: &str) {
+        self.namespace.event(&self.cluster.object_ref(&()), EventType::Normal, reason, note).await;
+    }
+
+    fn readiness(&self) -> Result {
+        match self.serving_writer() {
+            None => Err(Error::Waiting("no writer serves".into())),
+            Some(_) if !self.record.progress.has_roles => {
+                Err(Error::Waiting("the roles and databases are not made yet".into()))
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    fn archiving(&self) -> Result {
+        let archiver = self.facts.report().and_then(|report| report.writer()?.archiver.as_ref());
+        let archiver = archiver.ok_or_else(|| Error::Waiting("no writer archives".into()))?;
+        archiver
+            .error
+            .iter()
+            .chain(&archiver.warnings)
+            .next()
+            .map_or(Ok(()), |problem| Err(Error::Refused(problem.clone())))
+    }
+
+    async fn write_status(&self, outcomes: &[(&str, Result)]) -> Result {
+        let (before, observed) = (self.cluster.status.clone().unwrap_or_default(), self.observed());
+        let writer = self.facts.writer();
+        if let Some(writer) = writer.filter(|_| writer != before.writer.as_deref()) {
+            self.event("Writer", &format!("{writer} is the writer")).await;
+        }
+        let status = ClusterStatus {
+            conditions: conditions::update(self.namespace, self.cluster, &before.conditions, outcomes).await,
+            writer: writer.map(String::from),
+            readers: observed.serving(Kind::Instance).filter(|seat| !seat.is_writer()).count() as i32,
+            reader_selector: Some(format!("{},{ROLE}=reader", self.cluster.selector())),
+            copies: Some(format!("{}/{}", observed.serving(Kind::Node).count(), self.record.spec.copies)),
+            image: writer
+                .and_then(|pod| self.facts.pods[pod].spec.as_ref()?.containers.first()?.image.clone()),
+            postgres_version: self.record.progress.postgres_version,
+            archive_folder: self.record.spec.archive.as_ref().map(|_| self.record.archive_folder.clone()),
+        };
+        if status == before { Ok(()) } else { self.namespace.set_status(self.cluster, json!(status)).await }
+    }
+}

@@ -1,0 +1,187 @@
+//! A spec becomes the record's only when all of it can work. Kubernetes and the server judge the parts that are theirs.
+
+use super::Pass;
+use crate::api::{Archive, ClusterSpec, Storage};
+use crate::decide::Kind;
+use crate::error::{Error, Result, refuse_if};
+use crate::manifests::{Manifests, TOPOLOGY_ZONE};
+use crate::observe::{claim_phase, kind_of};
+use crate::record::{Record, digest};
+use crate::{config, refusals};
+use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim};
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// What `redoubt ctl config replace` prints.
+#[derive(Deserialize)]
+struct Replaced {
+    start_settings: BTreeSet<String>,
+}
+
+impl Pass<'_> {
+    pub(super) async fn accept(&mut self) -> Result {
+        let (mut new, is_first) =
+            (Record { spec: self.wanted_spec(), ..self.record.clone() }, self.stored.is_none());
+        if !is_first && new == self.record {
+            self.record.credentials_digest = self.credentials_digest(&new).await?;
+            return Ok(());
+        }
+        refusals::check_spec(&new.spec)?;
+        if is_first {
+            new.zones = self.find_zones(&new.spec).await?;
+        } else {
+            refusals::check_change(&self.record, &new.spec)?;
+        }
+        if !new.has_volume() {
+            new.origin = self.find_origin(&new.spec).await?;
+        }
+        self.check_references(&new).await?;
+        new.credentials_digest = self.credentials_digest(&new).await?;
+        let manifests = Manifests { cluster: self.cluster, record: &new };
+        let logins = new.spec.all_roles().into_iter().filter(|role| role.can_log_in());
+        let secrets = Vec::from_iter(logins.map(|role| manifests.connection(&role, "")));
+        for object in [manifests.stateful_sets(true, 1), secrets].concat() {
+            self.namespace.apply(&object, true).await?;
+        }
+        self.resize_claims(&new.spec.storage, true).await?;
+        if is_first || new.spec.image != self.record.spec.image {
+            new.formats = self.namespace.run_task(&manifests.image_task()).await?;
+            refusals::check_formats(&self.record.formats, &new.formats, new.spec.allow_downtime)?;
+        }
+        if let (Some(version), None) = (new.pending_upgrade(), self.record.pending_upgrade()) {
+            refuse_if(
+                new.spec.image != self.record.spec.image,
+                "change image and postgresVersion one after the other",
+            )?;
+            let writer =
+                self.serving_writer().ok_or_else(|| Error::Waiting("waiting for a writer".into()))?;
+            self.namespace
+                .redoubt(&writer, &format!("upgrade-postgres --check --to={version}"), None)
+                .await?;
+        }
+        if new.progress.is_initialized && config::files(&new) != config::files(&self.record) {
+            self.restore_configuration().await?;
+            self.publish(&new).await?;
+        }
+        self.record = Record { progress: self.record.progress.clone(), ..new };
+        self.save().await
+    }
+
+    /// Publishes the accepted files if a pass was interrupted while it published others, and once to learn their start settings.
+    pub(super) async fn restore_configuration(&mut self) -> Result {
+        if self.record.progress.is_published || self.facts.report.is_none() {
+            return Ok(());
+        }
+        self.publish(&self.record.clone()).await?;
+        self.save().await
+    }
+
+    pub(super) async fn resize_claims(&self, storage: &Storage, dry_run: bool) -> Result {
+        for claim in self.facts.claims.values().filter(|claim| claim_phase(claim) == Some("Bound")) {
+            let size =
+                if kind_of(claim) == Some(Kind::Node) { &storage.size } else { &storage.instance_size };
+            if json!(claim.spec)["resources"]["requests"]["storage"] != **size {
+                let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
+                self.namespace.merge(claim, patch, dry_run).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn wanted_spec(&self) -> ClusterSpec {
+        let mut spec = self.cluster.spec.clone();
+        spec.image.get_or_insert_with(|| self.operator.server_image.clone());
+        spec
+    }
+
+    async fn publish(&mut self, record: &Record) -> Result {
+        let (pod, files) = (self.any_member()?, config::files(record).to_string());
+        let was_published = std::mem::take(&mut self.record.progress.is_published);
+        self.save().await?;
+        let answer = self.namespace.redoubt(&pod, "ctl config replace", Some(&files)).await;
+        let progress = &mut self.record.progress;
+        progress.is_published = was_published && matches!(answer, Err(Error::Refused(_)));
+        let (replaced, mut settings) =
+            (serde_json::from_str::<Replaced>(&answer?)?, config::settings(record));
+        settings.retain(|name, _| replaced.start_settings.contains(name));
+        progress.restarts +=
+            u32::from(progress.start_settings.as_ref().is_some_and(|before| *before != settings));
+        (progress.start_settings, progress.is_published) = (Some(settings), true);
+        Ok(())
+    }
+
+    async fn find_zones(&self, spec: &ClusterSpec) -> Result<Vec<String>> {
+        match &spec.zones {
+            Some(zones) => return Ok(zones.clone()),
+            None if spec.copies == 1 => return Ok(Vec::new()),
+            None => {}
+        }
+        let labels = spec
+            .nodes
+            .iter()
+            .flat_map(|nodes| &nodes.node_selector)
+            .map(|(key, value)| format!("{key}={value}"));
+        let parameters = ListParams::default().labels(&Vec::from_iter(labels).join(","));
+        let machines = Api::<Node>::all(self.namespace.client.clone()).list_metadata(&parameters).await?;
+        let zones = BTreeSet::from_iter(
+            machines.iter().filter_map(|machine| machine.labels().get(TOPOLOGY_ZONE).cloned()),
+        );
+        let reason =
+            format!("the machines are in {} zones, not three; set zones: [] to do without", zones.len());
+        refuse_if(zones.len() < 3, reason).map(|()| zones.into_iter().take(3).collect())
+    }
+
+    async fn find_origin(&self, spec: &ClusterSpec) -> Result<Option<(Archive, String)>> {
+        let Some(origin) = spec.origin() else { return Ok(None) };
+        let Some(name) = &origin.cluster else {
+            return Ok(origin.archive.clone().zip(origin.folder.clone()));
+        };
+        let refused = |what| Error::Refused(format!("source: the cluster {name} {what}"));
+        let (parent, _) = self.namespace.record(name).await?.ok_or_else(|| refused("does not exist"))?;
+        if parent.spec.encryption_secret.is_some() && spec.encryption_secret.is_none() {
+            return Err(refused("is encrypted; give its keys in encryptionSecret"));
+        }
+        Ok(Some((parent.spec.archive.ok_or_else(|| refused("has no archive"))?, parent.archive_folder)))
+    }
+
+    /// A pod that names a missing Secret or claim would never start.
+    async fn check_references(&self, new: &Record) -> Result {
+        let spec = &new.spec;
+        let mut entries = vec![
+            (spec.encryption_secret.as_ref(), "keys"),
+            (spec.tls_secret.as_ref(), "tls.crt"),
+            (spec.tls_secret.as_ref(), "tls.key"),
+        ];
+        entries.extend(spec.roles.iter().map(|role| (role.password_secret.as_ref(), "password")));
+        for (name, key) in entries {
+            let Some(name) = name else { continue };
+            self.namespace.secret(name, key).await?;
+        }
+        for name in Vec::from_iter(
+            spec.archive
+                .iter()
+                .chain(new.origin.iter().map(|(archive, _)| archive))
+                .flat_map(|archive| &archive.claim),
+        ) {
+            let claim = self.namespace.get::<PersistentVolumeClaim>(name).await?;
+            let modes = claim.and_then(|claim| claim.spec?.access_modes).unwrap_or_default();
+            refuse_if(
+                !modes.contains(&"ReadWriteMany".into()),
+                format!("there is no ReadWriteMany claim {name}"),
+            )?;
+        }
+        Ok(())
+    }
+
+    async fn credentials_digest(&self, new: &Record) -> Result<String> {
+        let names =
+            BTreeSet::from_iter(new.archives_in_use().flat_map(|archive| &archive.credentials_secret));
+        refuse_if(names.len() > 1, "a clone needs the same credentialsSecret as its source")?;
+        let Some(name) = names.first() else { return Ok(String::new()) };
+        let id = self.namespace.secret(name, "AWS_ACCESS_KEY_ID").await?;
+        Ok(digest(id + &self.namespace.secret(name, "AWS_SECRET_ACCESS_KEY").await?))
+    }
+}

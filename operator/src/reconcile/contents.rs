@@ -1,0 +1,186 @@
+//! What is done within a cluster that runs: roles, renewed Secrets, its source, its major version, scheduled snapshots.
+
+use super::Pass;
+use crate::api::{Import, Role, Snapshot};
+use crate::decide::Kind;
+use crate::error::{Error, Result};
+use crate::kubernetes::{COMMAND_LIMIT, LONG_COMMAND_LIMIT, exclusive_command, redoubt_command};
+use crate::manifests::{CLUSTER, KEYS_FOLDER, TLS_FOLDER};
+use crate::record::{ImportStage, digest};
+use crate::{schedule, sql};
+use kube::ResourceExt;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// The label of the snapshots that a schedule has made, and will delete.
+const SCHEDULED: &str = "redoubt.dev/scheduled";
+
+impl Pass<'_> {
+    pub(super) async fn apply_roles(&mut self, writer: &str) -> Result {
+        let (spec, mut passwords) = (self.record.spec.clone(), BTreeMap::new());
+        for role in spec.all_roles().into_iter().filter(Role::can_log_in) {
+            let password = self.password(&role).await?;
+            self.apply(vec![self.manifests().connection(&role, &password)]).await?;
+            passwords.insert(role.name, password);
+        }
+        let contents = digest(json!([spec.roles, spec.databases, passwords]).to_string());
+        if self.memory.contents == contents {
+            return Ok(());
+        }
+        self.memory.contents.clear();
+        self.record.progress.grants.extend(sql::grants(&spec));
+        self.save().await?;
+        // With the same salt each time, setting the same password again changes nothing.
+        let salt = |role: &str| digest(format!("{} {role}", self.record.archive_folder));
+        let verifiers = passwords
+            .iter()
+            .map(|(role, password)| (role.clone(), sql::verifier(password, &salt(role).as_bytes()[..16])));
+        let script = sql::script(&spec, &verifiers.collect(), &self.record.progress.grants);
+        self.namespace.psql(writer, &script).await?;
+        (self.record.progress.grants, self.record.progress.has_roles) = (sql::grants(&spec), true);
+        self.save().await.map(|()| self.memory.contents = contents)
+    }
+
+    /// A new certificate or master key is put to use once the kubelets have brought it to all pods that need it.
+    pub(super) async fn renew_secrets(&mut self, writer: &str) -> Result {
+        let spec = self.record.spec.clone();
+        for (secret, folder, entry) in
+            [(spec.tls_secret, TLS_FOLDER, "tls.crt"), (spec.encryption_secret, KEYS_FOLDER, "keys")]
+        {
+            let Some(secret) = secret else { continue };
+            let (wanted, is_key) =
+                (digest(self.namespace.secret(&secret, entry).await?), folder == KEYS_FOLDER);
+            if self.record.progress.secrets.get(entry) == Some(&wanted) {
+                continue;
+            }
+            let seats = self.observed().seats.into_iter();
+            let pods = Vec::from_iter(
+                seats.filter(|seat| is_key || seat.kind == Kind::Instance).map(|seat| seat.name),
+            );
+            for pod in &pods {
+                let found = self
+                    .namespace
+                    .exec(pod, &["sha256sum", &format!("{folder}/{entry}")], None, COMMAND_LIMIT)
+                    .await;
+                if !found.is_ok_and(|line| line.starts_with(&wanted)) {
+                    return Err(Error::Waiting(format!("waiting for the Secret {secret} to reach {pod}")));
+                }
+            }
+            if is_key {
+                for pod in &pods {
+                    self.namespace.redoubt(pod, "ctl key rotate", None).await?;
+                }
+            }
+            self.namespace.psql(writer, "SELECT pg_reload_conf();\n").await?;
+            if self.record.progress.secrets.insert(entry.into(), wanted).is_some() {
+                self.event("Renewed", &format!("the new {entry} of the Secret {secret} is in use")).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The copying goes on without the command, which only tells when it is done.
+    pub(super) async fn detach(&mut self, writer: &str) -> Result {
+        if self.record.origin.is_none() || !self.record.spec.origin().is_some_and(|origin| origin.detach) {
+            return Ok(());
+        }
+        let command = [vec!["timeout", "15"], redoubt_command("ctl detach")].concat();
+        match self.namespace.exec(writer, &command, None, COMMAND_LIMIT).await {
+            Ok(_) => {
+                self.record.origin = None;
+                self.event("Detached", "the clone no longer needs its source").await;
+            }
+            Err(Error::Waiting(_)) => {}
+            Err(error) => return Err(error),
+        }
+        Err(Error::Waiting("detaching the clone".into()))
+    }
+
+    /// After an interruption there is no writer, until the command is run again in any instance.
+    pub(super) async fn upgrade_postgres(&self) -> Result {
+        let Some(version) = self.record.pending_upgrade() else { return Ok(()) };
+        let (words, note) =
+            (format!("upgrade-postgres --to={version}"), format!("upgrading to PostgreSQL {version}"));
+        let pod = self.facts.running(Kind::Instance).next();
+        if let Some(pod) = pod {
+            self.event("Upgrade", &note).await;
+            self.namespace
+                .exec(pod, &exclusive_command("/tmp/upgrade.lock", &words), None, LONG_COMMAND_LIMIT)
+                .await?;
+        }
+        Err(Error::Waiting(note))
+    }
+
+    /// `Ok` after the cutover.
+    pub(super) async fn import(&mut self, import: &Import) -> Result {
+        loop {
+            let next = match self.record.progress.import {
+                ImportStage::Copying => ImportStage::Following,
+                ImportStage::Following if import.cutover => ImportStage::CutOver,
+                ImportStage::Following => {
+                    return Err(Error::Waiting("following the source until cutover is set".into()));
+                }
+                ImportStage::CutOver => return Ok(()),
+            };
+            self.readiness()?;
+            // Any instance leads to the writer. With the first, a switchover does not make this another task.
+            let address = self
+                .facts
+                .running(Kind::Instance)
+                .find_map(|pod| self.facts.pods[pod].status.as_ref()?.pod_ip.as_ref()?.parse().ok());
+            let address = address.ok_or_else(|| Error::Waiting("no instance has an address".into()))?;
+            self.namespace
+                .run_task(&self.manifests().import_task(import, address, next == ImportStage::CutOver))
+                .await?;
+            self.record.progress.import = next;
+        }
+    }
+
+    pub(super) async fn follow_schedule(&mut self) -> Result {
+        let Some(plan) = self.record.spec.snapshots.clone() else {
+            self.record.progress.scheduled_until_s = None;
+            return Ok(());
+        };
+        let mut made =
+            self.namespace.list::<Snapshot>(&format!("{},{SCHEDULED}", self.cluster.selector())).await?;
+        made.retain(|snapshot| snapshot.metadata.deletion_timestamp.is_none());
+        // None is added or deleted while one is unfinished, so failures neither pile up nor push good ones out.
+        if !made.iter().all(Snapshot::is_taken) {
+            return Ok(());
+        }
+        made.sort_by_key(ResourceExt::name_any);
+        for old in &made[..made.len().saturating_sub(plan.keep as usize)] {
+            self.namespace.delete(old).await?;
+        }
+        let now_s = chrono::Utc::now().timestamp();
+        let since_s = *self.record.progress.scheduled_until_s.get_or_insert(now_s);
+        if let Some(time) = schedule::due(&schedule::parse(&plan.schedule)?, since_s, now_s) {
+            let (cluster, name) =
+                (self.cluster.name_any(), self.cluster.child(&time.format("%Y%m%d-%H%M").to_string()));
+            let snapshot = json!({
+                "apiVersion": "redoubt.dev/v1alpha1", "kind": "Snapshot",
+                "metadata": { "name": name, "labels": { CLUSTER: cluster, SCHEDULED: "true" } },
+                "spec": { "cluster": cluster },
+            });
+            self.namespace.apply(&snapshot, false).await?;
+            self.record.progress.scheduled_until_s = Some(now_s);
+        }
+        Ok(())
+    }
+
+    /// The user's, or the one that the role's Secret has, or a new one.
+    async fn password(&self, role: &Role) -> Result<String> {
+        if let Some(secret) = &role.password_secret {
+            return self.namespace.secret(secret, "password").await;
+        }
+        let generate = || {
+            let random = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new());
+            digest(random.expect("the kernel gives random bytes").expose())[..32].into()
+        };
+        Ok(self
+            .namespace
+            .secret_if_any(&self.cluster.child(&role.secret_suffix()), "password")
+            .await?
+            .unwrap_or_else(generate))
+    }
+}

@@ -1,0 +1,58 @@
+//! Nothing that holds data has an owner. It is deleted only here, by the policy that the Cluster has when it is deleted.
+
+use super::Pass;
+use crate::api::{DeletionPolicy, Snapshot};
+use crate::decide::Kind;
+use crate::error::{Error, Result};
+use crate::manifests::{MANAGED_BY, MANAGER};
+use crate::observe::kind_of;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams};
+
+impl Pass<'_> {
+    /// Returns whether the Cluster can go.
+    pub(super) async fn finalize(&mut self) -> Result<bool> {
+        if self.cluster.spec.deletion_policy != DeletionPolicy::Retain
+            && self.stored.is_some()
+            && let Err(error) = self.delete_data().await
+        {
+            return self.write_status(&[("Settled", Err(error))]).await.map(|()| false);
+        }
+        self.namespace.set_finalizer(self.cluster, false).await.map(|()| true)
+    }
+
+    async fn delete_data(&mut self) -> Result {
+        self.list_members().await?;
+        if self.facts.pods.values().any(|pod| kind_of(pod).is_some()) {
+            // Nodes stop last, so that the writer can finish its archive.
+            let has_instances = self.facts.pods.values().any(|pod| kind_of(pod) == Some(Kind::Instance));
+            self.apply(self.manifests().stateful_sets(has_instances, 0)).await?;
+            return Err(Error::Waiting("waiting for all members to stop".into()));
+        }
+        if self.cluster.spec.deletion_policy == DeletionPolicy::DeleteAll {
+            if let Some((clone, _)) = self.namespace.dependents(&self.record.archive_folder).await?.first() {
+                return Err(Error::Refused(format!("the Cluster {clone} still needs the archive")));
+            }
+            if let Some(task) = self.manifests().destroy_archive_task() {
+                self.namespace.run_task(&task).await?;
+            }
+            for snapshot in self.namespace.list::<Snapshot>("").await? {
+                if snapshot.spec.cluster == self.cluster.name_any() {
+                    self.namespace.delete(&snapshot).await?;
+                }
+            }
+        }
+        for claim in self.facts.claims.values() {
+            self.namespace.delete(claim).await?;
+        }
+        let own =
+            ListParams::default().labels(&format!("{},{MANAGED_BY}={MANAGER}", self.cluster.selector()));
+        self.namespace.api::<Secret>().delete_collection(&DeleteParams::default(), &own).await?;
+        self.namespace
+            .api::<ConfigMap>()
+            .delete(&self.cluster.child("state"), &DeleteParams::default())
+            .await?;
+        Ok(())
+    }
+}

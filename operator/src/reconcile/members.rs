@@ -1,0 +1,187 @@
+//! Gathers the facts about the members, and carries out what is decided from them.
+
+use super::Pass;
+use crate::decide::{Health, Kind, Observed, Step, Wanted, decide};
+use crate::error::{Error, Result};
+use crate::kubernetes::{only, redoubt_command};
+use crate::manifests::{CAUGHT_UP, ROLE};
+use crate::observe::{has_condition, kind_of, running_container, trouble};
+use crate::report::{Report, Role};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
+use kube::api::{EvictParams, Patch, PatchParams};
+use serde_json::json;
+use std::time::Duration;
+
+const REPORT_LIMIT: Duration = Duration::from_secs(15);
+
+impl Pass<'_> {
+    pub(super) async fn list_members(&mut self) -> Result {
+        let selector = self.cluster.selector();
+        let set = self.namespace.get::<StatefulSet>(&self.cluster.child("instance")).await?;
+        self.facts.instance_replicas = set.and_then(|set| set.spec?.replicas).unwrap_or(0) as usize;
+        let claims = self.namespace.list::<PersistentVolumeClaim>(&selector).await?.into_iter();
+        let by_pod = |claim: PersistentVolumeClaim| {
+            kind_of(&claim).and(Some((claim.name_any().strip_prefix("data-")?.into(), claim)))
+        };
+        self.facts.claims = claims.filter_map(by_pod).collect();
+        self.facts.pods = self
+            .namespace
+            .list::<Pod>(&selector)
+            .await?
+            .into_iter()
+            .map(|pod| (pod.name_any(), pod))
+            .collect();
+        Ok(())
+    }
+
+    pub(super) async fn look(&mut self) -> Result {
+        self.list_members().await?;
+        let at = self.operator.started.elapsed();
+        self.facts.report = self.ask_for_report().await;
+        self.memory.reporter = self.any_member().ok();
+        if let Some(writer) = self.facts.report().and_then(Report::writer) {
+            let containers =
+                self.facts.pods.values().filter_map(running_container).map(String::from).collect();
+            self.memory.history.note(at, containers, writer);
+            self.record.progress.postgres_version = writer.postgres_version;
+            self.record.origin.take_if(|_| !self.record.spec.is_clone());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn tend_members(&mut self) -> Result {
+        self.apply(self.manifests().surroundings()).await?;
+        if !self.record.progress.is_initialized {
+            self.namespace.run_task(&self.manifests().init_task()).await?;
+            self.record.progress.is_initialized = true;
+        }
+        // Pods are made only from a record that the next pass will find.
+        self.save().await?;
+        let (spec, observed) = (&self.record.spec, self.observed());
+        let is_restoring = spec.origin().is_some() && !self.record.has_volume();
+        let decision = decide(
+            Wanted { copies: spec.copies as usize, readers: spec.readers as usize, is_restoring },
+            &observed,
+        );
+        self.mark_pods(&observed).await?;
+        self.apply(self.manifests().stateful_sets(decision.runs_nodes, decision.instance_replicas)).await?;
+        self.take(decision.step).await
+    }
+
+    pub(super) async fn remove_finished_tasks(&self) -> Result {
+        let has_no_import = self.record.spec.import().is_none();
+        for (task, is_finished) in [
+            ("image", self.wanted_spec().image == self.record.spec.image),
+            ("init", self.record.progress.is_initialized),
+            ("import", has_no_import),
+            ("cutover", self.record.spec.import().is_none_or(|import| !import.cutover)),
+        ] {
+            if let Some(pod) = self.facts.pods.get(&self.cluster.child(task)).filter(|_| is_finished) {
+                self.namespace.delete(pod).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A member that sees no writer may be cut off, so the other ready instances are asked too.
+    async fn ask_for_report(&self) -> Option<(String, Report)> {
+        let is_ready = |pod: &str| has_condition(&self.facts.pods[pod], "ContainersReady");
+        let is_node = |pod: &str| kind_of(&self.facts.pods[pod]) == Some(Kind::Node);
+        let mut pods =
+            Vec::from_iter(self.facts.running(Kind::Instance).chain(self.facts.running(Kind::Node)));
+        pods.sort_by_key(|pod| (!is_ready(pod), is_node(pod), self.memory.reporter.as_deref() != Some(pod)));
+        let mut found = None;
+        for pod in pods {
+            if found.is_some() && (is_node(pod) || !is_ready(pod)) {
+                break;
+            }
+            let text =
+                self.namespace.exec(pod, &redoubt_command("ctl status --json"), None, REPORT_LIMIT).await;
+            match text.and_then(|text| Ok(serde_json::from_str::<Report>(&text)?)) {
+                Ok(report) if report.writer().is_some() => return Some((pod.into(), report)),
+                Ok(report) => found = Some((pod.into(), report)),
+                Err(error) => tracing::warn!(pod, %error, "no status"),
+            }
+        }
+        found
+    }
+
+    /// Nodes get their readiness gate, which the disruption budget counts, and instances the label of their role.
+    async fn mark_pods(&self, observed: &Observed) -> Result {
+        for seat in &observed.seats {
+            let is_known = !seat.is(Health::Unknown) && !seat.is(Health::Terminating);
+            let Some(pod) = self.facts.pods.get(&seat.name).filter(|_| is_known) else { continue };
+            if seat.kind == Kind::Node && has_condition(pod, CAUGHT_UP) != seat.is(Health::Serving) {
+                let gate = json!({ "type": CAUGHT_UP, "status": if seat.is(Health::Serving) { "True" } else { "False" } });
+                let patch = json!({ "metadata": { "uid": pod.uid() }, "status": { "conditions": [gate] } });
+                self.namespace
+                    .api::<Pod>()
+                    .patch_status(&seat.name, &PatchParams::default(), &Patch::Strategic(patch))
+                    .await?;
+            }
+            let role = match self.facts.role(&seat.name) {
+                Some(Role::Writer) => Some("writer"),
+                Some(Role::Reader) => Some("reader"),
+                _ => None,
+            };
+            if pod.labels().get(ROLE).map(String::as_str) != role {
+                self.namespace.merge(pod, json!({ "metadata": { "labels": { ROLE: role } } }), false).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// `Ok` only if there is nothing to do.
+    async fn take(&self, step: Step) -> Result {
+        let (reason, note) = match step {
+            Step::Settled => return Ok(()),
+            Step::Wait(what) => {
+                let stuck = self
+                    .facts
+                    .pods
+                    .values()
+                    .filter(|pod| kind_of(*pod).is_some() && !has_condition(pod, "Ready"));
+                let why = stuck.filter_map(trouble).next().map(|why| format!("; {why}")).unwrap_or_default();
+                return Err(Error::Waiting(format!("waiting for {what}{why}")));
+            }
+            Step::Evict(pod) => {
+                let parameters = EvictParams {
+                    delete_options: Some(only(&self.facts.pods[&pod])),
+                    ..EvictParams::default()
+                };
+                self.namespace.api::<Pod>().evict(&pod, &parameters).await?;
+                ("Restart", format!("restarting {pod}"))
+            }
+            Step::DeletePod(pod) => {
+                self.namespace.delete(&self.facts.pods[&pod]).await?;
+                ("Restart", format!("replacing {pod}, which does not run"))
+            }
+            Step::DeleteClaim(pod) => {
+                self.namespace.delete(&self.facts.claims[&pod]).await?;
+                ("DeleteClaim", format!("deleting the claim of {pod}"))
+            }
+            Step::SwitchOver(id) => {
+                ("Switchover", self.command(format!("ctl failover --to=instance-{id}")).await?)
+            }
+            Step::AddNode(id) => ("AddNode", self.command(format!("ctl node add {id}")).await?),
+            Step::DrainNode(id) => {
+                ("DrainNode", self.command(format!("ctl node drain {id} --no-wait")).await?)
+            }
+            Step::RemoveNode(id) => ("RemoveNode", self.command(format!("ctl node remove {id}")).await?),
+            Step::RemoveInstance(id) => {
+                ("RemoveInstance", self.command(format!("cluster remove-instance {id}")).await?)
+            }
+        };
+        self.event(reason, &note).await;
+        Err(Error::Waiting(note))
+    }
+
+    async fn command(&self, words: String) -> Result<String> {
+        self.namespace
+            .redoubt(&self.any_member()?, &words, None)
+            .await
+            .map(|_| format!("ran redoubt {words}"))
+    }
+}

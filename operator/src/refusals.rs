@@ -1,0 +1,187 @@
+//! Specs and changes that cannot work, as far as that is known without asking anybody.
+
+use crate::api::{ClusterSpec, Origin, SUPERUSER, Source};
+use crate::error::{Result, refuse_if};
+use crate::record::{ImportStage, Record};
+use crate::schedule;
+use std::collections::BTreeSet;
+
+/// Settings that other fields give, that the pods depend on, or that would read other files.
+const RESERVED_SETTINGS: &str = "archive_mode redoubt.archive_location ssl ssl_cert_file ssl_key_file port listen_addresses \
+    unix_socket_directories hba_file ident_file redoubt.metrics_address redoubt.console_address redoubt.max_readers \
+    redoubt.pause_after_s include include_dir include_if_exists";
+
+pub fn check_spec(spec: &ClusterSpec) -> Result {
+    for (name, value) in &spec.settings {
+        let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._".contains(c));
+        refuse_if(!is_name, format!("settings: {name:?} is not the name of a setting"))?;
+        refuse_if(
+            value.text().contains(char::is_control),
+            format!("settings: {name} has a control character"),
+        )?;
+        let is_reserved = RESERVED_SETTINGS.split(' ').any(|reserved| reserved.eq_ignore_ascii_case(name));
+        refuse_if(is_reserved, format!("settings: {name} is managed by the operator"))?;
+    }
+    for (index, rule) in spec.access_rules.iter().enumerate() {
+        let refuse = |is_wrong, what| refuse_if(is_wrong, format!("accessRules[{index}] {what}"));
+        let unquoted = rule.replace('"', "");
+        let words = Vec::from_iter(unquoted.split([' ', '\t', ',', '#']).filter(|word| !word.is_empty()));
+        let is_host_rule = words.first().is_some_and(|kind| kind.starts_with("host"));
+        refuse(rule.contains(['\n', '\r']) || rule.trim_end().ends_with('\\'), "must be one line")?;
+        refuse(!is_host_rule, "must begin with host, hostssl or hostnossl")?;
+        refuse(
+            words.iter().skip(4).any(|word| *word == "trust"),
+            "has the method trust, which is not allowed",
+        )?;
+        refuse(words[0] == "hostssl" && spec.tls_secret.is_none(), "needs tlsSecret")?;
+    }
+    for role in spec.all_roles() {
+        let name = role.name.as_str();
+        let is_reserved =
+            ["superuser", "metadata", "public", "none"].contains(&name) || name.starts_with("pg_");
+        refuse_if(is_reserved, format!("roles: the name {name} is reserved"))?;
+        let needs_login = name == SUPERUSER || role.password_secret.is_some();
+        refuse_if(needs_login && !role.can_log_in(), format!("roles: {name} needs its login"))?;
+    }
+    if let Some(zones) = spec.zones.as_ref().filter(|zones| !zones.is_empty()) {
+        let needed = spec.zone_letters().len();
+        let is_wrong = zones.len() != needed || BTreeSet::from_iter(zones).len() != needed;
+        refuse_if(
+            is_wrong,
+            format!("zones: name {needed} different ones for {} copies, or none", spec.copies),
+        )?;
+    }
+    refuse_if(
+        matches!(&spec.source, Some(Source::Restore(origin)) if origin.detach),
+        "source: only a clone can detach",
+    )?;
+    spec.snapshots.iter().try_for_each(|snapshots| schedule::parse(&snapshots.schedule).map(drop))
+}
+
+pub fn check_change(record: &Record, new: &ClusterSpec) -> Result {
+    let old = &record.spec;
+    let fixed = [
+        ("copies", old.copies != new.copies),
+        ("zones", new.zones.as_ref().is_some_and(|zones| *zones != record.zones)),
+        ("storage.storageClassName", old.storage.storage_class_name != new.storage.storage_class_name),
+        ("encryptionSecret", old.encryption_secret != new.encryption_secret),
+        ("source", !may_change_source(record, new)),
+    ];
+    for (field, is_changed) in fixed {
+        refuse_if(
+            is_changed,
+            format!("{field} cannot change while the cluster's volumes exist; restore into a new Cluster"),
+        )?;
+    }
+    let now = record.progress.postgres_version.or(old.postgres_version);
+    if let (Some(now), Some(wanted)) = (now.or(old.origin().is_none().then_some(15)), new.postgres_version) {
+        refuse_if(wanted < now, format!("postgresVersion cannot go back from {now}"))?;
+        refuse_if(
+            wanted > now && !new.allow_downtime,
+            "a new postgresVersion stops the cluster; set allowDowntime",
+        )?;
+    }
+    Ok(())
+}
+
+/// Both are what `redoubt formats` prints.
+pub fn check_formats(running: &str, new: &str, allows_downtime: bool) -> Result {
+    let directory =
+        |formats: &str| formats.strip_prefix("directory ")?.split(',').next()?.parse::<u32>().ok();
+    refuse_if(directory(new).is_none(), format!("the image does not tell its formats: {new:?}"))?;
+    refuse_if(
+        directory(new) < directory(running),
+        format!("the image ({new}) is too old for the data ({running})"),
+    )?;
+    refuse_if(
+        !running.is_empty() && running != new && !allows_downtime,
+        format!("the image ({new}) cannot run beside the present one ({running}); set allowDowntime"),
+    )
+}
+
+/// A source can be corrected until it has been read, and left out once the cluster no longer depends on it.
+fn may_change_source(record: &Record, new: &ClusterSpec) -> bool {
+    match (&record.spec.source, &new.source) {
+        (Some(Source::Restore(old)), Some(Source::Restore(new)))
+        | (Some(Source::Clone(old)), Some(Source::Clone(new))) => {
+            !record.has_volume() || *new == Origin { detach: old.detach || new.detach, ..old.clone() }
+        }
+        (Some(Source::Import(old)), Some(Source::Import(new))) => {
+            old.database == new.database || record.progress.import == ImportStage::Copying
+        }
+        (_, None) => record.origin.is_none(),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::spec_with;
+
+    /// An empty `reason` stands for acceptance.
+    #[track_caller]
+    fn expect(outcome: Result, reason: &str) {
+        let said = outcome.err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(said.contains(reason) && said.is_empty() == reason.is_empty(), "{said:?}, not {reason:?}");
+    }
+
+    #[test]
+    fn specs() {
+        for (fields, reason) in [
+            ("", ""),
+            ("settings: {Port: 1}", "managed by the operator"),
+            ("settings: {'a = 1 #': 1}", "not the name"),
+            (r#"settings: {work_mem: "1\nport = 1"}"#, "control character"),
+            ("accessRules: ['host trust trust all md5']", ""),
+            ("accessRules: ['host all all all trust#']", "method trust"),
+            (r#"accessRules: ['host all all 10.0.0.0 255.0.0.0 "trust"']"#, "method trust"),
+            (r"accessRules: ['host all all all \']", "one line"),
+            ("accessRules: ['include other']", "must begin with"),
+            ("accessRules: ['']", "must begin with"),
+            ("accessRules: ['hostssl all all all md5']", "needs tlsSecret"),
+            ("databases: [{name: d, owner: metadata}]", "reserved"),
+            ("roles: [{name: postgres, login: false}]", "needs its login"),
+            ("zones: [a, b, b]", "3 different"),
+            ("zones: [a], copies: 1", ""),
+            ("snapshots: {schedule: nightly}", "snapshots.schedule"),
+            ("source: {restore: {cluster: c, detach: true}}", "only a clone"),
+        ] {
+            expect(check_spec(&spec_with(fields)), reason);
+        }
+    }
+
+    #[test]
+    fn changes() {
+        let (clone, other) = ("source: {clone: {cluster: a}}", "source: {clone: {cluster: b}}");
+        for (old, running, new, reason) in [
+            ("", Some(15), "readers: 3, postgresVersion: 15", ""),
+            ("", Some(15), "copies: 3", "copies cannot change"),
+            ("", Some(15), "zones: [a, b, c]", "zones cannot change"),
+            ("", Some(15), "storage: {storageClassName: fast}", "storageClassName cannot change"),
+            ("", Some(15), "encryptionSecret: key", "encryptionSecret cannot change"),
+            ("", Some(15), "postgresVersion: 18", "set allowDowntime"),
+            ("", Some(15), "postgresVersion: 18, allowDowntime: true", ""),
+            ("", Some(18), "postgresVersion: 15", "cannot go back"),
+            ("", None, clone, "source cannot change"),
+            (clone, None, other, ""),
+            (clone, Some(15), other, "source cannot change"),
+            (clone, Some(15), "source: {clone: {cluster: a, detach: true}}", ""),
+        ] {
+            let mut record = Record::new(spec_with(old), String::new());
+            record.progress.postgres_version = running;
+            expect(check_change(&record, &spec_with(new)), reason);
+        }
+    }
+
+    #[test]
+    fn formats() {
+        let (nine, ten) = ("directory 9, catalog 1", "directory 10, catalog 1");
+        expect(check_formats("", nine, false), "");
+        expect(check_formats(nine, nine, false), "");
+        expect(check_formats(nine, ten, false), "set allowDowntime");
+        expect(check_formats(nine, ten, true), "");
+        expect(check_formats(ten, nine, true), "too old");
+        expect(check_formats("", "", true), "does not tell");
+    }
+}

@@ -1,0 +1,146 @@
+//! What a cluster says of itself, and which storage nodes that shows to have caught up.
+
+use crate::decide::{Health, Member};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The writer takes a silent node for connected for four seconds, so for that long its word may be about a former process.
+const SAMPLE_AGE: Duration = Duration::from_secs(5);
+
+/// The parts of `redoubt ctl status --json` that the operator reads.
+#[derive(Debug, Deserialize)]
+pub struct Report {
+    pub members: Vec<Member>,
+    #[serde(default)]
+    pub instances: Vec<Instance>,
+    writer: Option<Writer>,
+    remote_writer: Option<Writer>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Instance {
+    pub id: u16,
+    pub role: Role,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    Writer,
+    Reader,
+    #[serde(other)]
+    Starting,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Writer {
+    pub postgres_version: Option<i32>,
+    pub archiver: Option<Archiver>,
+    pub groups: Vec<Group>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Archiver {
+    pub error: Option<String>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Group {
+    pub pg: u32,
+    pub tail: u64,
+    pub change: Option<Change>,
+    pub segments: Vec<Segment>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Change {
+    pub leaving: u64,
+    pub joining: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Segment {
+    pub node: u16,
+    pub segment: u64,
+    pub scl: u64,
+    pub ready: bool,
+}
+
+/// Earlier observations. Under load no node is ever at the very end of the log, so it is compared with a recent end.
+#[derive(Default)]
+pub struct History {
+    aged: Option<Sample>,
+    aging: Option<Sample>,
+}
+
+struct Sample {
+    at: Duration,
+    containers: BTreeSet<String>,
+    tails: BTreeMap<u32, u64>,
+}
+
+impl Report {
+    pub fn writer(&self) -> Option<&Writer> {
+        self.writer.as_ref().or(self.remote_writer.as_ref())
+    }
+}
+
+impl History {
+    /// `containers` were seen running before `at`, and the writer was asked after it.
+    pub fn note(&mut self, at: Duration, containers: BTreeSet<String>, writer: &Writer) {
+        if self.aging.as_ref().is_none_or(|sample| at >= sample.at + SAMPLE_AGE) {
+            let tails = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();
+            self.aged = self.aging.replace(Sample { at, containers, tails });
+        }
+    }
+
+    /// Of the node that runs in a container. There are as many nodes as copies, so each has a segment of every group.
+    pub fn health(&self, container: &str, node: Option<u16>, writer: &Writer) -> Health {
+        let Some(sample) = &self.aged else { return Health::Unknown };
+        let has_caught_up = |group: &Group| {
+            let is_moving = |id| {
+                group.change.as_ref().is_some_and(|change| [change.leaving, change.joining].contains(&id))
+            };
+            let tail = sample.tails.get(&group.pg).copied().unwrap_or(0);
+            group
+                .segments
+                .iter()
+                .any(|one| Some(one.node) == node && one.ready && one.scl >= tail && !is_moving(one.segment))
+        };
+        let is_serving = sample.containers.contains(container) && writer.groups.iter().all(has_caught_up);
+        if is_serving { Health::Serving } else { Health::Behind }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_has_caught_up_when_it_has_an_earlier_end_of_the_log() {
+        let writer = |tail, scl, change| {
+            let segments = vec![Segment { node: 1, segment: 7, scl, ready: true }];
+            Writer {
+                postgres_version: None,
+                archiver: None,
+                groups: vec![Group { pg: 0, tail, change, segments }],
+            }
+        };
+        let mut history = History::default();
+        for (at, tail) in [(Duration::ZERO, 100), (SAMPLE_AGE, 200)] {
+            assert_eq!(history.health("same", Some(1), &writer(tail, tail, None)), Health::Unknown);
+            history.note(at, ["same".into()].into(), &writer(tail, 0, None));
+        }
+        for (container, node, scl, change, expected) in [
+            ("same", 1, 100, None, Health::Serving),
+            ("same", 1, 99, None, Health::Behind),
+            ("same", 2, 200, None, Health::Behind),
+            ("same", 1, 200, Some(Change { leaving: 3, joining: 7 }), Health::Behind),
+            ("restarted", 1, 200, None, Health::Behind),
+        ] {
+            assert_eq!(history.health(container, Some(node), &writer(200, scl, change)), expected);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Scripts for psql that bring roles and databases to what a spec says. Each can be repeated.
+
+use crate::api::{ClusterSpec, Database, Role};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::{digest, hmac, pbkdf2};
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
+
+/// Whatever the owner of a database has set for its sessions must not count for the superuser's.
+pub const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c role=none -c default_transaction_read_only=off \
+    -c statement_timeout=0 -c lock_timeout=10s -c client_min_messages=error -c log_statement=none \
+    -c log_min_error_statement=panic -c log_min_duration_statement=-1";
+
+/// The memberships of a spec: the role, then its member.
+pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
+    spec.roles
+        .iter()
+        .flat_map(|role| role.member_of.iter().map(|of| (of.clone(), role.name.clone())))
+        .collect()
+}
+
+/// `verifiers` are by role, and `granted` is what earlier scripts may have granted.
+pub fn script(
+    spec: &ClusterSpec,
+    verifiers: &BTreeMap<String, String>,
+    granted: &BTreeSet<(String, String)>,
+) -> String {
+    let mut script =
+        String::from_iter(spec.all_roles().iter().map(|one| role(one, verifiers.get(&one.name))));
+    let wanted = grants(spec);
+    for (of, member) in granted.difference(&wanted) {
+        let revoke = format!("REVOKE {} FROM {}", identifier(of), identifier(member));
+        script += &only_if(&format!("{} AND {}", role_exists(of), role_exists(member)), &revoke);
+    }
+    script.extend(spec.databases.iter().map(database));
+    script.extend(
+        wanted.iter().map(|(of, member)| format!("GRANT {} TO {};\n", identifier(of), identifier(member))),
+    );
+    for database in spec.databases.iter().filter(|database| !database.extensions.is_empty()) {
+        script += &format!(
+            "\\connect -reuse-previous=on postgresql:///{}\nSET search_path = public;\n",
+            uri_part(&database.name)
+        );
+        script.extend(
+            database
+                .extensions
+                .iter()
+                .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {} CASCADE;\n", identifier(name))),
+        );
+    }
+    script
+}
+
+/// A password as SCRAM stores it, so that no statement has the password itself.
+pub fn verifier(password: &str, salt: &[u8]) -> String {
+    const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
+    let (prepared, mut salted) = (stringprep::saslprep(password).unwrap_or(password.into()), [0; 32]);
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, prepared.as_bytes(), &mut salted);
+    let sign = |text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &salted), text);
+    let (stored, server) =
+        (digest::digest(&digest::SHA256, sign(b"Client Key").as_ref()), sign(b"Server Key"));
+    let [salt, stored, server] =
+        [salt, stored.as_ref(), server.as_ref()].map(|bytes| BASE64_STANDARD.encode(bytes));
+    format!("SCRAM-SHA-256${ITERATIONS}:{salt}${stored}:{server}")
+}
+
+pub fn uri_part(text: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+fn role(role: &Role, verifier: Option<&String>) -> String {
+    let name = identifier(&role.name);
+    let flags = [
+        ("LOGIN", Some(role.can_log_in())),
+        ("CREATEDB", role.create_database),
+        ("CREATEROLE", role.create_role),
+        ("REPLICATION", role.replication),
+    ];
+    let flag =
+        |(word, is_on): (&str, Option<bool>)| Some(format!(" {}{word}", if is_on? { "" } else { "NO" }));
+    let mut options = String::from_iter(flags.into_iter().filter_map(flag));
+    options.extend(role.connection_limit.map(|limit| format!(" CONNECTION LIMIT {limit}")));
+    options.extend(verifier.map(|verifier| format!(" PASSWORD {}", literal(verifier))));
+    only_if(&format!("NOT {}", role_exists(&role.name)), &format!("CREATE ROLE {name}"))
+        + &format!("ALTER ROLE {name}{options};\n")
+}
+
+fn database(database: &Database) -> String {
+    let (name, owner) = (identifier(&database.name), identifier(&database.owner));
+    let is_missing =
+        format!("NOT EXISTS (SELECT FROM pg_database WHERE datname = {})", literal(&database.name));
+    only_if(&is_missing, &format!("CREATE DATABASE {name} OWNER {owner}"))
+        + &format!("ALTER DATABASE {name} OWNER TO {owner};\n")
+}
+
+fn role_exists(name: &str) -> String {
+    format!("EXISTS (SELECT FROM pg_roles WHERE rolname = {})", literal(name))
+}
+
+fn only_if(condition: &str, statement: &str) -> String {
+    format!("SELECT {} WHERE {condition} \\gexec\n", literal(statement))
+}
+
+fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::spec_with;
+
+    #[test]
+    fn names_stay_names() {
+        let spec = spec_with(r#"databases: [{name: 'a"b''\', owner: app, extensions: [uuid-ossp]}]"#);
+        let script = script(&spec, &BTreeMap::new(), &BTreeSet::new());
+        for part in [
+            r#"E'CREATE DATABASE "a""b''\\" OWNER "app"'"#,
+            "postgresql:///a%22b%27%5C\n",
+            r#"EXISTS "uuid-ossp""#,
+        ] {
+            assert!(script.contains(part), "{part} in {script}");
+        }
+    }
+
+    #[test]
+    fn only_memberships_that_left_the_spec_are_revoked() {
+        let granted = grants(&spec_with("roles: [{name: app, memberOf: [kept, left]}]"));
+        let script = script(&spec_with("roles: [{name: app, memberOf: [kept]}]"), &BTreeMap::new(), &granted);
+        assert!(script.contains(r#"REVOKE "left" FROM "app""#) && !script.contains(r#"REVOKE "kept""#));
+    }
+}
