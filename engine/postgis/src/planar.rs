@@ -1,5 +1,62 @@
-//! Declarations.
+//! Computing with `geometry`: predicates, measures, overlays and the like. `planar/README.md` has the map.
 
-use redoubt_extensions::definition::Definition;
+mod buffer;
+mod convert;
+mod distance;
+mod distance_3d;
+mod fill;
+mod functions;
+mod graph;
+mod hulls;
+mod noding;
+mod overlay;
+mod parts;
+mod prepared;
+mod repair;
+mod segments;
+mod simplify;
+mod validity;
 
-pub(crate) fn define(_: &mut Definition) {}
+pub(crate) use functions::define;
+
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::memory;
+
+/// The most vertices that one step may add.
+const MAX_VERTICES: usize = 10_000_000;
+/// A crossing multiplies three coordinates, which must not overflow.
+const MAX_COORDINATE: f64 = 1e100;
+/// About what a vertex takes with its segment, its index entries and their copies.
+const WORKING_VERTEX_BYTES: usize = 256;
+
+fn check_limit(count: usize, limit: usize, what: &str) -> PgResult<()> {
+    if count > limit {
+        return Err(PgError::new(
+            code::PROGRAM_LIMIT_EXCEEDED,
+            format!("geometric operation needs too many {what}"),
+        )
+        .detail(format!("The limit is {limit}.")));
+    }
+    Ok(())
+}
+
+fn check_vertices(count: usize) -> PgResult<()> {
+    check_limit(count, MAX_VERTICES, "vertices")
+}
+
+/// Asks for the memory to compute with so many vertices.
+fn claim_vertices(count: usize) -> PgResult<()> {
+    memory::claim(count.saturating_mul(WORKING_VERTEX_BYTES))
+}
+
+fn is_in_range(at: geo::Coord) -> bool {
+    at.x.abs() <= MAX_COORDINATE && at.y.abs() <= MAX_COORDINATE
+}
+
+fn check_range<'a>(coords: impl IntoIterator<Item = &'a geo::Coord>) -> PgResult<()> {
+    if coords.into_iter().all(|at| is_in_range(*at)) {
+        return Ok(());
+    }
+    Err(crate::calls::error("Geometry contains invalid coordinates")
+        .detail(format!("X and Y must be between -{MAX_COORDINATE:e} and {MAX_COORDINATE:e}.")))
+}

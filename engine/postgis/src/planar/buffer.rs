@@ -1,0 +1,330 @@
+//! Buffers and offset curves.
+//!
+//! A raw outline runs clockwise around each part, crossing itself where it must, and `fill` keeps what it encloses.
+//! `geo`'s buffer lacks single sides and mitre limits, and rounds its vertices to 32 bits.
+
+use super::fill::{CLOCKWISE, Start, enclosed};
+use super::graph::merge_lines;
+use super::overlay::{Operation, overlay, union_polygons};
+use super::parts::{Parts, clockwise_rings, rings};
+use super::segments::{distance, magnitude, midpoint, segment_tree, segments, turn, without_repeats};
+use super::{check_range, check_vertices};
+use geo::{Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
+use redoubt_error::PgResult;
+use std::f64::consts::{FRAC_PI_2, PI, TAU};
+
+/// An outline's detours may all cross each other. With more than so many, the path is buffered in pieces.
+const MAX_DETOURS: usize = 32;
+const PIECE_SEGMENTS: usize = 12;
+/// Offsets of two segments that end closer than this part of the width share one vertex.
+const NEGLIGIBLE_GAP: f64 = 1e-3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Cap {
+    Round,
+    Flat,
+    Square,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Join {
+    Round,
+    Mitre,
+    Bevel,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    Both,
+    Left,
+    Right,
+}
+
+#[derive(Clone, Copy)]
+pub struct Style {
+    /// Segments of a quarter circle.
+    pub quadrant_segments: usize,
+    pub cap: Cap,
+    pub join: Join,
+    /// How many widths a mitre may reach from its vertex.
+    pub mitre_limit: f64,
+    pub side: Side,
+}
+
+impl Default for Style {
+    fn default() -> Style {
+        Style { quadrant_segments: 8, cap: Cap::Round, join: Join::Round, mitre_limit: 5.0, side: Side::Both }
+    }
+}
+
+pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>> {
+    let width = if style.side == Side::Right { -width } else { width };
+    let pen = Pen { width: width.abs(), style };
+    let mut areas = Vec::new();
+    for polygon in &parts.polygons {
+        areas.extend(pen.around_polygon(polygon, width < 0.0)?);
+    }
+    for mut line in parts.lines.iter().map(without_repeats) {
+        if style.side != Side::Both && line.0.len() > 1 {
+            if width < 0.0 {
+                line.0.reverse();
+            }
+            areas.extend(pen.left_of(&line.0)?);
+        } else if width > 0.0 {
+            areas.extend(pen.around_line(&line.0)?);
+        }
+    }
+    check_vertices(parts.points.len().saturating_mul(style.quadrant_segments))?;
+    for point in parts.points.iter().filter(|_| width > 0.0) {
+        areas.extend(pen.around_point(*point)?);
+    }
+    union_polygons(areas)
+}
+
+/// The part of the buffer's boundary on the line's left, or for a negative width its right, in the line's direction.
+pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec<LineString>> {
+    let pen = Pen { width: width.abs(), style };
+    let mut path = without_repeats(line).0;
+    if path.len() < 2 {
+        return Ok(Vec::new());
+    }
+    if width < 0.0 {
+        path.reverse();
+    }
+    let mut outline = pen.outline();
+    outline.left_side(&path)?;
+    let area = pen.around_line(&path)?;
+    let raw = [LineString(outline.vertices)];
+    let (tree, tolerance) = (segment_tree(&raw), magnitude(&raw) * 1e-12);
+    let is_raw =
+        |line: &Line| tree.locate_within_distance(midpoint(*line).into(), tolerance.powi(2)).count() > 0;
+    let kept = segments(area.iter().flat_map(rings)).map(|segment| segment.line).filter(is_raw);
+    let mut curves = merge_lines(&Vec::from_iter(kept.map(LineString::from)), true);
+    curves.iter_mut().filter(|_| width < 0.0).for_each(|curve| curve.0.reverse());
+    Ok(curves)
+}
+
+#[derive(Clone, Copy)]
+struct Pen {
+    width: f64,
+    style: Style,
+}
+
+impl Pen {
+    fn outline(&self) -> Outline {
+        Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: 0 }
+    }
+
+    fn fill(&self, outlines: Vec<Outline>) -> PgResult<Vec<Polygon>> {
+        let mut rings: Vec<LineString> = outlines.into_iter().map(|one| LineString(one.vertices)).collect();
+        rings.iter_mut().for_each(LineString::close);
+        check_range(rings.iter().flatten())?;
+        enclosed(&rings, CLOCKWISE, Start::FirstVertex)
+    }
+
+    fn around_point(&self, center: Coord) -> PgResult<Vec<Polygon>> {
+        let (mut outline, width) = (self.outline(), self.width);
+        match self.style.cap {
+            Cap::Flat => return Ok(Vec::new()),
+            Cap::Round => outline.arc(center, Coord { x: width, y: 0.0 }, TAU)?,
+            Cap::Square => {
+                let corners = [(width, width), (width, -width), (-width, -width), (-width, width)];
+                outline.vertices.extend(corners.map(|corner| center + corner.into()));
+            }
+        }
+        check_range(&outline.vertices)?;
+        // Rounding can only tangle a circle that is tiny beside its coordinates.
+        if width < center.magnitude() * 1e-9 {
+            return self.fill(vec![outline]);
+        }
+        Ok(vec![Polygon::new(LineString(outline.vertices), Vec::new())])
+    }
+
+    fn around_line(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
+        let outlines = match path {
+            [point] => return self.around_point(*point),
+            _ if is_ring(path) => vec![self.left_of_ring(path)?, self.left_of_ring(&reversed(path))?],
+            _ => vec![self.around_open(path, [self.style.cap; 2])?],
+        };
+        if is_tangled(&outlines) { self.in_pieces(path) } else { self.fill(outlines) }
+    }
+
+    fn around_open(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<Outline> {
+        let mut outline = self.outline();
+        for (side, cap) in [(path, last), (&reversed(path), first)] {
+            outline.joins(side)?;
+            outline.cap(side[side.len() - 2], side[side.len() - 1], cap)?;
+        }
+        Ok(outline)
+    }
+
+    /// Neighbouring pieces share a segment, so that each join lies within a piece.
+    fn in_pieces(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
+        let inner = if (self.style.cap, self.style.join) == (Cap::Round, Join::Round) {
+            Cap::Round
+        } else {
+            Cap::Flat
+        };
+        let (path, outer) = if is_ring(path) {
+            ([path, &path[1..2]].concat(), inner)
+        } else {
+            (path.to_vec(), self.style.cap)
+        };
+        let mut areas = Vec::new();
+        for start in (0..path.len() - 1).step_by(PIECE_SEGMENTS) {
+            let end = path.len().min(start + PIECE_SEGMENTS + 2);
+            let caps = [start == 0, end == path.len()].map(|is_outer| if is_outer { outer } else { inner });
+            areas.extend(self.fill(vec![self.around_open(&path[start..end], caps)?])?);
+        }
+        union_polygons(areas)
+    }
+
+    fn left_of(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
+        let mut outline = Outline { vertices: reversed(path), ..self.outline() };
+        outline.left_side(path)?;
+        self.fill(vec![outline])
+    }
+
+    fn left_of_ring(&self, ring: &[Coord]) -> PgResult<Outline> {
+        let mut outline = self.outline();
+        outline.joins(&[&[ring[ring.len() - 2]], ring].concat())?;
+        Ok(outline)
+    }
+
+    fn around_polygon(&self, polygon: &Polygon, inward: bool) -> PgResult<Vec<Polygon>> {
+        let mut rings: Vec<_> =
+            clockwise_rings(std::slice::from_ref(polygon)).iter().map(without_repeats).collect();
+        if self.width == 0.0 {
+            return enclosed(&rings, CLOCKWISE, Start::FirstVertex);
+        }
+        if !is_ring(&rings[0].0) {
+            return if inward { Ok(Vec::new()) } else { self.around_line(&rings[0].0) };
+        }
+        rings.retain(|ring| is_ring(&ring.0));
+        let mut outlines = Vec::new();
+        for (ring, original) in rings.iter().zip(super::parts::rings(polygon)) {
+            let mut outline = self.left_of_ring(&if inward { reversed(&ring.0) } else { ring.0.clone() })?;
+            // The result starts at the first corner, on the side of the original's last segment.
+            if (ring[1] == without_repeats(original).0.get(1).copied().unwrap_or(ring[0])) == inward {
+                let mut corner = self.outline();
+                let ends = [ring[ring.0.len() - 2], ring[0], ring[1]];
+                corner.joins(&if inward { reversed(&ends) } else { ends.to_vec() })?;
+                outline.vertices.rotate_left(corner.vertices.len().saturating_sub(1));
+            }
+            if inward && !outline.vertices.is_empty() {
+                outline.vertices[1..].reverse();
+            }
+            outlines.push(outline);
+        }
+        if !is_tangled(&outlines) {
+            return self.fill(outlines);
+        }
+        let bands: Vec<_> = rings.iter().map(|ring| self.in_pieces(&ring.0)).collect::<PgResult<_>>()?;
+        let band = Parts::of_polygons(union_polygons(bands.concat())?);
+        let operation = if inward { Operation::Difference } else { Operation::Union };
+        Ok(overlay(&Parts::of_polygons(vec![polygon.clone()]), &band, operation)?.polygons)
+    }
+}
+
+fn is_ring(path: &[Coord]) -> bool {
+    path.len() > 3 && path.first() == path.last()
+}
+
+fn is_tangled(outlines: &[Outline]) -> bool {
+    outlines.iter().map(|outline| outline.detours).sum::<usize>() > MAX_DETOURS
+}
+
+fn reversed(path: &[Coord]) -> Vec<Coord> {
+    path.iter().rev().copied().collect()
+}
+
+/// A curve on the left of a path.
+struct Outline {
+    width: f64,
+    style: Style,
+    vertices: Vec<Coord>,
+    /// How often it goes back to the path, at inner corners between short segments.
+    detours: usize,
+}
+
+impl Outline {
+    /// From a segment to its offset.
+    fn normal(&self, from: Coord, to: Coord) -> Coord {
+        ((to - from) * self.width / (to - from).magnitude()).left()
+    }
+
+    fn left_side(&mut self, path: &[Coord]) -> PgResult<()> {
+        let last = path.len() - 1;
+        self.vertices.push(path[0] + self.normal(path[0], path[1]));
+        self.joins(path)?;
+        self.vertices.push(path[last] + self.normal(path[last - 1], path[last]));
+        Ok(())
+    }
+
+    fn joins(&mut self, path: &[Coord]) -> PgResult<()> {
+        path.windows(3).try_for_each(|corner| self.join(corner[0], corner[1], corner[2]))
+    }
+
+    fn join(&mut self, before: Coord, at: Coord, after: Coord) -> PgResult<()> {
+        let (from, to) = (self.normal(before, at), self.normal(at, after));
+        let (sine, cosine) = (from.wedge_product(to).abs(), from.dot_product(to));
+        let angle = sine.atan2(cosine);
+        // The two offsets meet so many widths from their ends.
+        let reach = sine / (self.width.powi(2) + cosine).max(0.0);
+        match (turn(before, at, after), self.style.join) {
+            (Orientation::Collinear, _) if cosine > 0.0 => {}
+            (Orientation::CounterClockwise, _) => {
+                if reach * self.width * 2.0 <= distance(before, at).min(distance(at, after)) {
+                    self.vertices.push(at + from + from.left() * reach);
+                } else {
+                    self.vertices.extend([at + from, at, at + to]);
+                    self.detours += 1;
+                }
+            }
+            _ if angle < NEGLIGIBLE_GAP => self.vertices.push(at + from),
+            (_, Join::Round) => {
+                self.arc(at, from, angle)?;
+                self.vertices.push(at + to);
+            }
+            (_, Join::Mitre) if reach.hypot(1.0) <= self.style.mitre_limit => {
+                self.vertices.push(at + from + from.right() * reach)
+            }
+            (Orientation::Clockwise, Join::Mitre) => {
+                let cut = ((self.style.mitre_limit - (angle / 2.0).cos()) / (angle / 2.0).sin()).max(0.0);
+                self.vertices.extend([at + from + from.right() * cut, at + to + to.left() * cut]);
+            }
+            _ => self.vertices.extend([at + from, at + to]),
+        }
+        Ok(())
+    }
+
+    fn cap(&mut self, before: Coord, end: Coord, cap: Cap) -> PgResult<()> {
+        let normal = self.normal(before, end);
+        match cap {
+            Cap::Round => {
+                self.arc(end, normal, PI)?;
+                self.vertices.push(end - normal);
+            }
+            Cap::Flat => self.vertices.extend([end + normal, end - normal]),
+            Cap::Square => self.vertices.extend([
+                end + normal,
+                end + normal + normal.right(),
+                end - normal + normal.right(),
+            ]),
+        }
+        Ok(())
+    }
+
+    /// A clockwise arc without its last vertex.
+    fn arc(&mut self, center: Coord, from: Coord, angle: f64) -> PgResult<()> {
+        let steps = (angle / (FRAC_PI_2 / self.style.quadrant_segments as f64)).round() as usize;
+        check_vertices(self.vertices.len() + steps)?;
+        let start = from.y.atan2(from.x);
+        self.vertices.push(center + from);
+        self.vertices.extend((1..steps).map(|step| {
+            let (y, x) = (start - step as f64 * (angle / steps as f64)).sin_cos();
+            center + Coord { x, y } * self.width
+        }));
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! Between geometries and their parts in the plane.
+
+use super::parts::{Parts, rings};
+use super::segments::{Segment, distance, fraction_on, key, magnitude, segment_tree};
+use super::{check_range, claim_vertices};
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use geo::{LineString, Polygon};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rustc_hash::FxHashMap;
+use std::borrow::Cow;
+use std::cell::LazyCell;
+
+/// The plain kind of each dimension.
+pub const KINDS: [Kind; 3] = [Kind::Point, Kind::LineString, Kind::Polygon];
+
+impl Parts {
+    /// Refuses coordinates that cannot be computed with.
+    pub fn of(shape: &Shape) -> PgResult<Parts> {
+        let parts = Parts::unchecked(shape)?;
+        check_range(parts.coords())?;
+        claim_vertices(parts.coords().count())?;
+        Ok(parts)
+    }
+
+    /// For sums over the coordinates, which may as well be NaN. Open rings are closed.
+    pub fn unchecked(shape: &Shape) -> PgResult<Parts> {
+        let mut parts = Parts::default();
+        for leaf in straightened(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {
+            let mut paths = leaf.paths().filter(|path| !path.is_empty()).map(flat);
+            match leaf {
+                Shape::Point(point) => parts.points.extend(point.map(geo::Coord::from)),
+                Shape::LineString(_) => parts.lines.extend(paths),
+                _ => parts.polygons.extend(paths.next().map(|shell| Polygon::new(shell, paths.collect()))),
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Polygons, lines, then points.
+    pub fn members(&self) -> Vec<Shape> {
+        let polygons = self.polygons.iter().map(|polygon| Shape::Polygon(rings(polygon).map(path).collect()));
+        let lines = self.lines.iter().map(|line| Shape::LineString(path(line)));
+        polygons.chain(lines).chain(self.points.iter().map(|at| point(*at))).collect()
+    }
+
+    /// The narrowest shape that holds them.
+    pub fn shape_or_empty(&self, empty: Kind) -> Shape {
+        narrowest(self.members(), empty)
+    }
+
+    pub fn collection(&self, kind: Kind) -> Shape {
+        Shape::Collection(kind, self.members())
+    }
+}
+
+pub fn narrowest(mut members: Vec<Shape>, empty: Kind) -> Shape {
+    if members.len() > 1 { Shape::collect(members) } else { members.pop().unwrap_or(Shape::empty(empty)) }
+}
+
+/// With segments in place of arcs.
+pub fn straightened(shape: &Shape) -> PgResult<Cow<'_, Shape>> {
+    Ok(if is_curved(shape) {
+        return Err(redoubt_error::PgError::unsupported("computing with curves"));
+    } else {
+        Cow::Borrowed(shape)
+    })
+}
+
+fn is_curved(shape: &Shape) -> bool {
+    match shape {
+        Shape::Collection(Kind::GeometryCollection, members) => members.iter().any(is_curved),
+        _ => (Kind::CircularString..=Kind::MultiSurface).contains(&shape.kind()),
+    }
+}
+
+/// The dimension of its kind, even if it is empty. None for a collection without members.
+pub fn dimension(shape: &Shape) -> Option<usize> {
+    match (shape, shape.kind()) {
+        (Shape::Collection(_, members), Kind::GeometryCollection) => {
+            members.iter().filter_map(dimension).max()
+        }
+        (_, Kind::Point | Kind::MultiPoint) => Some(0),
+        (_, Kind::LineString | Kind::MultiLineString) => Some(1),
+        (_, Kind::CircularString | Kind::CompoundCurve | Kind::MultiCurve) => Some(1),
+        _ => Some(2),
+    }
+}
+
+/// A lone vertex is doubled, so that every path has a segment.
+pub fn flat(path: &[Coord]) -> LineString {
+    path.iter().cycle().take(path.len().max(2)).copied().collect()
+}
+
+pub fn path(line: &LineString) -> Vec<Coord> {
+    line.coords().map(|at| Coord::from(*at)).collect()
+}
+
+pub fn point(at: impl Into<Coord>) -> Shape {
+    Shape::Point(Some(at.into()))
+}
+
+pub fn interpolate(from: Coord, to: Coord, fraction: f64) -> Coord {
+    if fraction >= 1.0 { to } else { from.zip(to, |a, b| a + (b - a) * fraction) }
+}
+
+pub fn distance_2d(a: Coord, b: Coord) -> f64 {
+    distance(a.into(), b.into())
+}
+
+pub fn length_2d(path: &[Coord]) -> f64 {
+    total(path.windows(2).map(|ends| distance_2d(ends[0], ends[1])))
+}
+
+/// `Iterator::sum` of nothing is -0.
+pub fn total(terms: impl Iterator<Item = f64>) -> f64 {
+    terms.fold(0.0, |sum, term| sum + term)
+}
+
+/// The vertices of a line string, or this error.
+pub fn line_of<'a>(geometry: &'a Geometry, complaint: &str) -> PgResult<&'a [Coord]> {
+    match &geometry.shape {
+        Shape::LineString(path) => Ok(path),
+        _ => Err(error(complaint)),
+    }
+}
+
+/// The position of a point, or this error.
+pub fn point_of(geometry: &Geometry, complaint: &str) -> PgResult<Option<Coord>> {
+    match geometry.shape {
+        Shape::Point(at) => Ok(at),
+        _ => Err(error(complaint)),
+    }
+}
+
+/// A result without Z and M.
+pub fn flat_result(srid: i32, shape: Shape) -> Geometry {
+    Geometry { srid, dims: Dims::XY, shape }
+}
+
+/// A result that has Z if an input has: that of the same vertex, or else the mean along the nearest segments.
+pub fn result_from(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry> {
+    let srid = inputs.first().map_or(0, |input| input.srid);
+    let elevated = inputs.iter().filter(|input| input.dims.z).map(|input| straightened(&input.shape));
+    let elevated: Vec<_> = elevated.collect::<PgResult<_>>()?;
+    if elevated.is_empty() {
+        return Ok(flat_result(srid, shape));
+    }
+    let paths: Vec<&[Coord]> = elevated.iter().flat_map(|shape| shape.paths()).collect();
+    let known: FxHashMap<_, _> =
+        paths.iter().copied().flatten().rev().map(|at| (key((*at).into()), at.z)).collect();
+    let lines: Vec<LineString> = paths.iter().copied().map(flat).collect();
+    let (tree, slack) = (LazyCell::new(|| segment_tree(&lines)), (magnitude(&lines) * 1e-12).powi(2));
+    let between = |at: geo::Coord| {
+        let along = |segment: &Segment| {
+            let ends = &paths[segment.path][segment.index..];
+            interpolate(ends[0], *ends.get(1).unwrap_or(&ends[0]), fraction_on(segment.line, at)).z
+        };
+        let mut nearest = tree.nearest_neighbor_iter_with_distance_2(at.into()).peekable();
+        let reach = nearest.peek().map_or(0.0, |first| first.1 + slack);
+        let heights: Vec<f64> = nearest.take_while(|one| one.1 <= reach).map(|one| along(one.0)).collect();
+        total(heights.iter().copied()) / heights.len().max(1) as f64
+    };
+    let mut outcome = Ok(());
+    shape.edit_coords(|at| {
+        if outcome.is_ok() {
+            outcome = interrupts::check();
+            at.z = known.get(&key((*at).into())).copied().unwrap_or_else(|| between((*at).into()));
+        }
+    });
+    outcome.map(|()| Geometry { srid, dims: Dims::XYZ, shape })
+}

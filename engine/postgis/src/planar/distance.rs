@@ -1,0 +1,133 @@
+//! The nearest and the farthest points of two geometries. `geo` has the distance, but neither the points nor a way to
+//! keep an index between calls.
+
+use super::parts::{Indexed, Parts};
+use super::segments::{Segment, distance, gap, nearest_on, widened};
+use geo::line_intersection::line_intersection;
+use geo::{Coord, Intersects, Line, LineIntersection};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::RTreeObject;
+
+/// Up to so many pairs of vertices are tried in order, so that the first of equally near pairs wins.
+const FEW_PAIRS: usize = 400;
+
+/// A point of each geometry.
+pub type Pair = [Coord; 2];
+
+pub fn span([a, b]: Pair) -> f64 {
+    distance(a, b)
+}
+
+/// The point of a geometry that is nearest to `at`.
+pub fn nearest_to(of: &Indexed, at: Coord) -> Option<Coord> {
+    if of.area_covers(at) { Some(at) } else { nearest_on_outline(of, at) }
+}
+
+pub fn nearest_on_outline(of: &Indexed, at: Coord) -> Option<Coord> {
+    if of.should_scan() {
+        return shortest(of.parts.segments().map(|segment| [at, foot(segment.line, at)])).map(|pair| pair[1]);
+    }
+    of.tree().nearest_neighbor(at.into()).map(|segment| foot(segment.line, at))
+}
+
+/// None if either is empty.
+pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
+    if let Some(shared) = a.enclosed_vertex(b) {
+        return Ok(Some([shared; 2]));
+    }
+    if a.vertices * b.vertices <= FEW_PAIRS {
+        let from = |own: Segment| b.parts.segments().filter_map(move |other| between(own.line, other.line));
+        return Ok(shortest(a.parts.segments().flat_map(from)));
+    }
+    if a.vertices > b.vertices {
+        return Ok(nearest_pair(b, a)?.map(|[first, second]| [second, first]));
+    }
+    // The vertices give a bound, within which few segments remain.
+    let mut best = None;
+    for &at in a.parts.coords() {
+        interrupts::check()?;
+        best = shortest(best.into_iter().chain(nearest_on_outline(b, at).map(|nearest| [at, nearest])));
+    }
+    for own in a.parts.segments().filter(|own| own.line.start != own.line.end) {
+        interrupts::check()?;
+        let Some(bound) = best.map(span).filter(|bound| *bound > 0.0) else { break };
+        let window = own.envelope();
+        b.any_segment(widened(window, bound), |other| {
+            if gap(&window, &other.envelope()) < bound {
+                best = shortest(best.into_iter().chain(between(own.line, other.line)));
+            }
+            false
+        });
+    }
+    Ok(best)
+}
+
+/// The farthest points are corners of the convex hulls.
+pub fn farthest_pair(a: &Parts, b: &Parts) -> PgResult<Option<Pair>> {
+    let [a, b] = [a, b].map(|parts| match Vec::from_iter(parts.coords().copied()) {
+        few if few.len().pow(2) <= FEW_PAIRS => few,
+        _ => super::hulls::hull_corners(parts),
+    });
+    let mut best = None;
+    for from in a {
+        interrupts::check()?;
+        let pairs = best.into_iter().chain(b.iter().map(|to| [from, *to]));
+        best = pairs.min_by(|one, other| span(*other).total_cmp(&span(*one)));
+    }
+    Ok(best)
+}
+
+/// The vertices, with each segment divided into so many steps.
+pub fn samples(parts: &Parts, steps: usize) -> impl Iterator<Item = Coord> {
+    let divided =
+        move |line: Line| (0..steps).map(move |step| line.start + line.delta() / steps as f64 * step as f64);
+    let of_paths =
+        parts.paths().flat_map(move |path| path.lines().flat_map(divided).chain(path.0.last().copied()));
+    parts.points.iter().copied().chain(of_paths)
+}
+
+/// From the samples of each to the segments of the other; `geo`'s measures from vertex to vertex.
+pub fn hausdorff(a: &Indexed, b: &Indexed, steps: usize) -> PgResult<f64> {
+    let mut most: f64 = 0.0;
+    for (from, to) in [(a, b), (b, a)] {
+        for at in samples(&from.parts, steps) {
+            interrupts::check()?;
+            most = most.max(nearest_on_outline(to, at).map_or(0.0, |nearest| distance(at, nearest)));
+        }
+    }
+    Ok(most)
+}
+
+/// The shortest step from a vertex to another vertex, or to a segment that does not end there.
+pub fn clearance(of: &Indexed) -> PgResult<Option<Pair>> {
+    let mut best: Option<Pair> = None;
+    for &at in of.parts.coords() {
+        interrupts::check()?;
+        for (Segment { line, .. }, squared) in of.tree().nearest_neighbor_iter_with_distance_2(at.into()) {
+            if best.is_some_and(|best| span(best) <= squared.sqrt()) {
+                break;
+            }
+            let others = [line.start, line.end, foot(*line, at)].into_iter().filter(|other| *other != at);
+            best = shortest(best.into_iter().chain(others.map(|other| [at, other])));
+        }
+    }
+    Ok(best)
+}
+
+fn shortest(pairs: impl Iterator<Item = Pair>) -> Option<Pair> {
+    pairs.map(|pair| (span(pair), pair)).min_by(|a, b| a.0.total_cmp(&b.0)).map(|best| best.1)
+}
+
+/// A point on the segment is its own foot, whatever rounding says.
+fn foot(line: Line, at: Coord) -> Coord {
+    if line.intersects(&at) { at } else { nearest_on(line, at) }
+}
+
+fn between(a: Line, b: Line) -> Option<Pair> {
+    if let Some(LineIntersection::SinglePoint { intersection, is_proper: true }) = line_intersection(a, b) {
+        return Some([intersection; 2]);
+    }
+    let from_a = [a.start, a.end].map(|at| [at, foot(b, at)]);
+    shortest(from_a.into_iter().chain([b.start, b.end].map(|at| [foot(a, at), at])))
+}

@@ -1,0 +1,122 @@
+//! Nearest and farthest points in space, by trying all pairs. A polygon is taken to lie in one plane.
+
+use super::convert::interpolate;
+use crate::model::{Coord, Shape};
+use geo::{Intersects, LineString, Polygon};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+
+/// Two points, or the segment between them.
+pub type Pair = [Coord; 2];
+
+pub fn span([a, b]: Pair) -> f64 {
+    dot(minus(a, b), minus(a, b)).sqrt()
+}
+
+pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
+    let (of_a, of_b) = (segments(a), segments(b));
+    let mut best = None;
+    let mut offer = |pairs: &mut dyn Iterator<Item = Pair>| {
+        best = best.into_iter().chain(pairs).min_by(|one, other| span(*one).total_cmp(&span(*other)));
+        interrupts::check()
+    };
+    for face in b.leaves().filter_map(Face::new) {
+        of_a.iter().try_for_each(|own| offer(&mut face.approaches(*own)))?;
+    }
+    for face in a.leaves().filter_map(Face::new) {
+        of_b.iter().try_for_each(|other| offer(&mut face.approaches(*other).map(|[from, to]| [to, from])))?;
+    }
+    of_a.iter().try_for_each(|own| offer(&mut of_b.iter().flat_map(|other| between(*own, *other))))?;
+    Ok(best)
+}
+
+pub fn farthest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
+    let mut best = None;
+    for from in a.coords() {
+        interrupts::check()?;
+        let pairs = best.into_iter().chain(b.coords().map(|to| [from, to]));
+        best = pairs.min_by(|one, other| span(*other).total_cmp(&span(*one)));
+    }
+    Ok(best)
+}
+
+/// How far along the segment its point nearest to `at` lies.
+pub fn fraction_on([start, end]: Pair, at: Coord) -> f64 {
+    let along = minus(end, start);
+    if dot(along, along) == 0.0 {
+        0.0
+    } else {
+        (dot(minus(at, start), along) / dot(along, along)).clamp(0.0, 1.0)
+    }
+}
+
+pub fn minus(a: Coord, b: Coord) -> Coord {
+    a.zip(b, |a, b| a - b)
+}
+
+fn dot(a: Coord, b: Coord) -> f64 {
+    a.x * b.x + a.y * b.y + a.z * b.z
+}
+
+fn cross(a: Coord, b: Coord) -> Coord {
+    Coord { x: a.y * b.z - a.z * b.y, y: a.z * b.x - a.x * b.z, z: a.x * b.y - a.y * b.x, m: 0.0 }
+}
+
+fn segments(shape: &Shape) -> Vec<Pair> {
+    let ends = shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
+    ends.map(|ends| [ends[0], ends[ends.len() - 1]]).collect()
+}
+
+/// The candidates for the nearest points of two segments.
+fn between(a: Pair, b: Pair) -> impl Iterator<Item = Pair> {
+    let foot = |on: Pair, at: Coord| interpolate(on[0], on[1], fraction_on(on, at));
+    let (u, v, w) = (minus(a[1], a[0]), minus(b[1], b[0]), minus(b[0], a[0]));
+    let normal = cross(u, v);
+    let [s, t] = [v, u].map(|other| dot(cross(w, other), normal) / dot(normal, normal));
+    let inner = [s, t].iter().all(|fraction| (0.0..=1.0).contains(fraction)).then(|| {
+        let on_a = interpolate(a[0], a[1], s);
+        [on_a, if dot(w, normal) == 0.0 { on_a } else { interpolate(b[0], b[1], t) }]
+    });
+    inner.into_iter().chain(a.map(|at| [at, foot(b, at)])).chain(b.map(|at| [foot(a, at), at]))
+}
+
+struct Face {
+    origin: Coord,
+    normal: Coord,
+    shadow: Polygon,
+}
+
+impl Face {
+    fn new(leaf: &Shape) -> Option<Face> {
+        let shell = leaf.paths().next().filter(|_| matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_)))?;
+        let origin = *shell.first()?;
+        let fan = shell.windows(2).map(|ends| cross(minus(ends[0], origin), minus(ends[1], origin)));
+        let normal =
+            fan.reduce(|sum, one| sum.zip(one, |a, b| a + b)).filter(|normal| dot(*normal, *normal) > 0.0)?;
+        let mut rings =
+            leaf.paths().map(|ring| ring.iter().map(|at| shadow(normal, *at)).collect::<LineString>());
+        Some(Face { origin, normal, shadow: Polygon::new(rings.next()?, rings.collect()) })
+    }
+
+    /// From the segment's ends straight to the face, and where it pierces the face.
+    fn approaches(&self, segment: Pair) -> impl Iterator<Item = Pair> {
+        let height = |at: Coord| dot(minus(at, self.origin), self.normal) / dot(self.normal, self.normal);
+        let [first, last] = segment.map(height);
+        let pierced =
+            (first * last < 0.0).then(|| [interpolate(segment[0], segment[1], first / (first - last)); 2]);
+        let dropped = segment.map(|at| [at, at.zip(self.normal, |own, normal| own - normal * height(at))]);
+        dropped
+            .into_iter()
+            .chain(pierced)
+            .filter(|pair| self.shadow.intersects(&shadow(self.normal, pair[1])))
+    }
+}
+
+/// Drops the ordinate along which the normal is longest.
+fn shadow(normal: Coord, at: Coord) -> geo::Coord {
+    match normal.zip(normal, |own, _| own.abs()) {
+        Coord { x, y, z, .. } if z >= x.max(y) => (at.x, at.y).into(),
+        Coord { x, y, .. } if y >= x => (at.x, at.z).into(),
+        _ => (at.y, at.z).into(),
+    }
+}

@@ -1,0 +1,58 @@
+//! The SQL functions, by family: their signatures, their rules for empty values and kinds, and their messages.
+
+mod buffers;
+mod clusters;
+mod cutting;
+mod distances;
+mod enclosing;
+mod generalizing;
+mod linear;
+mod measures;
+mod overlays;
+mod predicates;
+mod tiles;
+mod triangles;
+mod validation;
+
+use crate::calls::error;
+use crate::model::Geometry;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+
+/// The arguments of most functions of two geometries.
+const PAIR: &str = "geom1 geometry, geom2 geometry";
+
+pub(crate) fn define(x: &mut Definition) {
+    predicates::define(x);
+    distances::define(x);
+    measures::define(x);
+    overlays::define(x);
+    buffers::define(x);
+    cutting::define(x);
+    enclosing::define(x);
+    generalizing::define(x);
+    triangles::define(x);
+    validation::define(x);
+    linear::define(x);
+    clusters::define(x);
+    tiles::define(x);
+}
+
+fn check_one_srid(all: &[Geometry], function: &str) -> PgResult<()> {
+    all.iter().try_for_each(|one| all[0].check_same_srid(one, function))
+}
+
+/// The shorter complaint about mixed SRIDs, which overlays have.
+fn check_srids(a: &Geometry, b: &Geometry, function: &str) -> PgResult<()> {
+    if a.srid != b.srid {
+        return Err(error(format!(
+            "{function}: Operation on mixed SRID geometries ({} != {})",
+            a.srid, b.srid
+        )));
+    }
+    Ok(())
+}
+
+fn require(holds: bool, complaint: &str) -> PgResult<()> {
+    if holds { Ok(()) } else { Err(error(complaint)) }
+}

@@ -1,0 +1,196 @@
+//! Clustering. `geo`'s DBSCAN takes points only; this one takes any geometry.
+
+use super::{check_one_srid, require};
+use crate::calls::{Geometries, aggregate, argument, error, gather, guard, result_array};
+use crate::model::{Geometry, Kind, Shape};
+use crate::planar::check_limit;
+use crate::planar::distance::{nearest_pair, span};
+use crate::planar::graph::{BoxTree, UnionFind, box_tree};
+use crate::planar::parts::{Indexed, Parts};
+use crate::planar::segments::{key, widened};
+use crate::stored::Stored;
+use crate::{gathered, scalar};
+use geo::{Centroid, KMeans, KMeansError, KMeansParams, MultiPoint};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::Code;
+use redoubt_functions::{ArrayValue, CallContext, Datum, FinalFn, ScalarFn, interrupts};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+/// Of a point and a center. `geo`'s k-means cannot be cancelled.
+const MAX_KMEANS_PAIRS: usize = 100_000_000;
+
+pub fn define(x: &mut Definition) {
+    let of_array: ScalarFn = scalar!(ctx, |all: Geometries, reach: Option<f64>| connected(ctx, all.0, reach));
+    let of_rows: FinalFn = gathered!(ctx, |rows| {
+        connected(ctx, Geometries::of_rows(rows)?.0, rows.first().map_or(Ok(None), |row| argument(row, 1))?)
+    });
+    for (name, reach) in [("st_clusterintersecting", ""), ("st_clusterwithin", ", float8")] {
+        x.function(&format!("{name}(geometry[]{reach}) geometry[]"), of_array);
+        let signature = format!("{name}(geometry{reach}) geometry[]");
+        aggregate(x, &signature, ("pgis_cluster_transfn", gather), ("pgis_cluster_finalfn", of_rows));
+    }
+    let by_density = Code::Window(|rows| guard(|| by_density(rows)));
+    x.declare("st_clusterdbscan(geometry, eps float8, minpoints int4) int4", Some(by_density))
+        .called_on_null();
+    let by_means = Code::Window(|rows| guard(|| by_means(rows)));
+    x.declare("st_clusterkmeans(geom geometry, k int4, max_radius float8 = NULL) int4", Some(by_means))
+        .called_on_null();
+}
+
+struct Neighbourhood {
+    members: Vec<Indexed>,
+    tree: BoxTree,
+    reach: f64,
+}
+
+impl Neighbourhood {
+    fn new(members: impl Iterator<Item = PgResult<Parts>>, reach: f64) -> PgResult<Neighbourhood> {
+        require(reach >= 0.0, "Tolerance must be a positive number")?;
+        let members: Vec<Indexed> = members.map(|parts| parts.map(Indexed::new)).collect::<PgResult<_>>()?;
+        Ok(Neighbourhood { tree: box_tree(&members), members, reach })
+    }
+
+    /// The members whose boxes are within reach, itself among them.
+    fn candidates(&self, member: usize) -> impl Iterator<Item = usize> {
+        let own = Some(&self.members[member]).filter(|own| own.vertices > 0);
+        let found = own.map(|own| self.tree.locate_in_envelope_intersecting(widened(own.window, self.reach)));
+        found.into_iter().flatten().map(|found| found.data)
+    }
+
+    fn are_near(&self, a: usize, b: usize) -> PgResult<bool> {
+        let (a, b) = (&self.members[a], &self.members[b]);
+        if self.reach == 0.0 {
+            a.intersects(b)
+        } else {
+            Ok(nearest_pair(a, b)?.is_some_and(|pair| span(pair) <= self.reach))
+        }
+    }
+
+    fn has_neighbours(&self, member: usize, wanted: usize) -> PgResult<bool> {
+        interrupts::check()?;
+        let (mut found, mut others) = (1, self.candidates(member).filter(|other| *other != member));
+        while found < wanted
+            && let Some(other) = others.next()
+        {
+            found += usize::from(self.are_near(member, other)?);
+        }
+        Ok(found >= wanted)
+    }
+
+    /// DBSCAN: a label for each member, or none for noise.
+    fn labels(&self, least: usize) -> PgResult<Vec<Option<usize>>> {
+        let all = 0..self.members.len();
+        let is_core: Vec<bool> =
+            all.clone().map(|member| self.has_neighbours(member, least)).collect::<PgResult<_>>()?;
+        let (mut sets, mut is_placed) = (UnionFind::new(all.len()), is_core.clone());
+        for core in all.clone().filter(|member| is_core[*member]) {
+            interrupts::check()?;
+            for other in self.candidates(core) {
+                let may_join = if is_core[other] { other > core } else { !is_placed[other] };
+                if may_join && sets.find(core) != sets.find(other) && self.are_near(core, other)? {
+                    is_placed[other] = sets.join(core, other);
+                }
+            }
+        }
+        Ok(all.map(|member| is_placed[member].then(|| sets.find(member))).collect())
+    }
+}
+
+/// Numbers labels from 0 as they first appear.
+fn numbering() -> impl FnMut(usize) -> usize {
+    let mut numbers = FxHashMap::default();
+    move |label| {
+        let next = numbers.len();
+        *numbers.entry(label).or_insert(next)
+    }
+}
+
+fn connected(ctx: &CallContext<'_>, all: Vec<Geometry>, reach: Option<f64>) -> PgResult<Option<ArrayValue>> {
+    check_one_srid(&all, "ST_ClusterWithin")?;
+    let Some((srid, dims)) =
+        all.first().map(|one| one.srid).zip(all.iter().map(|one| one.dims).reduce(|a, b| a.union(b)))
+    else {
+        return Ok(None);
+    };
+    let labels =
+        Neighbourhood::new(all.iter().map(|one| Parts::of(&one.shape)), reach.unwrap_or(0.0))?.labels(1)?;
+    let mut clusters: Vec<Vec<Shape>> = Vec::new();
+    for (number, member) in labels.into_iter().flatten().map(numbering()).zip(all) {
+        clusters.resize(clusters.len().max(number + 1), Vec::new());
+        clusters[number].push(member.shape);
+    }
+    let collection =
+        |members| Geometry { srid, dims, shape: Shape::Collection(Kind::GeometryCollection, members) };
+    result_array(ctx, clusters.into_iter().map(collection)).map(Some)
+}
+
+fn parts_of_row(row: &[Datum]) -> PgResult<Parts> {
+    argument::<Option<Geometry>>(row, 0)?.map_or(Ok(Parts::default()), |g| Parts::of(&g.shape))
+}
+
+fn by_density(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
+    let Some(first) = rows.first() else { return Ok(Vec::new()) };
+    let (reach, least): (Option<f64>, Option<i32>) = (argument(first, 1)?, argument(first, 2)?);
+    let members = Neighbourhood::new(rows.iter().map(|row| parts_of_row(row)), reach.unwrap_or(-1.0))?;
+    let least =
+        usize::try_from(least.unwrap_or(-1)).map_err(|_| error("Minpoints must be a positive number"))?;
+    let labels =
+        members.labels(least)?.into_iter().zip(rows).map(|(label, row)| label.filter(|_| !row[0].is_null()));
+    let mut number = numbering();
+    Ok(labels.map(|label| label.map_or(Datum::Null, |label| Datum::Int4(number(label) as i32))).collect())
+}
+
+fn by_means(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
+    let Some(first) = rows.first() else { return Ok(Vec::new()) };
+    let Some(wanted) = argument::<Option<i32>>(first, 1)?.filter(|k| *k > 0) else {
+        return Ok(vec![Datum::Null; rows.len()]);
+    };
+    let mut centers = Vec::new();
+    for row in rows {
+        if argument::<Option<Stored>>(row, 0)?.is_some_and(|g| g.dims.count() > 2) {
+            return Err(PgError::unsupported("ST_ClusterKMeans with Z or M").hint("Apply ST_Force2D first."));
+        }
+        centers.push(parts_of_row(row)?.into_geo().centroid());
+    }
+    let points = MultiPoint(centers.iter().flatten().copied().collect());
+    let count = FxHashSet::from_iter(points.iter().map(|at| key(at.0))).len().min(wanted as usize);
+    check_limit(count * points.len(), MAX_KMEANS_PAIRS, "pairs of a point and a center")?;
+    let labels = split_to_radius(&points, means(&points, count)?, argument(first, 2)?)?;
+    let mut numbers = labels.into_iter().map(numbering());
+    let results =
+        centers.iter().map(|center| center.and_then(|_| numbers.next()).map_or(-1, |number| number as i32));
+    Ok(results.map(Datum::Int4).collect())
+}
+
+fn means(points: &MultiPoint, count: usize) -> PgResult<Vec<usize>> {
+    match points.kmeans_with_params(KMeansParams::new_with_seed(count, 0).tolerance(f64::MIN_POSITIVE)) {
+        Ok(labels) | Err(KMeansError::MaxIterationsReached { assignments: labels, .. }) => Ok(labels),
+        Err(other) => Err(error(format!("ST_ClusterKMeans: {other}"))),
+    }
+}
+
+/// Halves clusters until all are within the radius. `geo`'s own option gives up after ten rounds.
+fn split_to_radius(points: &MultiPoint, mut labels: Vec<usize>, radius: Option<f64>) -> PgResult<Vec<usize>> {
+    let Some(radius) = radius.filter(|radius| *radius > 0.0) else { return Ok(labels) };
+    let grouped = |mut members: Vec<(usize, usize)>| -> Vec<Vec<usize>> {
+        members.sort_unstable();
+        members
+            .chunk_by(|a, b| a.0 == b.0)
+            .map(|group| group.iter().map(|member| member.1).collect())
+            .collect()
+    };
+    let mut pending = grouped(labels.iter().copied().zip(0..).collect());
+    while let Some(members) = pending.pop() {
+        interrupts::check()?;
+        let own: MultiPoint = members.iter().map(|member| points.0[*member]).collect();
+        let is_wide =
+            own.centroid().is_some_and(|center| own.iter().any(|at| span([at.0, center.0]) > radius));
+        if is_wide && own.iter().any(|at| *at != own.0[0]) {
+            pending.extend(grouped(means(&own, 2)?.into_iter().zip(members).collect()));
+        } else {
+            members.iter().for_each(|member| labels[*member] = members[0]);
+        }
+    }
+    Ok(labels)
+}

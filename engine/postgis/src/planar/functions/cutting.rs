@@ -1,0 +1,192 @@
+//! Cutting a geometry into pieces: by another, by a box, or by size.
+
+use super::linear::{Ordinate, clip_to_range};
+use super::overlays::overlay_at;
+use super::{PAIR, require};
+use crate::boxes::BoxValue;
+use crate::calls::error;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::planar::convert::{dimension, flat, interpolate, path, result_from};
+use crate::planar::graph::faces;
+use crate::planar::hulls::interior_point;
+use crate::planar::overlay::{Operation, dissolve, overlay};
+use crate::planar::parts::{Indexed, Parts};
+use crate::planar::segments::{Window, by_position, fraction_on, magnitude, segment_tree, widened, window};
+use crate::{scalar, set};
+use geo::LineString;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::interrupts;
+use rstar::Envelope;
+
+/// Halving cannot part vertices that are equal, or nearly.
+const MAX_HALVINGS: usize = 50;
+
+pub fn define(x: &mut Definition) {
+    x.function(
+        &format!("st_split({PAIR}) geometry"),
+        scalar!(|g: Geometry, blade: Geometry| split(&g, &blade)),
+    );
+    x.function(
+        "st_clipbybox2d(geom geometry, box box2d) geometry",
+        scalar!(|g: Geometry, to: BoxValue| clip_by_box(g, to)),
+    );
+    x.set_function(
+        "st_subdivide(geom geometry, maxvertices int4 = 256, gridsize float8 = -1.0) setof geometry",
+        set!(|g: Geometry, most: i32, grid: Option<f64>| subdivide(&g, most, grid)?),
+    );
+}
+
+/// The parts within a box. None changes its dimension, and lines are not noded.
+pub fn clip(parts: &Parts, to: Window, grid: Option<f64>) -> PgResult<Parts> {
+    let Some(own) = parts.window().filter(|own| own.intersects(&to)) else { return Ok(Parts::default()) };
+    // A box that is far larger would cost precision.
+    let near = widened(own, own.perimeter_value() + grid.unwrap_or(0.0).max(0.0));
+    let to = Window::from_corners(near.min_point(&to.lower()), near.min_point(&to.upper()));
+    let across = |line: &LineString| clip_to_range(&path(line), Ordinate::X, [to.lower()[0], to.upper()[0]]);
+    let upward = |line: Vec<Coord>| clip_to_range(&line, Ordinate::Y, [to.lower()[1], to.upper()[1]]);
+    let pieces = parts.lines.iter().flat_map(across).flat_map(upward).filter(|line| line.len() > 1);
+    let mut clipped = Parts::of_lines(pieces.map(|line| flat(&line)).collect());
+    clipped.points.extend(parts.points.iter().filter(|at| to.contains_point(&(**at).into())));
+    if !parts.polygons.is_empty() {
+        let area = Parts::of_polygons(parts.polygons.clone());
+        clipped.polygons = overlay_at(&area, &Parts::of_window(to), Operation::Intersection, grid)?.polygons;
+    }
+    Ok(clipped)
+}
+
+fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geometry> {
+    let (parts, to) = (Parts::of(&g.shape)?, window(bounds.min.into(), bounds.max.into()));
+    if parts.window().is_none_or(|own| to.contains_envelope(&own)) {
+        return Ok(g);
+    }
+    let mut clipped = clip(&parts, to, None)?;
+    for polygon in &mut clipped.polygons {
+        polygon.exterior_mut(start_at_least);
+    }
+    result_from(&[&g], clipped.shape_or_empty(g.kind()))
+}
+
+/// Leaves the ring open.
+fn start_at_least(LineString(ring): &mut LineString) {
+    ring.pop();
+    let least = (0..ring.len()).min_by(|a, b| by_position(&ring[*a], &ring[*b]));
+    ring.rotate_left(least.unwrap_or(0));
+}
+
+fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometry>> {
+    require(most >= 5, "lwgeom_subdivide_prec: cannot subdivide to fewer than 5 vertices per output")?;
+    let (parts, mut pieces) = (Parts::of(&g.shape)?, Vec::new());
+    let highest = parts.dimension().unwrap_or(0);
+    let mut pending: Vec<(Parts, usize)> = singles(parts.only(highest)).rev().map(|one| (one, 0)).collect();
+    while let Some((piece, halvings)) = pending.pop() {
+        interrupts::check()?;
+        let Some(whole) = piece.window() else { continue };
+        if piece.coords().count() <= most as usize
+            || halvings == MAX_HALVINGS
+            || whole.lower() == whole.upper()
+        {
+            pieces.push(piece.shape_or_empty(g.kind()));
+            continue;
+        }
+        for half in halves(piece, whole, grid)?.into_iter().rev() {
+            pending.extend(singles(half).rev().map(|one| (one, halvings + 1)));
+        }
+    }
+    let all = result_from(&[g], Shape::Collection(Kind::GeometryCollection, pieces))?;
+    Ok(match &all.shape {
+        Shape::Collection(_, pieces) if pieces.len() == 1 && pieces[0].kind() == g.kind() => vec![g.clone()],
+        Shape::Collection(_, pieces) => pieces.iter().map(|piece| all.with(piece.clone())).collect(),
+        _ => vec![all],
+    })
+}
+
+/// Each polygon and line by itself, and the points together.
+fn singles(Parts { points, lines, polygons }: Parts) -> impl DoubleEndedIterator<Item = Parts> {
+    let polygons = polygons.into_iter().map(|one| Parts::of_polygons(vec![one]));
+    polygons.chain(lines.into_iter().map(|one| Parts::of_lines(vec![one]))).chain([Parts::of_points(points)])
+}
+
+/// Polygons are cut across their longer side at the most central vertex; lines and points are halved by count.
+fn halves(mut piece: Parts, whole: Window, grid: Option<f64>) -> PgResult<[Parts; 2]> {
+    let (low, high) = (whole.lower(), whole.upper());
+    let axis = usize::from(high[1] - low[1] >= high[0] - low[0]);
+    let along = |at: &geo::Coord| [at.x, at.y][axis];
+    if let Some(LineString(line)) = piece.lines.first() {
+        let middle = line.len() / 2;
+        return Ok(
+            [&line[..=middle], &line[middle..]].map(|half| Parts::of_lines(vec![half.to_vec().into()]))
+        );
+    }
+    if piece.polygons.is_empty() {
+        piece.points.sort_by(|a, b| along(a).total_cmp(&along(b)));
+        let second = Parts::of_points(piece.points.split_off(piece.points.len() / 2));
+        return Ok([piece, second]);
+    }
+    let center = whole.center()[axis];
+    let inner = piece.coords().map(along).filter(|at| low[axis] < *at && *at < high[axis]);
+    let cut = inner.min_by(|a, b| (a - center).abs().total_cmp(&(b - center).abs())).unwrap_or(center);
+    let half = |from: [f64; 2], mut to: [f64; 2]| {
+        to[axis] = cut;
+        clip(&piece, Window::from_corners(from, to), grid)
+    };
+    Ok([half(low, high)?, half(high, low)?])
+}
+
+fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
+    g.check_same_srid(blade, "ST_Split")?;
+    let cutting = Parts::of(&blade.shape)?;
+    let (edges, mut pieces) = (Parts::of_lines(cutting.paths().cloned().collect()), Vec::new());
+    let by = dimension(&blade.shape).filter(|_| blade.kind() < Kind::GeometryCollection);
+    for leaf in g.shape.leaves() {
+        let parts = Parts::of(leaf)?;
+        match (leaf, by) {
+            (Shape::LineString(line), Some(0)) => pieces.extend(split_at_points(line, &cutting.points)),
+            (Shape::LineString(_), Some(_)) => {
+                let shared = overlay(&parts, &edges, Operation::Intersection)?.lines;
+                require(shared.is_empty(), "Splitter line has linear intersection with input")?;
+                pieces.extend(overlay(&parts, &edges, Operation::Difference)?.members());
+            }
+            (Shape::Polygon(_), Some(1)) => pieces.extend(split_area(parts, &edges)?),
+            (Shape::LineString(_) | Shape::Polygon(_), _) => {
+                let what = if leaf.kind() == Kind::Polygon { "Polygon" } else { "Line" };
+                return Err(error(format!("Splitting a {what} by a {} is unsupported", blade.kind().name())));
+            }
+            _ => return Err(error(format!("Splitting of {} geometries is unsupported", leaf.kind().name()))),
+        }
+    }
+    let pieces = Shape::Collection(Kind::GeometryCollection, pieces);
+    if by == Some(0) { Ok(g.with(pieces)) } else { result_from(&[g], pieces) }
+}
+
+fn split_area(area: Parts, blade: &Parts) -> PgResult<Vec<Shape>> {
+    let lines = dissolve(Parts::of_lines(area.rings().chain(&blade.lines).cloned().collect()))?.lines;
+    let area = Indexed::new(area);
+    let faces = singles(Parts::of_polygons(faces(&lines)?));
+    let inside = faces.filter(|face| interior_point(face).is_some_and(|at| area.area_covers(at)));
+    Ok(inside.flat_map(|face| face.members()).collect())
+}
+
+/// A point that is off the line by no more than rounding is on it.
+fn split_at_points(line: &[Coord], points: &[geo::Coord]) -> Vec<Shape> {
+    let flat = [flat(line)];
+    let (tree, slack) = (segment_tree(&flat), (magnitude(&flat) * f64::EPSILON).powi(2));
+    let place = |at: &geo::Coord| {
+        let first = tree.locate_within_distance((*at).into(), slack).min_by_key(|segment| segment.index)?;
+        Some((first.index, fraction_on(first.line, *at), *at))
+    };
+    let mut cuts: Vec<_> = points.iter().filter_map(place).collect();
+    cuts.sort_by(|a, b| b.0.cmp(&a.0).then(b.1.total_cmp(&a.1)));
+    let (mut pieces, mut piece) = (Vec::new(), Vec::from_iter(line.first().copied()));
+    for (index, ends) in line.windows(2).enumerate() {
+        while let Some((_, fraction, at)) = cuts.pop_if(|cut| cut.0 == index) {
+            let at = Coord { x: at.x, y: at.y, ..interpolate(ends[0], ends[1], fraction) };
+            piece.push(at);
+            pieces.push(std::mem::replace(&mut piece, vec![at]));
+        }
+        piece.push(ends[1]);
+    }
+    pieces.push(piece);
+    pieces.iter_mut().for_each(Vec::dedup);
+    pieces.into_iter().filter(|piece| piece.len() > 1).map(Shape::LineString).collect()
+}

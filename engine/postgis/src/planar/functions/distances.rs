@@ -1,0 +1,222 @@
+//! Distances between two geometries, and the points that have them.
+
+use super::predicates::with_twin;
+use super::{PAIR, require};
+use crate::calls::notice;
+use crate::model::{Coord, Dims, Geometry, Shape};
+use crate::planar::convert::{distance_2d, flat_result, point, straightened};
+use crate::planar::distance::{self as plane, Pair, samples, span};
+use crate::planar::prepared::Operand;
+use crate::planar::segments::{gap, window};
+use crate::planar::{check_limit, check_vertices, distance_3d as space, is_in_range};
+use crate::scalar;
+use geo::line_measures::FrechetDistance;
+use geo::{Euclidean, LineString};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Env;
+
+/// `geo` compares every pair and cannot be cancelled.
+const MAX_FRECHET_PAIRS: usize = 400_000_000;
+
+pub fn define(x: &mut Definition) {
+    x.function(&format!("st_distance({PAIR}) float8"), scalar!(|a: Operand, b: Operand| distance(a, b)));
+    with_twin(
+        x,
+        &format!("st_maxdistance({PAIR}) float8"),
+        scalar!(|a: Operand, b: Operand| farthest(a, b)?.map(span)),
+    );
+    with_twin(
+        x,
+        &format!("st_dwithin({PAIR}, float8) bool"),
+        scalar!(|a: Operand, b: Operand, limit: f64| is_within(a, b, limit)),
+    );
+    with_twin(
+        x,
+        &format!("st_dfullywithin({PAIR}, float8) bool"),
+        scalar!(|a: Operand, b: Operand, limit: f64| at_most(farthest(a, b)?.map(span), limit)),
+    );
+    x.function(
+        &format!("st_closestpoint({PAIR}) geometry"),
+        scalar!(
+            |a: Operand, b: Operand| nearest(a, b)?.map(|pair| flat_result(a.stored.srid, point(pair[0])))
+        ),
+    );
+    x.function(
+        &format!("st_shortestline({PAIR}) geometry"),
+        scalar!(|a: Operand, b: Operand| nearest(a, b)?.map(|pair| line(a.stored.srid, pair))),
+    );
+    with_twin(
+        x,
+        &format!("st_longestline({PAIR}) geometry"),
+        scalar!(|a: Operand, b: Operand| farthest(a, b)?.map(|pair| line(a.stored.srid, pair))),
+    );
+    for fraction in ["", ", float8"] {
+        x.function(
+            &format!("st_hausdorffdistance({PAIR}{fraction}) float8"),
+            scalar!(|a: Operand, b: Operand, fraction: Option<f64>| hausdorff(a, b, fraction.unwrap_or(1.0))),
+        );
+    }
+    x.function(
+        &format!("st_frechetdistance({PAIR}, float8 = -1) float8"),
+        scalar!(|a: Operand, b: Operand, fraction: f64| frechet(
+            a,
+            b,
+            if fraction > 0.0 { fraction } else { 1.0 }
+        )),
+    );
+    x.function(
+        "st_minimumclearance(geometry) float8",
+        scalar!(|g: Operand| plane::clearance(&g.prepared()?.indexed)?.map_or(f64::INFINITY, span)),
+    );
+    x.function(
+        "st_minimumclearanceline(geometry) geometry",
+        scalar!(|g: Operand| line(
+            g.stored.srid,
+            plane::clearance(&g.prepared()?.indexed)?.into_iter().flatten()
+        )),
+    );
+    define_3d(x);
+}
+
+fn define_3d(x: &mut Definition) {
+    use space::{farthest_pair, nearest_pair};
+    x.function(
+        &format!("st_3ddistance({PAIR}) float8"),
+        scalar!(ctx, |a: Geometry, b: Geometry| distance_3d(ctx.env, &a, &b)),
+    );
+    x.function(
+        &format!("st_3dmaxdistance({PAIR}) float8"),
+        scalar!(ctx, |a: Geometry, b: Geometry| in_space(ctx.env, &a, &b, farthest_pair)?.map(space::span)),
+    );
+    with_twin(
+        x,
+        &format!("st_3dintersects({PAIR}) bool"),
+        scalar!(ctx, |a: Geometry, b: Geometry| distance_3d(ctx.env, &a, &b)? == Some(0.0)),
+    );
+    with_twin(
+        x,
+        &format!("st_3ddwithin({PAIR}, float8) bool"),
+        scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| at_most(distance_3d(ctx.env, &a, &b)?, limit)),
+    );
+    with_twin(
+        x,
+        &format!("st_3ddfullywithin({PAIR}, float8) bool"),
+        scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| {
+            at_most(in_space(ctx.env, &a, &b, farthest_pair)?.map(space::span), limit)
+        }),
+    );
+    x.function(
+        &format!("st_3dclosestpoint({PAIR}) geometry"),
+        scalar!(ctx, |a: Geometry, b: Geometry| {
+            in_space(ctx.env, &a, &b, nearest_pair)?.map(|pair| result_3d(&a, &b, point(pair[0])))
+        }),
+    );
+    x.function(
+        &format!("st_3dshortestline({PAIR}) geometry"),
+        scalar!(ctx, |a: Geometry, b: Geometry| {
+            in_space(ctx.env, &a, &b, nearest_pair)?
+                .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
+        }),
+    );
+    x.function(
+        &format!("st_3dlongestline({PAIR}) geometry"),
+        scalar!(ctx, |a: Geometry, b: Geometry| {
+            in_space(ctx.env, &a, &b, farthest_pair)?
+                .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
+        }),
+    );
+}
+
+/// `ST_Distance`. None if either is empty, or a point that is not finite.
+fn distance(a: Operand, b: Operand) -> PgResult<Option<f64>> {
+    Ok(nearest(a, b)?.map(span).filter(|distance| distance.is_finite()))
+}
+
+/// `ST_3DDistance`.
+fn distance_3d(env: &dyn Env, a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
+    Ok(in_space(env, a, b, space::nearest_pair)?.map(space::span))
+}
+
+fn nearest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
+    a.stored.check_same_srid(&b.stored, "ST_Distance")?;
+    Ok(match [a, b].map(|operand| operand.stored.point().map(geo::Coord::from)) {
+        [Some(a), Some(b)] => Some([a, b]),
+        [Some(at), _] | [_, Some(at)] if !is_in_range(at) => None,
+        [Some(at), _] => plane::nearest_to(&b.prepared()?.indexed, at).map(|found| [at, found]),
+        [_, Some(at)] => plane::nearest_to(&a.prepared()?.indexed, at).map(|found| [found, at]),
+        _ => plane::nearest_pair(&a.prepared()?.indexed, &b.prepared()?.indexed)?,
+    })
+}
+
+fn farthest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
+    a.stored.check_same_srid(&b.stored, "ST_MaxDistance")?;
+    plane::farthest_pair(&a.prepared()?.indexed.parts, &b.prepared()?.indexed.parts)
+}
+
+fn is_within(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
+    a.stored.check_same_srid(&b.stored, "LWGEOM_dwithin")?;
+    if let (Some(a), Some(b)) = (a.stored.point(), b.stored.point()) {
+        return at_most(Some(distance_2d(a, b)), limit);
+    }
+    let [first, second] =
+        [a, b].map(|of| of.stored.bounds().map(|own| window(own.min.into(), own.max.into())));
+    Ok(at_most(first.zip(second).map(|(a, b)| gap(&a, &b)), limit)? && at_most(distance(a, b)?, limit)?)
+}
+
+fn at_most(distance: Option<f64>, limit: f64) -> PgResult<bool> {
+    require(limit >= 0.0 || limit.is_nan(), "Tolerance cannot be less than zero")?;
+    Ok(distance.is_some_and(|distance| distance <= limit))
+}
+
+fn line(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geometry {
+    flat_result(srid, Shape::LineString(ends.into_iter().map(Coord::from).collect()))
+}
+
+/// Into how many steps each segment is divided. None if either geometry is empty.
+fn steps(a: Operand, b: Operand, fraction: f64, function: &str) -> PgResult<Option<usize>> {
+    a.stored.check_same_srid(&b.stored, function)?;
+    require(fraction > 0.0 && fraction <= 1.0, "Fraction is not in range (0.0 - 1.0]")?;
+    Ok((!a.stored.is_empty() && !b.stored.is_empty()).then_some(fraction.recip().round() as usize))
+}
+
+fn hausdorff(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
+    let Some(steps) = steps(a, b, fraction, "hausdorffdistance")? else { return Ok(None) };
+    plane::hausdorff(&a.prepared()?.indexed, &b.prepared()?.indexed, steps).map(Some)
+}
+
+fn frechet(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
+    let Some(steps) = steps(a, b, fraction, "ST_FrechetDistance")? else { return Ok(None) };
+    let sampled = |of: Operand| -> PgResult<LineString> {
+        let indexed = &of.prepared()?.indexed;
+        check_vertices(indexed.vertices.saturating_mul(steps))?;
+        Ok(samples(&indexed.parts, steps).collect())
+    };
+    let (a, b) = (sampled(a)?, sampled(b)?);
+    check_limit(a.0.len() * b.0.len(), MAX_FRECHET_PAIRS, "pairs of vertices")?;
+    Ok(Some(Euclidean.frechet_distance(&a, &b)))
+}
+
+type Search = fn(&Shape, &Shape) -> PgResult<Option<space::Pair>>;
+
+/// A geometry without Z lies at the height of the other's point.
+fn in_space(env: &dyn Env, a: &Geometry, b: &Geometry, search: Search) -> PgResult<Option<space::Pair>> {
+    a.check_same_srid(b, "ST_3DDistance")?;
+    let (mut first, mut second) = (straightened(&a.shape)?, straightened(&b.shape)?);
+    if a.dims.z && b.dims.z {
+        return search(&first, &second);
+    }
+    notice(
+        env,
+        "One or both of the geometries is missing z-value. The unknown z-value will be regarded as \"any value\"",
+    );
+    // M is interpolated but not measured, so it can carry the height.
+    for shape in [&mut first, &mut second] {
+        shape.to_mut().edit_coords(|at| (at.z, at.m) = (0.0, at.z));
+    }
+    Ok(search(&first, &second)?.map(|pair| pair.map(|at| Coord { z: pair[usize::from(b.dims.z)].m, ..at })))
+}
+
+fn result_3d(a: &Geometry, b: &Geometry, shape: Shape) -> Geometry {
+    Geometry { srid: a.srid, dims: Dims { z: a.dims.z || b.dims.z, m: false }, shape }
+}

@@ -1,0 +1,116 @@
+//! Hulls, rectangles and circles around a geometry, and the circle inside it.
+
+use super::require;
+use super::triangles::{edges, triangulate};
+use crate::calls::result_row;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::planar::convert::{flat_result, point, result_from};
+use crate::planar::distance::nearest_on_outline;
+use crate::planar::hulls::{bounding_circle, convex_hull, farthest_inside, sites};
+use crate::planar::overlay::union_polygons;
+use crate::planar::parts::{Indexed, Parts};
+use crate::planar::segments::distance;
+use crate::planar::{check_limit, check_vertices, claim_vertices};
+use crate::scalar;
+use geo::concave_hull::ConcaveHullOptions;
+use geo::orient::Direction;
+use geo::{ConcaveHull, MinimumRotatedRect, Orient, Polygon};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::IntoDatum;
+use std::f64::consts::TAU;
+
+/// `geo` takes quadratic time for the rectangle, and cannot be cancelled.
+const MAX_HULL_CORNERS: usize = 20_000;
+
+pub fn define(x: &mut Definition) {
+    x.function(
+        "st_convexhull(geometry) geometry",
+        scalar!(|g: Geometry| result_from(
+            &[&g],
+            convex_hull(&Parts::of(&g.shape)?).shape_or_empty(g.kind())
+        )),
+    );
+    x.function(
+        "st_concavehull(param_geom geometry, param_pctconvex float8, param_allow_holes bool = false) geometry",
+        scalar!(|g: Geometry, ratio: f64, allow_holes: bool| match allow_holes {
+            true => Err(PgError::unsupported("ST_ConcaveHull with holes")),
+            false => result_from(&[&g], concave_hull(Parts::of(&g.shape)?, ratio)?.shape_or_empty(Kind::Polygon)),
+        }),
+    );
+    x.function("st_orientedenvelope(geometry) geometry", scalar!(|g: Geometry| oriented_envelope(&g)));
+    x.function(
+        "st_minimumboundingcircle(inputgeom geometry, segs_per_quarter int4 = 48) geometry",
+        scalar!(|g: Geometry, segments: i32| flat_result(g.srid, polygon_around_circle(&g, segments)?)),
+    );
+    x.function(
+        "st_minimumboundingradius(geometry, out center geometry, out radius float8) record",
+        scalar!(ctx, |g: Geometry| {
+            let (center, radius) = bounding_circle(&Parts::of(&g.shape)?)?.unzip();
+            result_row(ctx, vec![point_datum(&g, center)?, Datum::Float8(radius.unwrap_or(0.0))])
+        }),
+    );
+    x.function(
+        "st_maximuminscribedcircle(geometry, out center geometry, out nearest geometry, out radius float8) record",
+        scalar!(ctx, |g: Geometry| result_row(ctx, inscribed_circle(&g)?)),
+    );
+}
+
+fn point_datum(of: &Geometry, at: Option<geo::Coord>) -> PgResult<Datum> {
+    flat_result(of.srid, Shape::Point(at.map(Coord::from))).into_datum()
+}
+
+/// `ratio` places the longest edge that may stay between the shortest and the longest of the triangulation.
+fn concave_hull(parts: Parts, ratio: f64) -> PgResult<Parts> {
+    require((0.0..=1.0).contains(&ratio), "Edge length ratio must be in range [0,1]")?;
+    let (convex, sites) = (convex_hull(&parts), sites(&parts));
+    if ratio == 1.0 || convex.polygons.is_empty() {
+        return Ok(convex);
+    }
+    let lengths = edges(&triangulate(&sites)?).into_iter().map(|edge| distance(edge.start, edge.end));
+    let (least, most) = lengths.fold((f64::MAX, 0.0), |(least, most), one| (one.min(least), one.max(most)));
+    let options = ConcaveHullOptions { concavity: 1.0, length_threshold: least + (most - least) * ratio };
+    let hull = sites.concave_hull_with_options(options).orient(Direction::Reversed);
+    let united = union_polygons([vec![hull], parts.polygons].concat())?;
+    Ok(Parts::of_polygons(
+        united.into_iter().map(|one| Polygon::new(one.into_inner().0, Vec::new())).collect(),
+    ))
+}
+
+fn oriented_envelope(g: &Geometry) -> PgResult<Geometry> {
+    let mut hull = convex_hull(&Parts::of(&g.shape)?);
+    check_limit(hull.coords().count(), MAX_HULL_CORNERS, "corners of a convex hull")?;
+    hull.polygons = hull.polygons.iter().filter_map(MinimumRotatedRect::minimum_rotated_rect).collect();
+    Ok(flat_result(g.srid, hull.shape_or_empty(Kind::Polygon)))
+}
+
+/// Its sides touch the circle, so that it covers the geometry.
+fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape> {
+    let Some((center, radius)) = bounding_circle(&Parts::of(&g.shape)?)? else {
+        return Ok(Shape::Point(None));
+    };
+    if radius == 0.0 {
+        return Ok(point(center));
+    }
+    require(quadrant_segments > 0, "Need at least one segment per quarter-circle.")?;
+    let sides = 4 * quadrant_segments as usize;
+    check_vertices(sides)?;
+    claim_vertices(sides)?;
+    let step = TAU / sides as f64;
+    let corner = |index: usize| {
+        center + geo::Coord::from((index as f64 * step).sin_cos()) * (radius / (step / 2.0).cos())
+    };
+    Ok(Shape::Polygon(vec![(0..sides).chain([0]).map(|index| corner(index).into()).collect()]))
+}
+
+/// Of points and lines, the largest empty circle with its center in their convex hull.
+fn inscribed_circle(g: &Geometry) -> PgResult<Vec<Datum>> {
+    let own = Indexed::new(Parts::of(&g.shape)?);
+    let hull = (own.parts.polygons.is_empty() || own.parts.is_mixed())
+        .then(|| Indexed::new(convex_hull(&own.parts)));
+    let center = farthest_inside(hull.as_ref().unwrap_or(&own), &own)?;
+    let nearest = center.and_then(|center| nearest_on_outline(&own, center));
+    let radius = center.zip(nearest).map_or(0.0, |(center, nearest)| distance(center, nearest));
+    Ok(vec![point_datum(g, center)?, point_datum(g, nearest)?, Datum::Float8(radius)])
+}

@@ -1,0 +1,190 @@
+//! Removing, adding and snapping the vertices of lines and rings.
+
+use super::{PAIR, check_srids, require};
+use crate::calls::error;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::planar::convert::{distance_2d, flat, interpolate, straightened};
+use crate::planar::hulls::sites;
+use crate::planar::parts::Parts;
+use crate::planar::segments::{fraction_on, key, segment_tree, widened, window_of};
+use crate::planar::simplify::{Role, map_paths, simplify, simplify_preserving_topology};
+use crate::planar::{check_vertices, claim_vertices};
+use crate::scalar;
+use geo::SimplifyVw;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::interrupts;
+use rstar::RTree;
+use rustc_hash::FxHashSet;
+
+pub fn define(x: &mut Definition) {
+    for keep_collapsed in ["", ", bool"] {
+        x.function(
+            &format!("st_simplify(geometry, float8{keep_collapsed}) geometry"),
+            scalar!(|g: Geometry, tolerance: f64, keep_collapsed: Option<bool>| {
+                let simple = simplify(&g.shape, tolerance, keep_collapsed == Some(true))?;
+                (simple.is_empty() == g.is_empty()).then(|| g.with(simple))
+            }),
+        );
+    }
+    x.function(
+        "st_simplifypreservetopology(geometry, float8) geometry",
+        scalar!(|g: Geometry, tolerance: f64| preserving(&g, tolerance)),
+    );
+    x.function(
+        "st_simplifyvw(geometry, float8) geometry",
+        scalar!(|g: Geometry, area: f64| {
+            Parts::of(&g.shape)?;
+            g.with(map_paths(&g.shape, &mut |path, role| by_area(path, role, area))?)
+        }),
+    );
+    x.function(
+        "st_chaikinsmoothing(geometry, int4 = 1, bool = false) geometry",
+        scalar!(|g: Geometry, rounds: i32, keep_ends: bool| smooth(&g, rounds, keep_ends)),
+    );
+    x.function(
+        "st_segmentize(geometry, float8) geometry",
+        scalar!(|g: Geometry, longest: f64| segmentize(&g, longest)),
+    );
+    x.function(
+        &format!("st_snap({PAIR}, float8) geometry"),
+        scalar!(|g: Geometry, to: Geometry, tolerance: f64| snap(&g, &to, tolerance)),
+    );
+}
+
+fn preserving(g: &Geometry, tolerance: f64) -> PgResult<Geometry> {
+    require(tolerance >= 0.0, "Tolerance must be non-negative")?;
+    Parts::of(&g.shape)?;
+    Ok(g.with(match simplify_preserving_topology(&*straightened(&g.shape)?, tolerance)? {
+        Shape::Collection(kind, mut members) if members.len() == 1 && kind <= Kind::MultiPolygon => {
+            members.remove(0)
+        }
+        simple => simple,
+    }))
+}
+
+/// Visvalingam and Whyatt's simplification. A shell gets the greatest threshold that leaves it a ring.
+fn by_area(path: &[Coord], role: Role, area: f64) -> PgResult<Vec<Coord>> {
+    if path.len() < 3 || area <= 0.0 || area.is_nan() {
+        return Ok(path.to_vec());
+    }
+    let line = flat(path);
+    let mut kept = line.simplify_vw_idx(area.next_down());
+    if kept.len() < 4 && role == Role::Shell {
+        // Positive numbers are ordered as their bits are.
+        let (mut enough, mut too_much) = (0, area.to_bits());
+        kept = (0..path.len()).collect();
+        while too_much - enough > 1 && kept.len() > 4 {
+            interrupts::check()?;
+            let middle = u64::midpoint(enough, too_much);
+            match line.simplify_vw_idx(f64::from_bits(middle)) {
+                few if few.len() < 4 => too_much = middle,
+                ring => (enough, kept) = (middle, ring),
+            }
+        }
+    }
+    Ok(if kept.len() < role.least_vertices() {
+        Vec::new()
+    } else {
+        kept.iter().map(|index| path[*index]).collect()
+    })
+}
+
+/// Chaikin's corner cutting, in all four ordinates.
+fn smooth(g: &Geometry, rounds: i32, keep_ends: bool) -> PgResult<Geometry> {
+    require(
+        (1..=5).contains(&rounds),
+        "Number of iterations must be between 1 and 5 : LWGEOM_ChaikinSmoothing",
+    )?;
+    claim_vertices(g.shape.coords().count() << rounds)?;
+    let once = &mut |path: &[Coord], role| {
+        let cuts = path
+            .windows(2)
+            .flat_map(|ends| [0.25, 0.75].map(|fraction| interpolate(ends[0], ends[1], fraction)));
+        let mut cut: Vec<Coord> = cuts.collect();
+        match &mut cut[..] {
+            [first, .., last] if keep_ends || role == Role::Line => {
+                (*first, *last) = (path[0], path[path.len() - 1])
+            }
+            _ => cut.push(*cut.first().unwrap_or(&path[0])),
+        }
+        Ok(cut)
+    };
+    Ok(g.with((0..rounds).try_fold(g.shape.clone(), |shape, _| map_paths(&shape, once))?))
+}
+
+fn segmentize(g: &Geometry, longest: f64) -> PgResult<Geometry> {
+    if longest <= 0.0 && !matches!(g.kind(), Kind::Point | Kind::MultiPoint) {
+        return Err(error(format!("ST_Segmentize: invalid max_distance {longest} (must be >= 0)")));
+    }
+    let mut count: usize = 0;
+    let shape = map_paths(&g.shape, &mut |path, _| {
+        let mut divided = vec![path[0]];
+        for ends in path.windows(2).filter(|ends| ends[0] != ends[1] || path.len() == 2) {
+            let steps = ((distance_2d(ends[0], ends[1]) / longest).ceil() as usize).max(1);
+            count = count.saturating_add(steps - 1);
+            check_vertices(count)?;
+            claim_vertices(steps)?;
+            divided.extend((1..=steps).map(|step| interpolate(ends[0], ends[1], step as f64 / steps as f64)));
+        }
+        Ok(if divided.len() < path.len().min(4) { path.to_vec() } else { divided })
+    })?;
+    Ok(g.with(shape))
+}
+
+fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
+    check_srids(g, to, "lwgeom_snap")?;
+    Parts::of(&g.shape)?;
+    let targets = RTree::bulk_load(sites(&Parts::of(&to.shape)?).into_iter().map(Into::into).collect());
+    let mut shape =
+        map_paths(&*straightened(&g.shape)?, &mut |path, _| snap_path(path, &targets, tolerance))?;
+    shape.edit_leaves(&mut |leaf| {
+        if let Shape::Point(Some(at)) = leaf {
+            *at = snapped(*at, &targets, tolerance).unwrap_or(*at);
+        }
+    });
+    Ok(g.with(shape))
+}
+
+fn snapped(at: Coord, targets: &RTree<[f64; 2]>, tolerance: f64) -> Option<Coord> {
+    let &[x, y] = targets.nearest_neighbor([at.x, at.y])?;
+    Some(Coord { x, y, ..at }).filter(|target| distance_2d(at, *target) < tolerance)
+}
+
+/// Each target draws the nearest vertex. Those that draw none are added to their nearest segment.
+fn snap_path(original: &[Coord], targets: &RTree<[f64; 2]>, tolerance: f64) -> PgResult<Vec<Coord>> {
+    let (mut path, mut taken) = (original.to_vec(), FxHashSet::default());
+    let mut moves: Vec<_> = (0..path.len())
+        .filter_map(|index| Some((index, snapped(path[index], targets, tolerance)?)))
+        .collect();
+    moves.sort_by(|a, b| distance_2d(path[a.0], a.1).total_cmp(&distance_2d(path[b.0], b.1)));
+    let mut moved = FxHashSet::default();
+    for (index, target) in moves {
+        // Equal vertices move together, so that rings stay closed.
+        if taken.insert(key(target.into())) || moved.contains(&key(path[index].into())) {
+            moved.insert(key(std::mem::replace(&mut path[index], target).into()));
+        }
+    }
+    let line = flat(&path);
+    let Some(window) = window_of(&line).filter(|_| path.len() > 1 && tolerance > 0.0) else {
+        return Ok(path);
+    };
+    let tree = segment_tree([&line]);
+    let mut places: Vec<(usize, f64, Coord)> =
+        path.iter().enumerate().map(|(index, at)| (index, 0.0, *at)).collect();
+    for &[x, y] in targets
+        .locate_in_envelope(widened(window, tolerance))
+        .filter(|at| !taken.contains(&key((**at).into())))
+    {
+        interrupts::check()?;
+        if let Some((near, squared)) = tree.nearest_neighbor_with_distance_2([x, y])
+            && squared.sqrt() < tolerance
+        {
+            let fraction = fraction_on(near.line, (x, y).into());
+            let at = Coord { x, y, ..interpolate(path[near.index], path[near.index + 1], fraction) };
+            places.extend((0.0 < fraction && fraction < 1.0).then_some((near.index, fraction, at)));
+        }
+    }
+    places.sort_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
+    Ok(places.into_iter().map(|place| place.2).collect())
+}

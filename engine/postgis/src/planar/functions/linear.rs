@@ -1,0 +1,311 @@
+//! Linear referencing: places on a line by fraction of its length, or by measure.
+
+use super::buffers::offset_curve;
+use super::measures::length_3d;
+use super::{PAIR, require};
+use crate::calls::notice;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use crate::planar::convert::{
+    distance_2d, interpolate, length_2d, line_of, narrowest, point, point_of, total,
+};
+use crate::planar::distance_3d::{self as space, minus};
+use crate::planar::segments::fraction_on;
+use crate::planar::{check_vertices, claim_vertices};
+use crate::scalar;
+use geo::Line;
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Env;
+
+pub fn define(x: &mut Definition) {
+    x.function(
+        "st_lineinterpolatepoint(geometry, float8) geometry",
+        scalar!(|g: Geometry, fraction: f64| points_along(&g, fraction, false, length_2d)),
+    );
+    x.function(
+        "st_3dlineinterpolatepoint(geometry, float8) geometry",
+        scalar!(|g: Geometry, fraction: f64| points_along(&g, fraction, false, length_3d)),
+    );
+    x.function(
+        "st_lineinterpolatepoints(geometry, float8, repeat bool = true) geometry",
+        scalar!(|g: Geometry, fraction: f64, repeat: bool| points_along(&g, fraction, repeat, length_2d)),
+    );
+    x.function(
+        "st_linesubstring(geometry, float8, float8) geometry",
+        scalar!(|g: Geometry, from: f64, to: f64| substring(&g, from, to)),
+    );
+    x.function(
+        &format!("st_linelocatepoint({PAIR}) float8"),
+        scalar!(|line: Geometry, at: Geometry| locate(&line, &at, "line_locate_point")?.map(|found| found.0)),
+    );
+    x.function(
+        "st_interpolatepoint(line geometry, point geometry) float8",
+        scalar!(|line: Geometry, at: Geometry| {
+            require(line.dims.m, "ST_InterpolatePoint only accepts geometries that have an M dimension")?;
+            locate(&line, &at, "ST_InterpolatePoint")?.map(|found| found.1.m)
+        }),
+    );
+    x.function(
+        "st_addmeasure(geometry, float8, float8) geometry",
+        scalar!(|g: Geometry, from: f64, to: f64| add_measure(g, from, to)),
+    );
+    x.function(
+        "st_locatealong(geometry geometry, measure float8, leftrightoffset float8 = 0.0) geometry",
+        scalar!(|g: Geometry, measure: f64, offset: f64| locate_along(&g, measure, offset)),
+    );
+    x.function(
+        "st_locatebetween(geometry geometry, frommeasure float8, tomeasure float8, leftrightoffset float8 = 0.0) geometry",
+        scalar!(|g: Geometry, from: f64, to: f64, offset: f64| {
+            require(g.dims.m, "This function only accepts geometries that have an M dimension.")?;
+            offset_curve(locate_between(&g, Ordinate::M, from, to)?, offset, "")
+        }),
+    );
+    x.function(
+        "st_locatebetweenelevations(geometry geometry, fromelevation float8, toelevation float8) geometry",
+        scalar!(|g: Geometry, from: f64, to: f64| {
+            require(g.dims.z, "This function only accepts geometries with Z dimensions.")?;
+            locate_between(&g, Ordinate::Z, from, to)
+        }),
+    );
+    x.function("st_isvalidtrajectory(geometry) bool", scalar!(ctx, |g: Geometry| is_trajectory(ctx.env, &g)));
+    x.function(
+        "st_closestpointofapproach(geometry, geometry) float8",
+        scalar!(|a: Geometry, b: Geometry| closest_approach(&a, &b)?.map(|found| found.0)),
+    );
+    x.function(
+        "st_distancecpa(geometry, geometry) float8",
+        scalar!(|a: Geometry, b: Geometry| closest_approach(&a, &b)?.map(|found| found.1)),
+    );
+    x.function(
+        "st_cpawithin(geometry, geometry, float8) bool",
+        scalar!(|a: Geometry, b: Geometry, limit: f64| closest_approach(&a, &b)?
+            .is_some_and(|found| found.1 <= limit)),
+    );
+}
+
+#[derive(Clone, Copy)]
+pub enum Ordinate {
+    X,
+    Y,
+    Z,
+    M,
+}
+
+impl Ordinate {
+    fn of(self, at: Coord) -> f64 {
+        [at.x, at.y, at.z, at.m][self as usize]
+    }
+
+    /// The point of a segment at which it has this value.
+    fn reaching(self, value: f64, from: Coord, to: Coord) -> Coord {
+        let mut at = interpolate(from, to, (value - self.of(from)) / (self.of(to) - self.of(from)));
+        *[&mut at.x, &mut at.y, &mut at.z, &mut at.m][self as usize] = value;
+        at
+    }
+}
+
+/// The stretches of a path on which an ordinate is within a range. Some may be single points.
+pub fn clip_to_range(path: &[Coord], ordinate: Ordinate, [low, high]: [f64; 2]) -> Vec<Vec<Coord>> {
+    let is_inside = |at: Coord| (low..=high).contains(&ordinate.of(at));
+    let mut pieces =
+        Vec::from_iter(path.first().filter(|first| is_inside(**first)).map(|first| vec![*first]));
+    for ends in path.windows(2) {
+        let (from, to) = (ordinate.of(ends[0]), ordinate.of(ends[1]));
+        if from.max(to) >= low && from.min(to) <= high {
+            let at_limit = |value: f64| ordinate.reaching(value.max(low).min(high), ends[0], ends[1]);
+            if !is_inside(ends[0]) {
+                pieces.push(vec![at_limit(from)]);
+            }
+            if let Some(piece) = pieces.last_mut() {
+                piece.push(if is_inside(ends[1]) { ends[1] } else { at_limit(to) });
+            }
+        }
+    }
+    pieces.iter_mut().for_each(Vec::dedup);
+    pieces
+}
+
+type Length = fn(&[Coord]) -> f64;
+
+/// A path that is not empty, with a rising number at each vertex.
+struct Ruler<'a> {
+    path: &'a [Coord],
+    marks: Vec<f64>,
+}
+
+impl Ruler<'_> {
+    fn by_length(path: &[Coord], length: Length) -> Ruler<'_> {
+        let mut marks = vec![0.0];
+        for (index, ends) in path.windows(2).enumerate() {
+            marks.push(marks[index] + length(ends));
+        }
+        Ruler { path, marks }
+    }
+
+    fn end(&self) -> f64 {
+        self.marks[self.marks.len() - 1]
+    }
+
+    fn at(&self, mark: f64) -> Coord {
+        match self.marks.partition_point(|own| *own <= mark) {
+            next if next == 0 || mark <= self.marks[0] => self.path[0],
+            next if next == self.path.len() => self.path[next - 1],
+            next => {
+                let (from, to) = (self.marks[next - 1], self.marks[next]);
+                interpolate(self.path[next - 1], self.path[next], (mark - from) / (to - from))
+            }
+        }
+    }
+}
+
+fn check_fraction(fraction: f64, complaint: &str) -> PgResult<()> {
+    require((0.0..=1.0).contains(&fraction), complaint)
+}
+
+fn point_or_line(path: Vec<Coord>) -> Shape {
+    if let [only] = path[..] { point(only) } else { Shape::LineString(path) }
+}
+
+fn points_along(g: &Geometry, fraction: f64, repeat: bool, length: Length) -> PgResult<Geometry> {
+    check_fraction(fraction, "line_interpolate_point: 2nd arg isn't within [0,1]")?;
+    let ruler = Ruler::by_length(line_of(g, "line_interpolate_point: 1st arg isn't a line")?, length);
+    let count = if repeat && fraction > 0.0 { fraction.recip() as usize } else { 1 };
+    check_vertices(count)?;
+    claim_vertices(count)?;
+    let steps = (1..=count).filter(|_| !ruler.path.is_empty());
+    Ok(g.with(narrowest(
+        steps.map(|step| point(ruler.at(step as f64 * fraction * ruler.end()))).collect(),
+        Kind::Point,
+    )))
+}
+
+fn substring(g: &Geometry, from: f64, to: f64) -> PgResult<Option<Geometry>> {
+    check_fraction(from, "line_interpolate_point: 2nd arg isn't within [0,1]")?;
+    check_fraction(to, "line_interpolate_point: 3rd arg isn't within [0,1]")?;
+    require(from <= to, "2nd arg must be smaller then 3rd arg")?;
+    require(
+        matches!(g.kind(), Kind::LineString | Kind::MultiLineString),
+        "line_substring: 1st arg isn't a line",
+    )?;
+    let (whole, mut before, mut pieces) = (total(g.shape.paths().map(length_2d)), 0.0, Vec::new());
+    for path in g.shape.paths().filter(|path| !path.is_empty()) {
+        let mut ruler = Ruler::by_length(path, length_2d);
+        ruler.marks.iter_mut().for_each(|mark| *mark += before);
+        let (from, to) = (from * whole, to * whole);
+        if to >= before && from <= ruler.end() {
+            let inner = path.iter().zip(&ruler.marks).filter(|(_, mark)| from < **mark && **mark < to);
+            let mut piece = vec![ruler.at(from)];
+            piece.extend(inner.map(|(at, _)| *at).chain([ruler.at(to)]));
+            piece.dedup();
+            pieces.push(point_or_line(piece));
+        }
+        before = ruler.end();
+    }
+    let is_single = g.kind() == Kind::LineString || pieces.is_empty();
+    Ok(if is_single { pieces.pop() } else { Some(Shape::collect(pieces)) }.map(|shape| g.with(shape)))
+}
+
+/// The first point of the line that is nearest to `at`, with the fraction of the length before it.
+fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f64, Coord)>> {
+    let path = line_of(line, &format!("{function}: 1st arg isn't a line"))?;
+    let Some(target) = point_of(at, &format!("{function}: 2nd arg isn't a point"))? else { return Ok(None) };
+    line.check_same_srid(at, function)?;
+    let foot = |ends: &[Coord]| {
+        interpolate(ends[0], ends[1], fraction_on(Line::new(ends[0], ends[1]), target.into()))
+    };
+    let feet = path.windows(2).map(foot).enumerate();
+    let nearest = feet.min_by(|a, b| distance_2d(a.1, target).total_cmp(&distance_2d(b.1, target)));
+    Ok(nearest.map(|(index, foot)| {
+        let before = length_2d(&path[..=index]) + distance_2d(path[index], foot);
+        (if before == 0.0 { 0.0 } else { (before / length_2d(path)).min(1.0) }, foot)
+    }))
+}
+
+fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
+    let is_line = matches!(g.kind(), Kind::LineString | Kind::MultiLineString);
+    require(is_line, "Only LINESTRING and MULTILINESTRING are supported")?;
+    // A line of no length is measured by its vertices.
+    let has_length = g.shape.paths().any(|path| length_2d(path) > 0.0);
+    let length: Length = if has_length { length_2d } else { |path| path.len().saturating_sub(1) as f64 };
+    let (whole, mut before) = (total(g.shape.paths().map(length)), 0.0);
+    g.shape.edit_paths(|path| {
+        for (mark, at) in Ruler::by_length(path, length).marks.into_iter().zip(path.iter_mut()) {
+            at.m = from + (to - from) * (before + mark) / whole;
+        }
+        before += length(path);
+    });
+    Ok(Geometry { dims: Dims { m: true, ..g.dims }, ..g })
+}
+
+fn check_points_and_lines(g: &Geometry) -> PgResult<()> {
+    match g.shape.leaves().find(|leaf| leaf.kind() > Kind::LineString) {
+        Some(other) => Err(PgError::unsupported(format!("linear referencing on a {}", other.kind().name()))),
+        None => Ok(()),
+    }
+}
+
+fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
+    require(g.dims.m, "Input geometry does not have a measure dimension")?;
+    check_points_and_lines(g)?;
+    let segments = g.shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
+    let mut found = Vec::new();
+    for (from, to) in segments.map(|ends| (ends[0], ends[ends.len() - 1])) {
+        if (from.m.min(to.m)..=from.m.max(to.m)).contains(&measure) {
+            let at = if from.m == to.m {
+                interpolate(from, to, 0.5)
+            } else {
+                Ordinate::M.reaching(measure, from, to)
+            };
+            let aside = if from.same_xy(to) { 0.0 } else { offset / distance_2d(from, to) };
+            found.push(Coord { x: at.x - (to.y - from.y) * aside, y: at.y + (to.x - from.x) * aside, ..at });
+        }
+    }
+    found.dedup();
+    Ok(g.with(Shape::Collection(Kind::MultiPoint, found.into_iter().map(point).collect())))
+}
+
+fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgResult<Geometry> {
+    check_points_and_lines(g)?;
+    let pieces = g.shape.paths().flat_map(|path| clip_to_range(path, ordinate, [from.min(to), from.max(to)]));
+    let pieces: Vec<Shape> = pieces.map(point_or_line).collect();
+    let kind = if g.kind() <= Kind::LineString { g.kind().multi() } else { g.kind() };
+    let fits = pieces.iter().all(|piece| kind.admits(piece.kind()));
+    Ok(g.with(Shape::Collection(if fits { kind } else { Kind::GeometryCollection }, pieces)))
+}
+
+fn is_trajectory(env: &dyn Env, g: &Geometry) -> bool {
+    let complaint = match &g.shape {
+        Shape::LineString(path) if g.dims.m => {
+            path.windows(2).position(|ends| ends[1].m <= ends[0].m).map(|at| {
+                let (next, earlier, later) = (at + 1, path[at].m, path[at + 1].m);
+                format!(
+                    "Measure of vertex {next} ({later}) not bigger than measure of vertex {at} ({earlier})"
+                )
+            })
+        }
+        Shape::LineString(_) => Some("Line does not have M dimension".into()),
+        _ => Some("Geometry is not a LINESTRING".into()),
+    };
+    complaint.map(|complaint| notice(env, complaint)).is_none()
+}
+
+/// The first time at which two trajectories are nearest, and their distance then.
+fn closest_approach(a: &Geometry, b: &Geometry) -> PgResult<Option<(f64, f64)>> {
+    fn timed(g: &Geometry) -> PgResult<Ruler<'_>> {
+        require(g.dims.m, "Both input geometries must have a measure dimension")?;
+        let path = line_of(g, "Both input geometries must be linestrings")?;
+        require(path.len() > 1, "Both input lines must have at least 2 points")?;
+        Ok(Ruler { path, marks: path.iter().map(|at| at.m).collect() })
+    }
+    let (a, b) = (timed(a)?, timed(b)?);
+    let shared = a.marks[0].max(b.marks[0])..=a.end().min(b.end());
+    let mut times: Vec<f64> =
+        a.marks.iter().chain(&b.marks).copied().filter(|time| shared.contains(time)).collect();
+    times.sort_by(f64::total_cmp);
+    let nearest = times.windows(2).map(|ends| {
+        let apart = [ends[0], ends[1]].map(|time| Coord { m: time, ..minus(a.at(time), b.at(time)) });
+        let least = interpolate(apart[0], apart[1], space::fraction_on(apart, Coord::default()));
+        (least.m, space::span([least, Coord::default()]))
+    });
+    Ok(nearest.min_by(|a, b| a.1.total_cmp(&b.1)))
+}

@@ -1,0 +1,182 @@
+//! Areas, lengths, angles and centers.
+
+use super::{PAIR, require};
+use crate::boxes::circle_through;
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use crate::planar::convert::{
+    dimension, distance_2d, flat_result, interpolate, length_2d, point, point_of, result_from, total,
+};
+use crate::planar::distance_3d::span;
+use crate::planar::hulls::interior_point;
+use crate::planar::parts::Parts;
+use crate::planar::segments::turn;
+use crate::scalar;
+use geo::{Area, Centroid, Orientation};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::interrupts;
+use std::f64::consts::TAU;
+
+const ONLY_POINTS: &str = "Argument must be POINT geometries";
+
+pub fn define(x: &mut Definition) {
+    for suffix in ["", "2d"] {
+        x.function(
+            &format!("st_area{suffix}(geometry) float8"),
+            scalar!(|g: Geometry| total(
+                Parts::unchecked(&g.shape)?.polygons.iter().map(Area::unsigned_area)
+            )),
+        );
+        x.function(
+            &format!("st_length{suffix}(geometry) float8"),
+            scalar!(|g: Geometry| length(&g.shape, 1, length_2d)),
+        );
+        x.function(
+            &format!("st_perimeter{suffix}(geometry) float8"),
+            scalar!(|g: Geometry| length(&g.shape, 2, length_2d)),
+        );
+    }
+    x.function("st_3dlength(geometry) float8", scalar!(|g: Geometry| length(&g.shape, 1, length_3d)));
+    x.function("st_3dperimeter(geometry) float8", scalar!(|g: Geometry| length(&g.shape, 2, length_3d)));
+    x.function(
+        &format!("st_azimuth({PAIR}) float8"),
+        scalar!(|a: Geometry, b: Geometry| azimuth_between(&a, &b)),
+    );
+    x.function(
+        "st_angle(pt1 geometry, pt2 geometry, pt3 geometry, pt4 geometry = 'POINT EMPTY') float8",
+        scalar!(|a: Geometry, b: Geometry, c: Geometry, d: Geometry| {
+            a.check_same_srid(&c, "ST_Angle")?;
+            require(!(a.is_empty() || b.is_empty() || c.is_empty()), "Empty geometry")?;
+            let [a, b, c, d] = if d.is_empty() { [&b, &a, &b, &c] } else { [&a, &b, &c, &d] };
+            angle(azimuth_between(a, b)?, azimuth_between(c, d)?)
+        }),
+    );
+    x.function(
+        "st_angle(line1 geometry, line2 geometry) float8",
+        scalar!(|a: Geometry, b: Geometry| {
+            a.check_same_srid(&b, "ST_Angle")?;
+            let heading = |of: &Geometry| azimuth(of.shape.coords().next()?, of.shape.coords().last()?);
+            angle(heading(&a), heading(&b))
+        }),
+    );
+    x.function(
+        "st_centroid(geometry) geometry",
+        scalar!(|g: Geometry| {
+            let center = Parts::unchecked(&g.shape)?.into_geo().centroid();
+            center.map_or(g.with(Shape::Point(None)), |center| flat_result(g.srid, point(center.0)))
+        }),
+    );
+    x.function("st_pointonsurface(geometry) geometry", scalar!(|g: Geometry| point_on_surface(&g)));
+    x.function(
+        "st_pointinsidecircle(geometry, float8, float8, float8) bool",
+        scalar!(|g: Geometry, x: f64, y: f64, radius: f64| {
+            point_of(&g, ONLY_POINTS).ok().flatten().map(|at| distance_2d(at, Coord::xy(x, y)) < radius)
+        }),
+    );
+    x.function(
+        "st_geometricmedian(g geometry, tolerance float8 = NULL, max_iter int4 = 10000, \
+         fail_if_not_converged bool = false) geometry",
+        scalar!(|g: Option<Geometry>,
+                 tolerance: Option<f64>,
+                 rounds: Option<i32>,
+                 must_converge: Option<bool>| {
+            g.map(|g| median(&g, tolerance, rounds.unwrap_or(-1), must_converge == Some(true)))
+        }),
+    )
+    .called_on_null();
+}
+
+pub fn length_3d(path: &[Coord]) -> f64 {
+    total(path.windows(2).map(|ends| span([ends[0], ends[1]])))
+}
+
+/// Of the lines for dimension 1, of the rings for 2.
+fn length(shape: &Shape, wanted: usize, straight: fn(&[Coord]) -> f64) -> f64 {
+    match shape {
+        Shape::Collection(Kind::GeometryCollection, members) => {
+            total(members.iter().map(|member| length(member, wanted, straight)))
+        }
+        _ if dimension(shape) != Some(wanted) => 0.0,
+        _ => total(shape.leaves().map(|leaf| match leaf {
+            Shape::CircularString(path) => {
+                total(path.windows(3).step_by(2).map(|arc| arc_length([arc[0], arc[1], arc[2]])))
+            }
+            _ => total(leaf.paths().map(straight)),
+        })),
+    }
+}
+
+fn arc_length(arc @ [start, middle, end]: [Coord; 3]) -> f64 {
+    let Some((center, radius)) = circle_through(arc) else { return distance_2d(start, end) };
+    let clockwise = angle(azimuth(center, start), azimuth(center, end)).unwrap_or(0.0);
+    let is_clockwise = turn(start.into(), middle.into(), end.into()) == Orientation::Clockwise;
+    radius * if is_clockwise { clockwise } else { TAU - clockwise }
+}
+
+fn azimuth(from: Coord, to: Coord) -> Option<f64> {
+    (!from.same_xy(to)).then(|| (TAU + TAU / 4.0 - (to.y - from.y).atan2(to.x - from.x)) % TAU)
+}
+
+fn azimuth_between(a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
+    let ends = point_of(a, ONLY_POINTS)?.zip(point_of(b, ONLY_POINTS)?);
+    require(a.srid == b.srid, "Operation on mixed SRID geometries")?;
+    ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| error("Error extracting point"))
+}
+
+/// Clockwise from one azimuth to another.
+fn angle(from: Option<f64>, to: Option<f64>) -> Option<f64> {
+    Some((to? - from?).rem_euclid(TAU))
+}
+
+fn point_on_surface(g: &Geometry) -> PgResult<Geometry> {
+    let parts = Parts::of(&g.shape)?;
+    let found = Shape::Point(interior_point(&parts).map(Coord::from));
+    if parts.polygons.is_empty() { result_from(&[g], found) } else { Ok(flat_result(g.srid, found)) }
+}
+
+/// Weiszfeld's iteration, with Vardi and Zhang's step away from an input point. M is the weight.
+fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool) -> PgResult<Geometry> {
+    require(tolerance.is_none_or(|tolerance| tolerance >= 0.0), "Tolerance must be positive.")?;
+    require(rounds >= 0, "Maximum iterations must be positive.")?;
+    require(
+        matches!(g.kind(), Kind::Point | Kind::MultiPoint),
+        "Unsupported geometry type in ST_GeometricMedian",
+    )?;
+    let weighted = g.shape.coords().map(|at| (at, if g.dims.m { at.m } else { 1.0 }));
+    let points: Vec<(Coord, f64)> = weighted.filter(|one| one.1 != 0.0).collect();
+    require(
+        points.iter().all(|one| one.1 > 0.0),
+        "Geometric median input contains points with negative weights",
+    )?;
+    let result = |at| Geometry { srid: g.srid, dims: Dims { m: false, ..g.dims }, shape: Shape::Point(at) };
+    let Some(bounds) = g.shape.bounds().filter(|_| !points.is_empty()) else { return Ok(result(None)) };
+    let tolerance = tolerance.unwrap_or(span([bounds.min, bounds.max]) * 1e-8);
+    let mut center = weighted_mean(points.iter().copied()).0;
+    for _ in 0..rounds {
+        interrupts::check()?;
+        let pulls = points.iter().map(|(at, weight)| (*at, weight / span([*at, center])));
+        let (target, pull) = weighted_mean(pulls.filter(|one| one.1.is_finite()));
+        let held = total(points.iter().filter(|one| span([one.0, center]) == 0.0).map(|one| one.1));
+        let step = span([center, target]) - held / pull;
+        if step > 0.0 {
+            center = interpolate(center, target, step / span([center, target]));
+        }
+        if step <= tolerance || step.is_nan() {
+            return Ok(result(Some(center)));
+        }
+    }
+    require(
+        !must_converge,
+        &format!("Median failed to converge within {tolerance:e} after {rounds} iterations."),
+    )?;
+    Ok(result(Some(center)))
+}
+
+/// With the sum of the weights.
+fn weighted_mean(points: impl Iterator<Item = (Coord, f64)>) -> (Coord, f64) {
+    let (sum, weights) = points.fold((Coord::default(), 0.0), |(sum, weights), (at, weight)| {
+        (sum.zip(at, |sum, own| sum + own * weight), weights + weight)
+    });
+    (sum.zip(sum, |sum, _| sum / weights), weights)
+}

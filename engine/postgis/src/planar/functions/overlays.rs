@@ -1,0 +1,215 @@
+//! Overlays, and what is built from noded lines.
+
+use super::{PAIR, check_one_srid, check_srids, require};
+use crate::calls::{Geometries, aggregate, argument, gather};
+use crate::model::{Geometry, Kind, Shape};
+use crate::planar::convert::{KINDS, dimension, narrowest, result_from};
+use crate::planar::graph::{faces, merge_lines};
+use crate::planar::overlay::{Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid};
+use crate::planar::parts::Parts;
+use crate::planar::repair::build_area;
+use crate::planar::segments::{midpoint, segment_tree};
+use crate::planar::validity::are_simple;
+use crate::{gathered, scalar};
+use geo::{Line, LineString, Vector2DOps};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::{FinalFn, ScalarFn};
+
+pub fn define(x: &mut Definition) {
+    use Operation::{Difference, Intersection, SymmetricDifference, Union};
+    x.function(
+        &format!("st_intersection({PAIR}, gridsize float8 = -1) geometry"),
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, Intersection, grid)),
+    );
+    x.function(
+        &format!("st_difference({PAIR}, gridsize float8 = -1.0) geometry"),
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, Difference, grid)),
+    );
+    let either: ScalarFn =
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, SymmetricDifference, grid));
+    x.function(&format!("st_symdifference({PAIR}, gridsize float8 = -1.0) geometry"), either);
+    x.function(&format!("st_symmetricdifference({PAIR}) geometry"), either);
+    let united: FinalFn = gathered!(_, |rows| {
+        union_all(Geometries::of_rows(rows)?.0, rows.first().map_or(Ok(None), |row| argument(row, 1))?)
+    });
+    for grid in ["", ", gridsize float8"] {
+        x.function(
+            &format!("st_union({PAIR}{grid}) geometry"),
+            scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary(&a, &b, Union, grid)),
+        );
+        let signature = format!("st_union(geometry{grid}) geometry");
+        aggregate(x, &signature, ("pgis_union_transfn", gather), ("pgis_union_finalfn", united));
+    }
+    aggregate(
+        x,
+        "st_memunion(geometry) geometry",
+        ("pgis_memunion_transfn", gather),
+        ("pgis_union_finalfn", united),
+    );
+    x.function(
+        "st_union(geometry[]) geometry",
+        scalar!(|all: Geometries| if all.0.len() == 1 {
+            Ok(all.0.first().cloned())
+        } else {
+            union_all(all.0, None)
+        }),
+    );
+    x.function(
+        "st_unaryunion(geometry, gridsize float8 = -1.0) geometry",
+        scalar!(|g: Geometry, grid: Option<f64>| union_all(vec![g], grid)),
+    );
+    x.function(
+        "st_reduceprecision(geom geometry, gridsize float8) geometry",
+        scalar!(|g: Geometry, grid: f64| if grid > 0.0 {
+            result_from(&[&g], reduced(&g.shape, grid)?)
+        } else {
+            Ok(g)
+        }),
+    );
+    define_for_lines(x);
+}
+
+fn define_for_lines(x: &mut Definition) {
+    x.function(
+        "st_node(g geometry) geometry",
+        scalar!(|g: Geometry| {
+            require(dimension(&g.shape) == Some(1), "Noding geometries of dimension != 1 is unsupported")?;
+            result_from(&[&g], dissolve(Parts::of(&g.shape)?.only(1))?.collection(Kind::MultiLineString))
+        }),
+    );
+    for directed in ["", ", bool"] {
+        x.function(
+            &format!("st_linemerge(geometry{directed}) geometry"),
+            scalar!(|g: Geometry, directed: Option<bool>| {
+                let merged =
+                    Parts::of_lines(merge_lines(&Parts::of(&g.shape)?.lines, directed == Some(true)));
+                if g.is_empty() {
+                    Ok(g)
+                } else {
+                    result_from(&[&g], merged.shape_or_empty(Kind::GeometryCollection))
+                }
+            }),
+        );
+    }
+    x.function("st_polygonize(geometry[]) geometry", scalar!(|all: Geometries| polygonize(&all.0)));
+    aggregate(
+        x,
+        "st_polygonize(geometry) geometry",
+        ("pgis_polygonize_transfn", gather),
+        ("pgis_polygonize_finalfn", gathered!(_, |rows| polygonize(&Geometries::of_rows(rows)?.0))),
+    );
+    x.function(
+        "st_buildarea(geometry) geometry",
+        scalar!(|g: Geometry| {
+            let area =
+                Parts::of_polygons(build_area(&Vec::from_iter(Parts::of(&g.shape)?.paths().cloned()))?);
+            (g.is_empty() || !area.is_empty()).then(|| result_from(&[&g], area.shape_or_empty(Kind::Polygon)))
+        }),
+    );
+    x.function(
+        &format!("st_sharedpaths({PAIR}) geometry"),
+        scalar!(|a: Geometry, b: Geometry| shared_paths(&a, &b)),
+    );
+}
+
+/// A grid size that is not positive stands for none.
+pub fn overlay_at(a: &Parts, b: &Parts, operation: Operation, grid: Option<f64>) -> PgResult<Parts> {
+    match grid {
+        Some(size) if size > 0.0 => overlay_on_grid(a, b, operation, size),
+        _ => overlay(a, b, operation),
+    }
+}
+
+fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -> PgResult<Geometry> {
+    let (of_a, of_b) = (dimension(&a.shape), dimension(&b.shape));
+    let (function, dimension, if_b_is_empty, if_a_is_empty) = match operation {
+        Operation::Intersection => ("lwgeom_intersection_prec", of_a.min(of_b), b, a),
+        Operation::Difference => ("lwgeom_difference_prec", of_a, a, a),
+        Operation::Union => ("lwgeom_union_prec", of_a.max(of_b), if a.is_empty() { b } else { a }, b),
+        Operation::SymmetricDifference => ("lwgeom_symdifference_prec", of_a.max(of_b), a, b),
+    };
+    check_srids(a, b, function)?;
+    let Some((a_bounds, b_bounds)) = a.shape.bounds().zip(b.shape.bounds()) else {
+        return Ok(if b.is_empty() { if_b_is_empty } else { if_a_is_empty }.clone());
+    };
+    let (first, second, empty) = (operand(a)?, operand(b)?, KINDS[dimension.unwrap_or(0)]);
+    let keeps_both = matches!(operation, Operation::Union | Operation::SymmetricDifference);
+    if keeps_both && !a_bounds.intersects(&b_bounds) && grid.is_none_or(|size| size < 0.0) {
+        return result_from(&[a, b], narrowest([first.members(), second.members()].concat(), empty));
+    }
+    result_from(&[a, b], overlay_at(&first, &second, operation, grid)?.shape_or_empty(empty))
+}
+
+/// The members of a collection may overlap.
+fn operand(g: &Geometry) -> PgResult<Parts> {
+    let parts = Parts::of(&g.shape)?;
+    if g.kind() >= Kind::GeometryCollection { dissolve(parts) } else { Ok(parts) }
+}
+
+fn parts_of_all(all: &[Geometry]) -> PgResult<Parts> {
+    let mut parts = Parts::default();
+    all.iter().try_for_each(|one| Parts::of(&one.shape).map(|own| parts.append(own)))?;
+    Ok(parts)
+}
+
+fn union_all(all: Vec<Geometry>, grid: Option<f64>) -> PgResult<Option<Geometry>> {
+    check_one_srid(&all, "ST_Union")?;
+    if all.iter().all(Geometry::is_empty) {
+        return Ok(all.into_iter().max_by_key(Geometry::kind));
+    }
+    let mut parts = parts_of_all(&all)?;
+    let empty = KINDS[parts.dimension().unwrap_or(0)];
+    parts = dissolve(parts)?;
+    if let Some(size) = grid.filter(|size| *size > 0.0) {
+        parts = overlay_on_grid(&parts, &Parts::default(), Operation::Union, size)?;
+    }
+    let mut members = parts.members();
+    members.sort_by_key(|member| member.kind() != Kind::Point);
+    result_from(&Vec::from_iter(&all), narrowest(members, empty)).map(Some)
+}
+
+/// Polygons stay valid; points and lines are only rounded.
+fn reduced(shape: &Shape, size: f64) -> PgResult<Shape> {
+    if let Shape::Collection(Kind::GeometryCollection, members) = shape {
+        let mut members: Vec<Shape> =
+            members.iter().map(|member| reduced(member, size)).collect::<PgResult<_>>()?;
+        members.retain(|member| !member.is_empty());
+        return Ok(Shape::Collection(Kind::GeometryCollection, members));
+    }
+    let mut parts = Parts::of(shape)?;
+    parts = match parts.polygons.is_empty() {
+        true => rounded_to_grid(&parts, size),
+        false => overlay_on_grid(&parts, &Parts::default(), Operation::Union, size)?,
+    };
+    Ok(parts.shape_or_empty(shape.kind()))
+}
+
+fn polygonize(all: &[Geometry]) -> PgResult<Option<Geometry>> {
+    check_one_srid(all, "ST_Polygonize")?;
+    let mut polygons = Vec::new();
+    for face in faces(&Vec::from_iter(parts_of_all(all)?.paths().cloned()))? {
+        // Lines that are not noded enclose nothing.
+        if are_simple(std::slice::from_ref(face.exterior()))? {
+            polygons.push(face);
+        }
+    }
+    let shape = Parts::of_polygons(polygons).collection(Kind::GeometryCollection);
+    (!all.is_empty()).then(|| result_from(&Vec::from_iter(all), shape)).transpose()
+}
+
+fn shared_paths(a: &Geometry, b: &Geometry) -> PgResult<Geometry> {
+    check_srids(a, b, "lwgeom_sharedpaths")?;
+    require([a, b].iter().all(|g| dimension(&g.shape) == Some(1)), "Geometry is not lineal")?;
+    let other = Parts::of(&b.shape)?;
+    let tree = segment_tree(&other.lines);
+    let runs_along = |path: &LineString| {
+        let own = Line::new(path[0], path[1]);
+        tree.nearest_neighbor(midpoint(own).into())
+            .is_some_and(|found| found.line.delta().dot_product(own.delta()) > 0.0)
+    };
+    let shared = overlay(&Parts::of(&a.shape)?, &other, Operation::Intersection)?.lines;
+    let (along, against) = shared.into_iter().partition(runs_along);
+    let both = [along, against].map(|lines| Parts::of_lines(lines).collection(Kind::MultiLineString));
+    result_from(&[a, b], Shape::Collection(Kind::GeometryCollection, both.into()))
+}

@@ -1,0 +1,202 @@
+//! Spatial relationships. Boxes, point location and a search for meeting segments decide most; `geo` relates the rest.
+
+use super::{PAIR, require};
+use crate::calls::error;
+use crate::model::Geometry;
+use crate::planar::convert::{flat, line_of};
+use crate::planar::noding::check_crossings;
+use crate::planar::parts::{Indexed, Parts};
+use crate::planar::prepared::{Operand, Prepared};
+use crate::planar::segments::{turn, window};
+use crate::scalar;
+use geo::coordinate_position::CoordPos;
+use geo::dimensions::Dimensions;
+use geo::relate::IntersectionMatrix;
+use geo::{Intersects, Line, Orientation, Relate};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::{ScalarFn, interrupts};
+
+pub fn define(x: &mut Definition) {
+    use Inclusion::{Contains, Covers, Properly};
+    let all: [(&str, ScalarFn); 10] = [
+        ("intersects", scalar!(|a: Operand, b: Operand| intersects(a, b, "ST_Intersects"))),
+        ("contains", scalar!(|a: Operand, b: Operand| includes(a, b, Contains, "contains"))),
+        ("within", scalar!(|a: Operand, b: Operand| includes(b, a, Contains, "contains"))),
+        ("covers", scalar!(|a: Operand, b: Operand| includes(a, b, Covers, "covers"))),
+        ("coveredby", scalar!(|a: Operand, b: Operand| includes(b, a, Covers, "coveredby"))),
+        ("containsproperly", scalar!(|a: Operand, b: Operand| includes(a, b, Properly, "containsproperly"))),
+        (
+            "touches",
+            scalar!(|a: Operand, b: Operand| intersects(a, b, "touches")? && relate(a, b)?.is_touches()),
+        ),
+        (
+            "crosses",
+            scalar!(|a: Operand, b: Operand| intersects(a, b, "crosses")? && relate(a, b)?.is_crosses()),
+        ),
+        (
+            "overlaps",
+            scalar!(|a: Operand, b: Operand| intersects(a, b, "overlaps")? && relate(a, b)?.is_overlaps()),
+        ),
+        ("equals", scalar!(|a: Operand, b: Operand| equals(a, b))),
+    ];
+    for (name, code) in all {
+        with_twin(x, &format!("st_{name}({PAIR}) bool"), code);
+    }
+    x.function(
+        &format!("st_disjoint({PAIR}) bool"),
+        scalar!(|a: Operand, b: Operand| !intersects(a, b, "disjoint")?),
+    );
+    for rule in ["", ", int4"] {
+        x.function(
+            &format!("st_relate({PAIR}{rule}) text"),
+            scalar!(|a: Operand, b: Operand, rule: Option<i32>| match rule {
+                None | Some(1) => matrix_text(a, b),
+                Some(rule) => Err(PgError::unsupported(format!("ST_Relate with boundary node rule {rule}"))),
+            }),
+        );
+    }
+    x.function(
+        &format!("st_relate({PAIR}, text) bool"),
+        scalar!(|a: Operand, b: Operand, pattern: &str| matches(
+            &matrix_text(a, b)?,
+            &pattern.to_uppercase()
+        )),
+    );
+    x.function(
+        "st_relatematch(text, text) bool",
+        scalar!(|matrix: &str, pattern: &str| matches(matrix, pattern)),
+    );
+    with_twin(
+        x,
+        "st_linecrossingdirection(line1 geometry, line2 geometry) int4",
+        scalar!(|a: Geometry, b: Geometry| crossing_direction(&a, &b)),
+    );
+}
+
+/// Also declares the function with an underscore before its name, which uses no index.
+pub fn with_twin(x: &mut Definition, signature: &str, code: ScalarFn) {
+    x.function(signature, code);
+    x.function(&format!("_{signature}"), code);
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Inclusion {
+    Covers,
+    Contains,
+    Properly,
+}
+
+fn intersects(a: Operand, b: Operand, function: &str) -> PgResult<bool> {
+    a.stored.check_same_srid(&b.stored, function)?;
+    if !a.stored.bounds().zip(b.stored.bounds()).is_some_and(|(a, b)| a.intersects(&b)) {
+        return Ok(false);
+    }
+    match (a.stored.point(), b.stored.point()) {
+        (Some(_), Some(_)) => Ok(true),
+        (Some(at), None) => Ok(b.prepared()?.indexed.covers(at.into())),
+        (None, Some(at)) => Ok(a.prepared()?.indexed.covers(at.into())),
+        (None, None) => a.prepared()?.indexed.intersects(&b.prepared()?.indexed),
+    }
+}
+
+fn includes(a: Operand, b: Operand, inclusion: Inclusion, function: &str) -> PgResult<bool> {
+    a.stored.check_same_srid(&b.stored, function)?;
+    if !a.stored.bounds().zip(b.stored.bounds()).is_some_and(|(a, b)| a.intersects(&b) && a.union(b) == a) {
+        return Ok(false);
+    }
+    if let Some(answer) = area_includes(&*a.prepared()?, b, inclusion)? {
+        return Ok(answer);
+    }
+    let matrix = relate(a, b)?;
+    Ok(match inclusion {
+        Inclusion::Covers => matrix.is_covers(),
+        Inclusion::Contains => matrix.is_contains(),
+        Inclusion::Properly => matrix.is_contains_properly(),
+    })
+}
+
+/// The answer, if `outer` is an area and it needs no matrix.
+fn area_includes(outer: &Prepared, inner: Operand, inclusion: Inclusion) -> PgResult<Option<bool>> {
+    let area = &outer.indexed;
+    if outer.may_overlap || area.parts.polygons.is_empty() {
+        return Ok(None);
+    }
+    if let Some(at) = inner.stored.point() {
+        return Ok(Some(match inclusion {
+            Inclusion::Covers => area.area_covers(at.into()),
+            _ => area.locate(at.into()) == CoordPos::Inside,
+        }));
+    }
+    let inner = &inner.prepared()?.indexed;
+    if !inner.parts.first_vertices().all(|at| area.area_covers(at)) {
+        return Ok(Some(false));
+    }
+    if area.outlines_meet(inner)? {
+        let cannot =
+            inclusion == Inclusion::Properly || !inner.parts.coords().all(|at| area.area_covers(*at));
+        return Ok(cannot.then_some(false));
+    }
+    Ok(Some(!area.parts.first_vertices().any(|at| inner.area_covers(at))))
+}
+
+fn equals(a: Operand, b: Operand) -> PgResult<bool> {
+    a.stored.check_same_srid(&b.stored, "ST_Equals")?;
+    let is_same = a.stored.is_empty() || a.stored.bytes == b.stored.bytes;
+    Ok(a.stored.bounds() == b.stored.bounds() && (is_same || relate(a, b)?.is_equal_topo()))
+}
+
+fn relate(a: Operand, b: Operand) -> PgResult<IntersectionMatrix> {
+    let (a, b) = (a.prepared()?, b.prepared()?);
+    check_crossings(&a.indexed, &b.indexed)?;
+    Ok(a.graph()?.relate(b.graph()?))
+}
+
+fn matrix_text(a: Operand, b: Operand) -> PgResult<String> {
+    const PLACES: [CoordPos; 3] = [CoordPos::Inside, CoordPos::OnBoundary, CoordPos::Outside];
+    a.stored.check_same_srid(&b.stored, "relate_full")?;
+    let matrix = relate(a, b)?;
+    let letter = |of_a, of_b| match matrix.get(of_a, of_b) {
+        Dimensions::Empty => 'F',
+        Dimensions::ZeroDimensional => '0',
+        Dimensions::OneDimensional => '1',
+        Dimensions::TwoDimensional => '2',
+    };
+    Ok(PLACES.into_iter().flat_map(|of_a| PLACES.map(|of_b| letter(of_a, of_b))).collect())
+}
+
+fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
+    if let Some(wrong) = [matrix, pattern].iter().find(|text| text.len() != 9) {
+        return Err(error(format!("Should be length 9, is [{wrong}] instead")));
+    }
+    require(matrix.chars().all(|letter| "TF012*tf".contains(letter)), "Unknown dimension symbol")?;
+    let fits =
+        |(is, wanted): (char, char)| wanted == '*' || wanted == is || (wanted == 'T' && is.is_ascii_digit());
+    Ok(matrix.to_uppercase().chars().zip(pattern.chars()).all(fits))
+}
+
+/// Negative for left. 1 is one crossing, 2 several that end on that side, 3 several that begin there and come back.
+fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
+    const ONLY_LINES: &str = "This function only accepts LINESTRING as arguments.";
+    a.check_same_srid(b, "ST_LineCrossingDirection")?;
+    line_of(a, ONLY_LINES)?;
+    let (crossed, mut crossings) = (Indexed::new(Parts::of(&a.shape)?), Vec::new());
+    for (index, step) in flat(line_of(b, ONLY_LINES)?).lines().enumerate() {
+        interrupts::check()?;
+        crossed.any_segment(window(step.start, step.end), |own| {
+            // A segment includes its start but not its end.
+            let side_of_end = |of: Line, other: Line| turn(of.start, of.end, other.end);
+            let sides = [side_of_end(own.line, step), side_of_end(step, own.line)];
+            if !sides.contains(&Orientation::Collinear) && own.line.intersects(&step) {
+                crossings.push((index, own.index, if sides[0] == Orientation::Clockwise { 1 } else { -1 }));
+            }
+            false
+        });
+    }
+    Ok(match crossings.iter().map(|crossing| crossing.2).sum() {
+        balance if crossings.len() < 2 => balance,
+        0 => crossings.iter().min().map_or(0, |first| 3 * first.2),
+        balance @ (-1 | 1) => 2 * balance,
+        _ => 0,
+    })
+}

@@ -1,0 +1,214 @@
+//! Triangulations, Voronoi diagrams, and random points in an area.
+
+use super::cutting::clip;
+use super::require;
+use crate::calls::error;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::planar::convert::{flat_result, result_from};
+use crate::planar::hulls::{convex_hull, sites};
+use crate::planar::noding::node;
+use crate::planar::parts::{Indexed, Parts};
+use crate::planar::segments::{Window, by_position, edge_key, key, segments, widened};
+use crate::planar::{check_limit, check_vertices, claim_vertices};
+use crate::scalar;
+use geo::{Area, Line, LineString, Triangle};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::interrupts;
+use rstar::{Envelope, RTree};
+use rustc_hash::{FxHashMap, FxHashSet};
+use spade::{ConstrainedDelaunayTriangulation, DelaunayTriangulation, InsertionError, Triangulation};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
+
+/// A triangulation cannot be cancelled.
+const MAX_SITES: usize = 2_000_000;
+
+pub fn define(x: &mut Definition) {
+    x.function(
+        "st_delaunaytriangles(g1 geometry, tolerance float8 = 0.0, flags int4 = 0) geometry",
+        scalar!(|g: Geometry, tolerance: f64, form: i32| result_from(&[&g], delaunay(&g, tolerance, form)?)),
+    );
+    x.function(
+        "st_triangulatepolygon(g1 geometry) geometry",
+        scalar!(|g: Geometry| result_from(&[&g], polygons(&triangulate_area(&g)?))),
+    );
+    let arguments = "g1 geometry, tolerance float8 = 0.0, extend_to geometry = NULL";
+    x.function(
+        &format!("st_voronoipolygons({arguments}) geometry"),
+        scalar!(|g: Option<Geometry>, tolerance: Option<f64>, extent: Option<Geometry>| {
+            g.map(|g| voronoi(&g, tolerance, extent, Kind::GeometryCollection))
+        }),
+    )
+    .called_on_null();
+    x.function(
+        &format!("st_voronoilines({arguments}) geometry"),
+        scalar!(|g: Option<Geometry>, tolerance: Option<f64>, extent: Option<Geometry>| {
+            g.map(|g| voronoi(&g, tolerance, extent, Kind::MultiLineString))
+        }),
+    )
+    .called_on_null();
+    x.function(
+        "st_generatepoints(area geometry, npoints int4) geometry",
+        scalar!(|g: Geometry, count: i32| random_points(&g, count, RandomState::new().hash_one(0))),
+    )
+    .volatile();
+    x.function(
+        "st_generatepoints(area geometry, npoints int4, seed int4) geometry",
+        scalar!(|g: Geometry, count: i32, seed: i32| {
+            require(seed > 0, "ST_GeneratePoints: seed must be greater than zero")?;
+            random_points(&g, count, seed as u64)
+        }),
+    );
+}
+
+pub fn triangulate(sites: &[geo::Coord]) -> PgResult<Vec<Triangle>> {
+    Ok(triangles(&mesh(sites.to_vec())?))
+}
+
+/// Each side once, from its lesser end.
+pub fn edges(triangles: &[Triangle]) -> Vec<Line> {
+    let mut seen = FxHashSet::default();
+    let sides = triangles.iter().flat_map(Triangle::to_lines).filter(|side| seen.insert(edge_key(*side)));
+    sides
+        .map(
+            |side| {
+                if by_position(&side.start, &side.end).is_lt() {
+                    side
+                } else {
+                    Line::new(side.end, side.start)
+                }
+            },
+        )
+        .collect()
+}
+
+fn mesh(sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
+    check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
+    DelaunayTriangulation::bulk_load_stable(sites).map_err(refused)
+}
+
+fn refused(reason: InsertionError) -> PgError {
+    error("could not triangulate these coordinates").detail(reason.to_string())
+}
+
+fn triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
+    let from_least = |mut corners: [geo::Coord; 3]| {
+        let least = (0..3).min_by(|a, b| by_position(&corners[*a], &corners[*b]));
+        corners.rotate_left(least.unwrap_or(0));
+        Triangle::from(corners)
+    };
+    mesh.inner_faces().map(|face| from_least(face.vertices().map(|vertex| *vertex.data()))).collect()
+}
+
+fn polygons(triangles: &[Triangle]) -> Shape {
+    Parts::of_polygons(triangles.iter().map(|one| one.to_polygon()).collect())
+        .collection(Kind::GeometryCollection)
+}
+
+/// The vertices, without those that are closer than `tolerance` to an earlier one.
+fn spaced_sites(parts: &Parts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
+    if tolerance <= 0.0 {
+        return Ok(sites(parts));
+    }
+    let (mut kept, mut tree) = (Vec::new(), RTree::<[f64; 2]>::new());
+    for site in sites(parts) {
+        interrupts::check()?;
+        if tree.locate_within_distance(site.into(), tolerance.powi(2).next_down()).next().is_none() {
+            tree.insert(site.into());
+            kept.push(site);
+        }
+    }
+    Ok(kept)
+}
+
+fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
+    let sites = spaced_sites(&Parts::of(&g.shape)?, tolerance)?;
+    let triangles = triangulate(&sites)?;
+    match form {
+        0 => Ok(polygons(&triangles)),
+        1 => {
+            let lines =
+                if triangles.is_empty() { LineString(sites).lines().collect() } else { edges(&triangles) };
+            Ok(Parts::of_lines(lines.into_iter().map(Into::into).collect()).collection(Kind::MultiLineString))
+        }
+        2 => {
+            let ring = |one: &Triangle| one.to_array().into_iter().cycle().take(4).map(Coord::from).collect();
+            Ok(Shape::Collection(Kind::Tin, triangles.iter().map(ring).map(Shape::Triangle).collect()))
+        }
+        _ => Err(error(format!("lwgeom_delaunay_triangulation: invalid output type specified {form}"))),
+    }
+}
+
+fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
+    let area = Indexed::new(Parts::of(&g.shape)?.only(2));
+    let outline = Parts::of_lines(node(&Vec::from_iter(area.parts.rings().cloned()))?);
+    let sites = sites(&outline);
+    check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
+    let numbers: FxHashMap<_, _> = sites.iter().map(|at| key(*at)).zip(0..).collect();
+    let sides =
+        segments(&outline.lines).map(|side| [side.line.start, side.line.end].map(|at| numbers[&key(at)]));
+    let mesh = ConstrainedDelaunayTriangulation::<geo::Coord>::bulk_load_cdt(sites, sides.collect())
+        .map_err(refused)?;
+    let mut all = triangles(&mesh);
+    all.retain(|one| {
+        area.area_covers(one.to_array().into_iter().fold(geo::Coord::zero(), |sum, at| sum + at) / 3.0)
+    });
+    Ok(all)
+}
+
+/// Four distant sites close the outer cells beyond the box that they are clipped to.
+fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind: Kind) -> PgResult<Geometry> {
+    let tolerance = tolerance
+        .filter(|given| *given >= 0.0)
+        .ok_or_else(|| error("Tolerance must be a positive number."))?;
+    let parts = Parts::of(&g.shape)?;
+    let mut sites = spaced_sites(&parts, tolerance)?;
+    let Some(own) = parts.window().filter(|_| sites.len() > 1) else {
+        return Ok(flat_result(g.srid, Shape::empty(Kind::GeometryCollection)));
+    };
+    let size = |of: Window| (of.upper()[0] - of.lower()[0]).max(of.upper()[1] - of.lower()[1]);
+    let asked = extent.map(|extent| Parts::of(&extent.shape)).transpose()?.and_then(|parts| parts.window());
+    let (frame, count) = (widened(own, size(own)).merged(&asked.unwrap_or(own)), sites.len());
+    sites.extend(Parts::of_window(widened(frame, 4.0 * size(frame))).coords().take(4));
+    let (mesh, mut all, mut seen) = (mesh(sites)?, Parts::default(), FxHashSet::default());
+    for site in mesh.vertices().take(count) {
+        interrupts::check()?;
+        let centers =
+            site.out_edges().filter_map(|edge| edge.face().as_inner()).map(|face| face.circumcenter());
+        let mut cell =
+            convex_hull(&Parts::of_points(centers.map(|at| (at.x, at.y).into()).collect())).only(2);
+        if kind == Kind::MultiLineString {
+            let sides = cell.segments().map(|side| side.line).filter(|side| seen.insert(edge_key(*side)));
+            cell = Parts::of_lines(sides.map(Into::into).collect());
+        }
+        let is_inside = cell.window().is_some_and(|own| frame.contains_envelope(&own));
+        all.append(if is_inside { cell } else { clip(&cell, frame, None)? });
+    }
+    Ok(flat_result(g.srid, all.collection(kind)))
+}
+
+fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometry>> {
+    require(
+        matches!(g.kind(), Kind::Polygon | Kind::MultiPolygon),
+        "ST_GeneratePoints: only polygons are supported",
+    )?;
+    let (triangles, count) = (triangulate_area(g)?, count.max(0) as usize);
+    if count == 0 || triangles.is_empty() {
+        return Ok(None);
+    }
+    check_vertices(count)?;
+    claim_vertices(count)?;
+    let (mut whole, mut areas_before) = (0.0, Vec::new());
+    for triangle in &triangles {
+        areas_before.push(whole);
+        whole += triangle.unsigned_area();
+    }
+    let points = (0..count).map(|index| {
+        let hash = |draw: u8| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, index, draw));
+        let [which, u, v] = [0, 1, 2].map(|draw| hash(draw) as f64 / u64::MAX as f64);
+        let [a, b, c] =
+            triangles[areas_before.partition_point(|before| *before <= which * whole) - 1].to_array();
+        a + (b - a) * u.max(v) + (c - b) * u.min(v)
+    });
+    Ok(Some(flat_result(g.srid, Parts::of_points(points.collect()).collection(Kind::MultiPoint))))
+}

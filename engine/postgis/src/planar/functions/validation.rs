@@ -1,0 +1,168 @@
+//! `ST_IsValid`, `ST_IsSimple`, `ST_MakeValid` and their kin.
+
+use crate::calls::{error, notice, result_row};
+use crate::model::{Geometry, Kind, Shape};
+use crate::planar::convert::{
+    KINDS, dimension, flat_result, line_of, narrowest, point, result_from, straightened,
+};
+use crate::planar::hulls::sites;
+use crate::planar::is_in_range;
+use crate::planar::parts::Parts;
+use crate::planar::repair::{by_linework, by_structure, collapsed};
+use crate::planar::segments::without_repeats;
+use crate::planar::simplify::map_paths;
+use crate::planar::validity::{Flaw, are_simple, find_flaw};
+use crate::scalar;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::IntoDatum;
+
+const VALID: &str = "Valid Geometry";
+/// The flag that lets a ring touch itself to form a hole, as ESRI's model does.
+const ALLOW_INVERTED_RINGS: i32 = 1;
+
+pub fn define(x: &mut Definition) {
+    x.composite("valid_detail".into(), "valid bool, reason varchar, location geometry");
+    x.function(
+        "st_isvalid(geometry) bool",
+        scalar!(ctx, |g: Geometry| {
+            let report =
+                |(reason, at): Flaw| notice(ctx.env, format!("{reason} at or near point {}", place(at, 17)));
+            flaw(&g.shape, 0)?.map(report).is_none()
+        }),
+    );
+    x.function(
+        "st_isvalid(geometry, int4) bool",
+        scalar!(|g: Geometry, flags: i32| flaw(&g.shape, flags)?.is_none()),
+    );
+    x.function(
+        "st_isvalidreason(geometry) text",
+        scalar!(|g: Geometry| flaw(&g.shape, 0)?
+            .map_or(VALID.into(), |(reason, at)| format!("{reason}[{}]", place(at, 15)))),
+    );
+    x.function(
+        "st_isvalidreason(geometry, int4) text",
+        scalar!(|g: Geometry, flags: i32| flaw(&g.shape, flags)?.map_or(VALID, |found| found.0)),
+    );
+    x.function(
+        "st_isvaliddetail(geom geometry, flags int4 = 0) valid_detail",
+        scalar!(ctx, |g: Geometry, flags: i32| {
+            let (reason, at) = flaw(&g.shape, flags)?.unzip();
+            let location = at.map(|at| flat_result(0, point(at))).into_datum()?;
+            result_row(ctx, vec![Datum::Bool(reason.is_none()), reason.into_datum()?, location])
+        }),
+    );
+    x.function("st_issimple(geometry) bool", scalar!(|g: Geometry| is_simple(&g.shape)));
+    x.function("st_isring(geometry) bool", scalar!(|g: Geometry| !g.is_empty() && is_ring(&g)?));
+    for arguments in ["geometry", "geom geometry, params text"] {
+        x.function(
+            &format!("st_makevalid({arguments}) geometry"),
+            scalar!(|g: Geometry, options: Option<&str>| make_valid(g, method(options.unwrap_or(""))?)),
+        );
+    }
+}
+
+/// With so many significant digits.
+fn place(at: geo::Coord, digits: usize) -> String {
+    let text =
+        |value: f64| format!("{value:.*e}", digits - 1).parse().unwrap_or(value).to_string().to_lowercase();
+    format!("{} {}", text(at.x), text(at.y))
+}
+
+fn flaw(shape: &Shape, flags: i32) -> PgResult<Option<Flaw>> {
+    if let Shape::Collection(Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface, members) = shape
+    {
+        return members.iter().find_map(|member| flaw(member, flags).transpose()).transpose();
+    }
+    if let Some(at) = shape.coords().find(|at| !(at.x.is_finite() && at.y.is_finite())) {
+        return Ok(Some(("Invalid Coordinate", at.into())));
+    }
+    let mut rings = shape.leaves().filter(|leaf| leaf.kind() == Kind::Polygon).flat_map(Shape::paths);
+    if let Some(open) = rings.find(|ring| matches!(ring, [first, .., last] if !first.same_xy(*last))) {
+        return Ok(Some(("Ring is not closed", open[0].into())));
+    }
+    find_flaw(&Parts::of(shape)?, flags & ALLOW_INVERTED_RINGS != 0)
+}
+
+fn is_simple(shape: &Shape) -> PgResult<bool> {
+    if let Shape::Collection(Kind::GeometryCollection, members) = shape {
+        return members.iter().try_fold(true, |so_far, member| Ok(so_far && is_simple(member)?));
+    }
+    let parts = Parts::of(shape)?;
+    match parts.dimension() {
+        Some(0) => Ok(sites(&parts).len() == parts.points.len()),
+        Some(1) => are_simple(&parts.lines),
+        _ => {
+            parts.rings().try_fold(true, |so_far, ring| Ok(so_far && are_simple(std::slice::from_ref(ring))?))
+        }
+    }
+}
+
+fn is_ring(g: &Geometry) -> PgResult<bool> {
+    let line = g.with(straightened(&g.shape)?.into_owned());
+    let path = line_of(&line, "ST_IsRing() should only be called on a linear feature")?;
+    Ok(path[0].same_xy(path[path.len() - 1]) && is_simple(&line.shape)?)
+}
+
+#[derive(Clone, Copy)]
+struct Method {
+    by_structure: bool,
+    keep_collapsed: bool,
+}
+
+fn method(options: &str) -> PgResult<Method> {
+    let (mut by_structure, mut keep_collapsed) = (false, false);
+    for option in options.to_lowercase().split_whitespace() {
+        match option.split_once('=') {
+            Some(("method", value @ ("linework" | "structure"))) => by_structure = value == "structure",
+            Some(("keepcollapsed", value @ ("true" | "false"))) => keep_collapsed = value == "true",
+            _ => {
+                return Err(error(format!("Unsupported option '{option}'")).hint(
+                    "Use method=linework, method=structure, keepcollapsed=true or keepcollapsed=false.",
+                ));
+            }
+        }
+    }
+    Ok(Method { by_structure, keep_collapsed: keep_collapsed || !by_structure })
+}
+
+fn make_valid(g: Geometry, method: Method) -> PgResult<Geometry> {
+    if flaw(&g.shape, 0)?.is_none() {
+        return Ok(g);
+    }
+    let mut finite = map_paths(&g.shape, &mut |path, _| {
+        Ok(path.iter().copied().filter(|at| is_in_range((*at).into())).collect())
+    })?;
+    finite.edit_leaves(&mut |leaf| {
+        if let Shape::Point(at) = leaf {
+            *at = at.filter(|at| is_in_range((*at).into()));
+        }
+    });
+    let valid = repaired(&finite, method)?;
+    result_from(&[&g.with(finite)], valid)
+}
+
+fn repaired(shape: &Shape, method: Method) -> PgResult<Shape> {
+    if let Shape::Collection(Kind::GeometryCollection, members) = shape {
+        let members = members.iter().map(|member| repaired(member, method));
+        return Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?));
+    }
+    let mut parts = Parts::of(shape)?;
+    if find_flaw(&parts, false)?.is_some() {
+        parts = match (parts.polygons.is_empty(), method.by_structure) {
+            (true, _) => Parts {
+                points: parts.lines.iter().filter_map(collapsed).filter(|_| method.keep_collapsed).collect(),
+                lines: parts.lines.iter().map(without_repeats).filter(|line| line.0.len() > 1).collect(),
+                polygons: Vec::new(),
+            },
+            (false, true) => by_structure(&parts.polygons, method.keep_collapsed)?,
+            (false, false) => by_linework(&parts)?,
+        };
+    }
+    let order = if dimension(shape) == Some(2) { [2, 1, 0] } else { [0, 1, 2] };
+    let groups = order.map(|dimension| parts.clone().only(dimension).shape_or_empty(KINDS[dimension]));
+    let valid = narrowest(groups.into_iter().filter(|group| !group.is_empty()).collect(), shape.kind());
+    let stays_multi = matches!(shape, Shape::Collection(..)) && KINDS.contains(&valid.kind());
+    Ok(if stays_multi { Shape::collect(vec![valid]) } else { valid })
+}

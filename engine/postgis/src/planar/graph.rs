@@ -1,0 +1,169 @@
+//! Lines as a graph that meets at their ends: merging them, and the faces between them.
+
+use super::parts::Indexed;
+use super::segments::{Key, Window, by_angle, by_position, key, window_of, without_repeats};
+use geo::{Area, Coord, LineString, Polygon, Winding};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::primitives::{GeomWithData, Rectangle};
+use rstar::{Envelope, RTree};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+/// An R-tree of boxes, each with the number of what it stands for.
+pub type BoxTree = RTree<GeomWithData<Rectangle<[f64; 2]>, usize>>;
+
+pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a Indexed>) -> BoxTree {
+    let filled = shapes.into_iter().enumerate().filter(|(_, parts)| parts.vertices > 0);
+    RTree::bulk_load(filled.map(|(index, parts)| GeomWithData::new(parts.window.into(), index)).collect())
+}
+
+/// Joins lines where exactly two of them end. If `directed`, none is turned around.
+pub fn merge_lines(lines: &[LineString], directed: bool) -> Vec<LineString> {
+    let graph = Graph::new(lines.iter().map(without_repeats));
+    let onward = |half: usize| match graph.leaving[&key(graph.origin(half ^ 1))][..] {
+        [a, b] if !directed || a % 2 != b % 2 => Some(if a == half ^ 1 { b } else { a }),
+        _ => None,
+    };
+    let mut starts: Vec<usize> =
+        graph.leaving.values().flatten().copied().filter(|half| !directed || half % 2 == 0).collect();
+    // Loops, in which every line goes on, come last.
+    let goes_on = |half: &usize| onward(half ^ 1).is_some();
+    starts
+        .sort_by(|a, b| goes_on(a).cmp(&goes_on(b)).then(by_position(&graph.origin(*a), &graph.origin(*b))));
+    let (mut used, mut merged) = (vec![false; graph.edges.len()], Vec::new());
+    for start in starts {
+        let halves = std::iter::successors(Some(start), |half| onward(*half));
+        let halves: Vec<usize> =
+            halves.take_while(|half| !std::mem::replace(&mut used[half / 2], true)).collect();
+        let mut line = graph.path(&halves);
+        if halves.iter().filter(|half| *half % 2 == 1).count() * 2 > halves.len() {
+            line.0.reverse();
+        }
+        merged.extend((!halves.is_empty()).then_some(line));
+    }
+    merged
+}
+
+/// The polygons between noded lines. Lines with the same face on both sides are left out.
+pub fn faces(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
+    let mut seen = FxHashSet::default();
+    let graph = Graph::new(lines.iter().map(without_repeats).filter(|line| {
+        let forward: Vec<Key> = line.coords().map(|at| key(*at)).collect();
+        let backward = forward.iter().rev().copied().collect();
+        seen.insert(forward.min(backward))
+    }));
+    let (shells, holes): (Vec<_>, Vec<_>) = graph.rings().into_iter().partition(Winding::is_cw);
+    let areas: Vec<Indexed> = shells.iter().map(Indexed::of_ring).collect();
+    let mut faces: Vec<Polygon> = shells.into_iter().map(|shell| Polygon::new(shell, Vec::new())).collect();
+    let (tree, sizes) = (box_tree(&areas), Vec::from_iter(faces.iter().map(Area::unsigned_area)));
+    for hole in holes {
+        interrupts::check()?;
+        let window = window_of(&hole).unwrap_or_else(Window::new_empty);
+        let around = tree.locate_all_at_point(hole[0].into()).map(|found| found.data).filter(|shell| {
+            // A hole touches its shell at one point at most.
+            let is_inside =
+                |at: &Coord| areas[*shell].locate(*at) == geo::coordinate_position::CoordPos::Inside;
+            areas[*shell].window.contains_envelope(&window) && hole.coords().take(2).any(is_inside)
+        });
+        if let Some(shell) = around.min_by(|a, b| sizes[*a].total_cmp(&sizes[*b])) {
+            faces[shell].interiors_push(hole);
+        }
+    }
+    Ok(faces)
+}
+
+/// Edge `e` has the half-edges `2e`, forward, and `2e + 1`, backward.
+struct Graph {
+    edges: Vec<LineString>,
+    /// The half-edges that leave each node, counterclockwise.
+    leaving: FxHashMap<Key, Vec<usize>>,
+}
+
+impl Graph {
+    fn new(lines: impl Iterator<Item = LineString>) -> Graph {
+        let graph =
+            Graph { edges: lines.filter(|line| line.0.len() > 1).collect(), leaving: Default::default() };
+        let mut leaving: FxHashMap<Key, Vec<usize>> = FxHashMap::default();
+        for half in 0..graph.edges.len() * 2 {
+            leaving.entry(key(graph.origin(half))).or_default().push(half);
+        }
+        for halves in leaving.values_mut() {
+            halves.sort_by(|a, b| by_angle(graph.origin(*a), graph.vertex(*a, 1), graph.vertex(*b, 1)));
+        }
+        Graph { leaving, ..graph }
+    }
+
+    fn vertex(&self, half: usize, index: usize) -> Coord {
+        let edge = &self.edges[half / 2].0;
+        edge[if half % 2 == 1 { edge.len() - 1 - index } else { index }]
+    }
+
+    fn origin(&self, half: usize) -> Coord {
+        self.vertex(half, 0)
+    }
+
+    fn path(&self, halves: &[usize]) -> LineString {
+        let vertices =
+            |&half: &usize| (1..self.edges[half / 2].0.len()).map(move |index| self.vertex(half, index));
+        halves
+            .first()
+            .map(|half| self.origin(*half))
+            .into_iter()
+            .chain(halves.iter().flat_map(vertices))
+            .collect()
+    }
+
+    /// Walks around each face, keeping it on the right, and cuts off a ring whenever the walk is back at a node.
+    fn rings(&self) -> Vec<LineString> {
+        let mut next = vec![None; self.edges.len() * 2];
+        for halves in self.leaving.values() {
+            for (half, following) in halves.iter().zip(halves.iter().cycle().skip(1)) {
+                next[half ^ 1] = Some(*following);
+            }
+        }
+        let (mut rings, mut walk, mut visited) = (Vec::new(), Vec::new(), FxHashMap::default());
+        for start in 0..next.len() {
+            let mut half = start;
+            while let Some(following) = next[half].take() {
+                visited.insert(key(self.origin(half)), walk.len());
+                walk.push(half);
+                if let Some(&since) = visited.get(&key(self.origin(following))) {
+                    let ring = walk.split_off(since);
+                    for half in &ring {
+                        visited.remove(&key(self.origin(*half)));
+                    }
+                    let is_there_and_back = ring[0] == half ^ 1;
+                    rings
+                        .extend(Some(self.path(&ring)).filter(|ring| !is_there_and_back && ring.0.len() > 3));
+                }
+                half = following;
+            }
+        }
+        rings
+    }
+}
+
+/// Disjoint sets of the numbers below some count.
+pub struct UnionFind(Vec<usize>);
+
+impl UnionFind {
+    pub fn new(count: usize) -> UnionFind {
+        UnionFind((0..count).collect())
+    }
+
+    /// The least member of the set.
+    pub fn find(&mut self, mut member: usize) -> usize {
+        while self.0[member] != member {
+            self.0[member] = self.0[self.0[member]];
+            member = self.0[member];
+        }
+        member
+    }
+
+    /// False if they were in one set already.
+    pub fn join(&mut self, a: usize, b: usize) -> bool {
+        let (a, b) = (self.find(a), self.find(b));
+        self.0[a.max(b)] = a.min(b);
+        a != b
+    }
+}

@@ -1,0 +1,149 @@
+//! Shapes around a geometry, and points inside it.
+
+use super::distance::nearest_on_outline;
+use super::parts::{Indexed, Parts, rings};
+use super::segments::{by_position, distance, midpoint, turn};
+use crate::boxes::circle_through;
+use geo::{Centroid, Coord, Line, LineString, Orientation, Polygon};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::Envelope;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+/// A center and a radius.
+pub type Circle = (Coord, f64);
+
+/// The inscribed circle is sought to within this part of the geometry's size.
+const INSCRIBED_TOLERANCE: f64 = 1e-3;
+
+/// The distinct vertices, by position.
+pub fn sites(parts: &Parts) -> Vec<Coord> {
+    let mut sites: Vec<Coord> = parts.coords().copied().collect();
+    sites.sort_by(by_position);
+    sites.dedup();
+    sites
+}
+
+/// The corners of the convex hull, clockwise from the lowest.
+pub fn hull_corners(parts: &Parts) -> Vec<Coord> {
+    let mut corners = match sites(parts)[..] {
+        [] => Vec::new(),
+        [only] => vec![only],
+        [first, ref inner @ .., last]
+            if inner.iter().all(|at| turn(first, last, *at) == Orientation::Collinear) =>
+        {
+            vec![first, last]
+        }
+        ref mut all => geo::convex_hull::graham_hull(all, false).0.into_iter().skip(1).rev().collect(),
+    };
+    let transposed = |index: &usize| Coord { x: corners[*index].y, y: corners[*index].x };
+    let lowest = (0..corners.len()).min_by(|a, b| by_position(&transposed(a), &transposed(b)));
+    corners.rotate_left(lowest.unwrap_or(0));
+    corners
+}
+
+pub fn convex_hull(parts: &Parts) -> Parts {
+    let mut corners = hull_corners(parts);
+    match corners.len() {
+        0 | 1 => Parts::of_points(corners),
+        2 => {
+            if parts.coords().all(|at| corners.contains(at)) && parts.coords().next() != corners.first() {
+                corners.reverse();
+            }
+            Parts::of_lines(vec![LineString(corners)])
+        }
+        _ => Parts::of_polygons(vec![Polygon::new(LineString(corners), Vec::new())]),
+    }
+}
+
+/// Welzl's algorithm without recursion. It takes linear time if the points come in no particular order.
+pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
+    let mut points = hull_corners(parts);
+    points.sort_by_cached_key(|at| {
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(super::segments::key(*at))
+    });
+    let Some(mut circle) = points.first().map(|first| (*first, 0.0)) else { return Ok(None) };
+    let holds = |(center, radius): Circle, at: Coord| distance(center, at) <= radius * (1.0 + 1e-14);
+    let around =
+        |center: Coord, on: &[Coord]| (center, on.iter().map(|at| distance(center, *at)).fold(0.0, f64::max));
+    for (i, &a) in points.iter().enumerate() {
+        if holds(circle, a) {
+            continue;
+        }
+        circle = (a, 0.0);
+        for (j, &b) in points[..i].iter().enumerate() {
+            if holds(circle, b) {
+                continue;
+            }
+            interrupts::check()?;
+            circle = around(midpoint(Line::new(a, b)), &[a, b]);
+            for &c in &points[..j] {
+                if !holds(circle, c) {
+                    let center =
+                        circle_through([a, b, c].map(Into::into)).map_or(circle.0, |found| found.0.into());
+                    circle = around(center, &[a, b, c]);
+                }
+            }
+        }
+    }
+    Ok(Some(around(circle.0, &points)))
+}
+
+/// The point of `area` that is farthest from the outline of `obstacles`. Squares are quartered while they may hold it.
+pub fn farthest_inside(area: &Indexed, obstacles: &Indexed) -> PgResult<Option<Coord>> {
+    let Some(first) = interior_point(&area.parts) else { return Ok(None) };
+    let gap =
+        |to: &Indexed, at: Coord| nearest_on_outline(to, at).map_or(0.0, |nearest| distance(at, nearest));
+    let extent = Coord::from(area.window.upper()) - area.window.lower().into();
+    let size = extent.x.max(extent.y);
+    let (mut best, mut half) = ((first, gap(obstacles, first)), size / 2.0);
+    let mut centers = vec![Coord::from(area.window.center())];
+    while !centers.is_empty() {
+        let reach = half * std::f64::consts::SQRT_2;
+        half /= 2.0;
+        for center in std::mem::take(&mut centers) {
+            interrupts::check()?;
+            let (room, is_inside) = (gap(obstacles, center), area.area_covers(center));
+            if is_inside && room > best.1 {
+                best = (center, room);
+            }
+            let is_promising = reach.min(room + reach - best.1) > size * INSCRIBED_TOLERANCE;
+            if is_promising && (is_inside || gap(area, center) <= reach) {
+                centers.extend(
+                    [(-half, -half), (half, -half), (-half, half), (half, half)].map(|by| center + by.into()),
+                );
+            }
+        }
+    }
+    Ok(Some(best.0))
+}
+
+/// The point that PostGIS gives, so that labels stay in place; `geo` chooses another.
+pub fn interior_point(parts: &Parts) -> Option<Coord> {
+    if !parts.polygons.is_empty() {
+        let widest = parts.polygons.iter().flat_map(middle_sections).min_by(|a, b| b.dx().total_cmp(&a.dx()));
+        return widest.filter(|section| section.dx() > 0.0).map(midpoint).or(Some(parts.rings().next()?[0]));
+    }
+    let center = parts.clone().into_geo().centroid()?.0;
+    let central = |vertices: &mut dyn Iterator<Item = &Coord>| {
+        vertices.copied().min_by(|a, b| distance(*a, center).total_cmp(&distance(*b, center)))
+    };
+    central(&mut parts.lines.iter().flat_map(|line| &line.0[1..line.0.len() - 1]))
+        .or_else(|| central(&mut parts.lines.iter().flatten()))
+        .or_else(|| central(&mut parts.points.iter()))
+}
+
+/// The polygon's pieces of a horizontal line near its middle that avoids all vertices.
+fn middle_sections(polygon: &Polygon) -> Vec<Line> {
+    let heights = || rings(polygon).flatten().map(|at| at.y);
+    let (bottom, top) = (heights().fold(f64::MAX, f64::min), heights().fold(f64::MIN, f64::max));
+    let middle = (bottom + top) / 2.0;
+    let below = heights().filter(|y| *y <= middle).fold(bottom, f64::max);
+    let y = (below + heights().filter(|y| *y > middle).fold(top, f64::min)) / 2.0;
+    let crossed =
+        rings(polygon).flat_map(LineString::lines).filter(|line| (line.start.y > y) != (line.end.y > y));
+    let mut crossings: Vec<f64> =
+        crossed.map(|line| line.start.x + (y - line.start.y) / line.slope()).collect();
+    crossings.sort_by(f64::total_cmp);
+    crossings.as_chunks().0.iter().map(|[left, right]| Line::new((*left, y), (*right, y))).collect()
+}

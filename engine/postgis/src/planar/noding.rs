@@ -1,0 +1,192 @@
+//! Noding: adding vertices to paths until they meet at vertices only.
+//!
+//! A crossing has to be rounded, which bends both segments and may make new crossings. So the changed segments are
+//! noded again. If that does not settle, snap rounding on a fine grid does.
+
+use super::parts::Indexed;
+use super::segments::{
+    Key, Segment, by_position, distance, key, scale_to_bits, segments, widened, without_repeats,
+};
+use super::{MAX_VERTICES, check_limit, check_vertices, claim_vertices};
+use geo::line_intersection::line_intersection;
+use geo::{Coord, Intersects, Line, LineIntersection, LineString, MapCoords, Rect, Vector2DOps};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::{RTree, RTreeObject};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+const MAX_ROUNDS: usize = 6;
+/// Crossings that agree in so many leading bits are one.
+const CROSSING_BITS: i32 = 49;
+const FALLBACK_GRID_BITS: i32 = 44;
+
+/// A new vertex for a segment.
+type Cut = (Segment, Coord);
+
+/// The same paths, noded.
+pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+    let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
+    let mut crossings = Crossings::new(paths);
+    let mut changed: Vec<Segment> = segments(&noded).collect();
+    for round in 0..MAX_ROUNDS {
+        let cuts = find_cuts(&noded, changed, round == 0, &mut crossings)?;
+        if cuts.is_empty() {
+            return Ok(noded);
+        }
+        let added: FxHashSet<Key> = cuts.iter().map(|cut| key(cut.1)).collect();
+        insert_vertices(&mut noded, cuts);
+        let is_new = |line: Line| added.contains(&key(line.start)) || added.contains(&key(line.end));
+        changed = segments(&noded).filter(|segment| is_new(segment.line)).collect();
+    }
+    let scale = scale_to_bits(paths, FALLBACK_GRID_BITS);
+    let scaled: Vec<LineString> = paths.iter().map(|path| path.map_coords(|at| at * scale)).collect();
+    Ok(snap_round(&scaled)?.iter().map(|path| path.map_coords(|at| at / scale)).collect())
+}
+
+/// Nodes on the grid of integers (Hobby, 1999). A cell with a vertex or a crossing is hot, and a segment that passes
+/// through a hot cell is led through its center.
+pub fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+    let crossings = find_cuts(paths, segments(paths).collect(), true, &mut Crossings::new(paths))?;
+    let mut cuts: Vec<Cut> = crossings.into_iter().map(|(segment, at)| (segment, rounded(at))).collect();
+    let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(rounded)).collect();
+    let mut hot: Vec<Coord> = result.iter().flatten().copied().chain(cuts.iter().map(|cut| cut.1)).collect();
+    hot.sort_by(by_position);
+    hot.dedup();
+    let hot: RTree<[f64; 2]> = RTree::bulk_load(hot.into_iter().map(Into::into).collect());
+    for segment in segments(paths) {
+        interrupts::check()?;
+        check_vertices(cuts.len())?;
+        let ends = [segment.line.start, segment.line.end].map(rounded);
+        for &[x, y] in hot.locate_in_envelope(widened(segment.envelope(), 0.5)) {
+            let cell = Rect::new((x - 0.5, y - 0.5), ((x + 0.5).next_down(), (y + 0.5).next_down()));
+            if !ends.contains(&Coord { x, y }) && cell.intersects(&segment.line) {
+                cuts.push((segment, Coord { x, y }));
+            }
+        }
+    }
+    insert_vertices(&mut result, cuts);
+    Ok(result.iter().map(without_repeats).collect())
+}
+
+/// `geo`'s own noding cannot be cancelled, so what would take it too long is refused beforehand.
+pub fn check_crossings(a: &Indexed, b: &Indexed) -> PgResult<()> {
+    let (small, large) = if a.vertices < b.vertices { (a, b) } else { (b, a) };
+    if small.vertices * large.vertices > MAX_VERTICES {
+        let mut close_pairs = 0;
+        for segment in small.parts.segments() {
+            interrupts::check()?;
+            close_pairs += large.tree().locate_in_envelope_intersecting(segment.envelope()).count();
+            // Each segment is close to itself and to its neighbours.
+            check_limit(
+                close_pairs.saturating_sub(3 * small.vertices),
+                MAX_VERTICES,
+                "pairs of close segments",
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// The nearest point of the grid of integers; halves go up.
+pub fn rounded(at: Coord) -> Coord {
+    Coord { x: (at.x + 0.5).floor(), y: (at.y + 0.5).floor() }
+}
+
+fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<Cut>) {
+    let along = |(segment, at): &Cut| (*at - segment.line.start).dot_product(segment.line.delta());
+    cuts.sort_by(|a, b| {
+        a.0.place().cmp(&b.0.place()).then(along(a).total_cmp(&along(b))).then(by_position(&a.1, &b.1))
+    });
+    for cuts in cuts.chunk_by(|a, b| a.0.path == b.0.path) {
+        let path = &mut paths[cuts[0].0.path].0;
+        let mut cuts = cuts.iter().peekable();
+        for (index, vertex) in std::mem::take(path).into_iter().enumerate() {
+            path.push(vertex);
+            path.extend(std::iter::from_fn(|| cuts.next_if(|cut| cut.0.index == index)).map(|cut| cut.1));
+        }
+        path.dedup();
+    }
+}
+
+/// Where the `changed` segments meet any of the paths.
+fn find_cuts(
+    paths: &[LineString],
+    changed: Vec<Segment>,
+    all_changed: bool,
+    crossings: &mut Crossings,
+) -> PgResult<Vec<Cut>> {
+    let (tree, mut cuts, mut claimed) = (RTree::bulk_load(changed), Vec::new(), 0);
+    for a in segments(paths) {
+        interrupts::check()?;
+        check_vertices(cuts.len())?;
+        claim_vertices(cuts.len() - std::mem::replace(&mut claimed, cuts.len()))?;
+        for &b in tree.locate_in_envelope_intersecting(a.envelope()) {
+            if a.place() == b.place() || (all_changed && b.place() < a.place()) {
+                continue;
+            }
+            let mut cut = |at: Coord| {
+                let inner = [a, b].into_iter().filter(|of| at != of.line.start && at != of.line.end);
+                cuts.extend(inner.map(|segment| (segment, at)));
+            };
+            match line_intersection(a.line, b.line) {
+                Some(LineIntersection::SinglePoint { intersection, is_proper }) => {
+                    cut(if is_proper { crossings.settle(intersection, a.line, b.line) } else { intersection })
+                }
+                Some(LineIntersection::Collinear { intersection }) => {
+                    cut(intersection.start);
+                    cut(intersection.end);
+                }
+                None => {}
+            }
+        }
+    }
+    claim_vertices(cuts.len())?;
+    Ok(cuts)
+}
+
+/// The crossings so far, by grid cell, so that three lines through one point get one node despite rounding.
+struct Crossings {
+    scale: f64,
+    cells: FxHashMap<(i64, i64), Coord>,
+}
+
+impl Crossings {
+    fn new(paths: &[LineString]) -> Crossings {
+        Crossings { scale: scale_to_bits(paths, CROSSING_BITS), cells: FxHashMap::default() }
+    }
+
+    fn settle(&mut self, at: Coord, a: Line, b: Line) -> Coord {
+        let ends =
+            [a.start, a.end, b.start, b.end].into_iter().filter(|end| distance(*end, at) * self.scale < 1.0);
+        if let Some(end) = ends.min_by(|p, q| distance(*p, at).total_cmp(&distance(*q, at))) {
+            return end;
+        }
+        let (x, y) = ((at.x * self.scale) as i64, (at.y * self.scale) as i64);
+        let mut around = [0, -1, 1].into_iter().flat_map(|dx| [0, -1, 1].map(|dy| (x + dx, y + dy)));
+        let known = around.find_map(|cell| self.cells.get(&cell).copied());
+        known.unwrap_or_else(|| *self.cells.entry((x, y)).or_insert(at))
+    }
+}
+
+/// The vertices at which noded paths end or meet.
+pub struct Nodes(FxHashMap<Key, bool>);
+
+impl Nodes {
+    pub fn of(paths: &[LineString]) -> Nodes {
+        let mut nodes = FxHashMap::default();
+        for path in paths {
+            for (index, at) in path.coords().enumerate() {
+                let is_end = index == 0 || index + 1 == path.0.len();
+                nodes.entry(key(*at)).and_modify(|is_node| *is_node = true).or_insert(is_end);
+            }
+        }
+        Nodes(nodes)
+    }
+
+    /// The pieces of a path from node to node.
+    pub fn edges<'a>(&self, path: &'a LineString) -> impl Iterator<Item = &'a [Coord]> {
+        let mut start = 0;
+        let ends = (1..path.0.len()).filter(|end| self.0.get(&key(path[*end])) == Some(&true));
+        ends.map(move |end| &path.0[std::mem::replace(&mut start, end)..=end])
+    }
+}

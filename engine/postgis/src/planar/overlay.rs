@@ -1,0 +1,221 @@
+//! Intersection, union and differences of shapes of any dimensions.
+//!
+//! Both shapes are noded together. `fill` makes the polygons of the result; each edge and each point is then kept or
+//! not by the inputs that it lies in, unless a part of a higher dimension covers it.
+
+use super::fill::{FillRule, OverlayRule, Start, combine, in_input_order};
+use super::noding::{Nodes, node, rounded, snap_round};
+use super::parts::{Indexed, Parts, rings};
+use super::segments::{Key, Window, by_position, edge_key, key, midpoint, segments, window_of};
+use geo::{Coord, Line, LineString, Polygon, Winding};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::Envelope;
+use rustc_hash::FxHashSet;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Intersection,
+    Union,
+    Difference,
+    SymmetricDifference,
+}
+
+impl Operation {
+    fn keeps(self, in_a: bool, in_b: bool) -> bool {
+        match self {
+            Operation::Intersection => in_a && in_b,
+            Operation::Union => in_a || in_b,
+            Operation::Difference => in_a && !in_b,
+            Operation::SymmetricDifference => in_a != in_b,
+        }
+    }
+
+    fn rule(self) -> OverlayRule {
+        match self {
+            Operation::Intersection => OverlayRule::Intersect,
+            Operation::Union => OverlayRule::Union,
+            Operation::Difference => OverlayRule::Difference,
+            Operation::SymmetricDifference => OverlayRule::Xor,
+        }
+    }
+}
+
+pub fn overlay(a: &Parts, b: &Parts, operation: Operation) -> PgResult<Parts> {
+    if let (Operation::Intersection, Some(a_window), Some(b_window)) = (operation, a.window(), b.window()) {
+        return overlay_with([&near(a, b_window), &near(b, a_window)], operation, node);
+    }
+    overlay_with([a, b], operation, node)
+}
+
+/// An overlay whose coordinates are multiples of `size`.
+pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) -> PgResult<Parts> {
+    let (times, by) = grid_scale(size);
+    let [a, b] = [a, b].map(|parts| {
+        let scaled = parts.map(|at| at * times / by);
+        Parts { points: scaled.points.into_iter().map(rounded).collect(), ..scaled }
+    });
+    super::check_range(a.coords().chain(b.coords()))?;
+    Ok(overlay_with([&a, &b], operation, snap_round)?.map(|at| at * by / times))
+}
+
+/// Points and lines with their vertices on a grid. Lines that collapse are dropped.
+pub fn rounded_to_grid(parts: &Parts, size: f64) -> Parts {
+    let (times, by) = grid_scale(size);
+    let mut parts = parts.map(|at| rounded(at * times / by) * by / times);
+    parts.lines.iter_mut().for_each(|line| line.0.dedup());
+    parts.lines.retain(|line| line.0.len() > 1);
+    parts
+}
+
+/// A factor and a divisor. Of a size and its inverse, the one above 1 is more often exact.
+fn grid_scale(size: f64) -> (f64, f64) {
+    if size < 1.0 { (size.recip(), 1.0) } else { (1.0, size) }
+}
+
+/// The union of a shape's own parts.
+pub fn dissolve(mut parts: Parts) -> PgResult<Parts> {
+    let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
+    if parts.is_empty() { Ok(area) } else { overlay(&parts, &area, Operation::Union) }
+}
+
+/// Unites neighbours first, so that inner edges vanish before they can cross many others.
+pub fn union_polygons(polygons: Vec<Polygon>) -> PgResult<Vec<Polygon>> {
+    union_halves(with_windows(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
+}
+
+type Boxed = (Window, Polygon);
+
+fn with_windows(polygons: Vec<Polygon>) -> Vec<Boxed> {
+    polygons.into_iter().filter_map(|polygon| Some((window_of(polygon.exterior())?, polygon))).collect()
+}
+
+fn union_halves(mut all: Vec<Boxed>) -> PgResult<Vec<Boxed>> {
+    if all.len() < 2 {
+        return Ok(all);
+    }
+    interrupts::check()?;
+    let extent = |all: &[Boxed]| all.iter().fold(Window::new_empty(), |extent, one| extent.merged(&one.0));
+    let (whole, half, is_pair) = (extent(&all), all.len() / 2, all.len() == 2);
+    if !is_pair {
+        let axis = usize::from(whole.upper()[1] - whole.lower()[1] > whole.upper()[0] - whole.lower()[0]);
+        all.select_nth_unstable_by(half, |a, b| a.0.center()[axis].total_cmp(&b.0.center()[axis]));
+    }
+    let second = union_halves(all.split_off(half))?;
+    let first = union_halves(all)?;
+    let (extents, mut apart) = ([extent(&first), extent(&second)], Vec::new());
+    let [a, b] = [(first, extents[1]), (second, extents[0])].map(|(half, other)| {
+        let (close, far): (Vec<_>, Vec<_>) =
+            half.into_iter().partition(|one| is_pair || one.0.intersects(&other));
+        apart.extend(far);
+        Parts::of_polygons(close.into_iter().map(|one| one.1).collect())
+    });
+    let mut united = with_windows(overlay(&a, &b, Operation::Union)?.polygons);
+    united.extend(apart);
+    Ok(united)
+}
+
+/// The parts whose boxes meet the window.
+fn near(parts: &Parts, window: Window) -> Parts {
+    let is_near = |path: &&LineString| window_of(*path).is_some_and(|own| own.intersects(&window));
+    let polygons = parts.polygons.iter().filter(|polygon| is_near(&polygon.exterior())).map(|polygon| {
+        Polygon::new(
+            polygon.exterior().clone(),
+            polygon.interiors().iter().filter(is_near).cloned().collect(),
+        )
+    });
+    let lines = parts.lines.iter().filter(is_near).cloned().collect();
+    Parts { points: parts.points.clone(), lines, polygons: polygons.collect() }
+}
+
+type Noder = fn(&[LineString]) -> PgResult<Vec<LineString>>;
+
+fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgResult<Parts> {
+    let paths = noder(&Vec::from_iter(inputs.iter().flat_map(|parts| parts.paths()).cloned()))?;
+    let nodes = Nodes::of(&paths);
+    let mut remaining = paths.iter().cloned();
+    let noded = inputs.map(|parts| with_paths(parts, &mut remaining));
+    let rings: Vec<LineString> = (0..2).flat_map(|side| oriented_rings(inputs[side], &noded[side])).collect();
+    let polygons = combine(&rings, noded[0].rings().count(), operation.rule(), FillRule::NonZero);
+    let area = Parts::of_polygons(in_input_order(polygons, &paths, &nodes, Start::SecondVertex));
+    let is_intersection = operation == Operation::Intersection;
+    if !is_intersection && inputs.iter().all(|parts| parts.points.is_empty() && parts.lines.is_empty()) {
+        return Ok(area);
+    }
+    let (sides, mut area) = (noded.map(Noded::new), Noded::new(area));
+    let mut lines = Vec::new();
+    for side in &sides {
+        // Where polygons only touch, their rings are the intersection.
+        let parts = &side.indexed.parts;
+        let paths = parts.lines.iter().chain(parts.rings().filter(|_| is_intersection));
+        for edge in paths.flat_map(|path| nodes.edges(path)) {
+            interrupts::check()?;
+            let first = Line::new(edge[0], edge[1]);
+            if !area.covers(first) && operation.keeps(sides[0].covers(first), sides[1].covers(first)) {
+                area.edges.insert(edge_key(first));
+                lines.push(LineString(edge.to_vec()));
+            }
+        }
+    }
+    let mut points = kept_points(inputs, operation)?;
+    if is_intersection {
+        let of_a: FxHashSet<Key> = sides[0].indexed.parts.paths().flatten().map(|at| key(*at)).collect();
+        points.extend(sides[1].indexed.parts.paths().flatten().filter(|at| of_a.contains(&key(**at))));
+    }
+    let result = Indexed::new(Parts { lines, ..area.indexed.parts });
+    points.sort_by(by_position);
+    points.dedup();
+    points.retain(|at| !result.covers(*at));
+    Ok(Parts { points, ..result.parts })
+}
+
+fn kept_points(inputs: [&Parts; 2], operation: Operation) -> PgResult<Vec<Coord>> {
+    let mut kept = Vec::new();
+    if inputs.iter().any(|parts| !parts.points.is_empty()) {
+        let [a, b] = inputs.map(|parts| Indexed::new(parts.clone()));
+        for &at in inputs.iter().flat_map(|parts| &parts.points) {
+            interrupts::check()?;
+            kept.extend(operation.keeps(a.covers(at), b.covers(at)).then_some(at));
+        }
+    }
+    Ok(kept)
+}
+
+/// The shape's lines and polygons, made of the next of these paths.
+fn with_paths(parts: &Parts, paths: &mut impl Iterator<Item = LineString>) -> Parts {
+    let lines = paths.take(parts.lines.len()).collect();
+    let polygon =
+        |old: &Polygon| Some(Polygon::new(paths.next()?, paths.take(old.interiors().len()).collect()));
+    Parts { points: Vec::new(), lines, polygons: parts.polygons.iter().filter_map(polygon).collect() }
+}
+
+/// The noded rings with their interior on the right. The original tells which side that is: noding may leave spikes.
+fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineString> {
+    let originals = original.polygons.iter().flat_map(|polygon| rings(polygon).enumerate());
+    originals.zip(noded.rings()).map(|((index, original), ring)| match original.is_ccw() == (index == 0) {
+        true => ring.coords().rev().copied().collect(),
+        false => ring.clone(),
+    })
+}
+
+/// A shape that no segment of the overlay crosses.
+struct Noded {
+    indexed: Indexed,
+    edges: FxHashSet<(Key, Key)>,
+}
+
+impl Noded {
+    fn new(parts: Parts) -> Noded {
+        let edges = segments(parts.paths()).map(|segment| edge_key(segment.line)).collect();
+        Noded { indexed: Indexed::new(parts), edges }
+    }
+
+    fn covers(&self, line: Line) -> bool {
+        use geo::coordinate_position::CoordPos;
+        // The ends are exact and the midpoint is not, so they are asked first.
+        let mut positions =
+            [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed.locate(at));
+        self.edges.contains(&edge_key(line))
+            || positions.find(|position| *position != CoordPos::OnBoundary) != Some(CoordPos::Outside)
+    }
+}

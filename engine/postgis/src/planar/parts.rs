@@ -1,0 +1,244 @@
+//! A geometry as a set of points in the plane, with indexes that are built when they pay.
+
+use super::segments::{Segment, Window, segments, window, window_of};
+use geo::coordinate_position::CoordPos;
+use geo::indexed::IntervalTreeMultiPolygon;
+use geo::orient::Direction;
+use geo::{
+    Contains, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Orient,
+    Polygon,
+};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::{Envelope, RTree, RTreeObject};
+use std::cell::{Cell, OnceCell};
+
+/// So many scans cost about as much as building an index.
+const SCANS_BEFORE_INDEX: usize = 8;
+/// Up to so many vertices, a scan is as quick as a search.
+const FEW_VERTICES: usize = 16;
+
+/// The parts of a geometry by dimension. None is empty, and all coordinates are finite.
+#[derive(Clone, Debug, Default)]
+pub struct Parts {
+    pub points: Vec<Coord>,
+    pub lines: Vec<LineString>,
+    pub polygons: Vec<Polygon>,
+}
+
+impl Parts {
+    pub fn of_points(points: Vec<Coord>) -> Parts {
+        Parts { points, ..Parts::default() }
+    }
+
+    pub fn of_lines(lines: Vec<LineString>) -> Parts {
+        Parts { lines, ..Parts::default() }
+    }
+
+    pub fn of_polygons(polygons: Vec<Polygon>) -> Parts {
+        Parts { polygons, ..Parts::default() }
+    }
+
+    /// Clockwise from the lower left corner.
+    pub fn of_window(window: Window) -> Parts {
+        let ([left, bottom], [right, top]) = (window.lower(), window.upper());
+        let corners = vec![(left, bottom), (left, top), (right, top), (right, bottom)];
+        Parts::of_polygons(vec![Polygon::new(corners.into(), Vec::new())])
+    }
+
+    pub fn append(&mut self, other: Parts) {
+        self.points.extend(other.points);
+        self.lines.extend(other.lines);
+        self.polygons.extend(other.polygons);
+    }
+
+    /// The number of parts of each dimension.
+    pub fn counts(&self) -> [usize; 3] {
+        [self.points.len(), self.lines.len(), self.polygons.len()]
+    }
+
+    /// None if it is empty.
+    pub fn dimension(&self) -> Option<usize> {
+        self.counts().iter().rposition(|count| *count > 0)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.dimension().is_none()
+    }
+
+    pub fn is_mixed(&self) -> bool {
+        self.counts().iter().filter(|count| **count > 0).count() > 1
+    }
+
+    /// Its parts of one dimension.
+    pub fn only(self, dimension: usize) -> Parts {
+        match dimension {
+            0 => Parts::of_points(self.points),
+            1 => Parts::of_lines(self.lines),
+            _ => Parts::of_polygons(self.polygons),
+        }
+    }
+
+    pub fn rings(&self) -> impl Iterator<Item = &LineString> {
+        self.polygons.iter().flat_map(rings)
+    }
+
+    /// Lines, then rings.
+    pub fn paths(&self) -> impl Iterator<Item = &LineString> {
+        self.lines.iter().chain(self.rings())
+    }
+
+    pub fn coords(&self) -> impl Iterator<Item = &Coord> {
+        self.points.iter().chain(self.paths().flatten())
+    }
+
+    /// A vertex of each point, line and ring.
+    pub fn first_vertices(&self) -> impl Iterator<Item = Coord> {
+        self.points.iter().chain(self.paths().filter_map(|path| path.0.first())).copied()
+    }
+
+    /// With a segment of no length for each point.
+    pub fn segments(&self) -> impl Iterator<Item = Segment> {
+        let points = self.points.iter().enumerate();
+        segments(self.paths()).chain(points.map(|(index, at)| Segment {
+            line: Line::new(*at, *at),
+            path: usize::MAX,
+            index,
+        }))
+    }
+
+    pub fn window(&self) -> Option<Window> {
+        window_of(self.coords())
+    }
+
+    pub fn map(&self, change: impl Fn(Coord) -> Coord + Copy) -> Parts {
+        Parts {
+            points: self.points.iter().copied().map(change).collect(),
+            lines: self.lines.iter().map(|line| line.map_coords(change)).collect(),
+            polygons: self.polygons.iter().map(|polygon| polygon.map_coords(change)).collect(),
+        }
+    }
+
+    pub fn into_geo(self) -> geo::Geometry {
+        let (is_mixed, dimension) = (self.is_mixed(), self.dimension());
+        let mut all: Vec<geo::Geometry> = vec![
+            geo::MultiPoint::from(self.points).into(),
+            geo::MultiLineString(self.lines).into(),
+            MultiPolygon(self.polygons).into(),
+        ];
+        match is_mixed {
+            true => geo::Geometry::GeometryCollection(geo::GeometryCollection(all)),
+            false => all.swap_remove(dimension.unwrap_or(0)),
+        }
+    }
+}
+
+/// The shell, then the holes.
+pub fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
+    std::iter::once(polygon.exterior()).chain(polygon.interiors())
+}
+
+/// Rings with the interior on their right.
+pub fn clockwise_rings(polygons: &[Polygon]) -> Vec<LineString> {
+    let oriented = polygons.iter().map(|polygon| polygon.orient(Direction::Reversed).into_inner());
+    oriented.flat_map(|(shell, holes)| std::iter::once(shell).chain(holes)).collect()
+}
+
+/// A shape that is searched.
+pub struct Indexed {
+    pub parts: Parts,
+    pub window: Window,
+    pub vertices: usize,
+    scans: Cell<usize>,
+    area: OnceCell<IntervalTreeMultiPolygon<f64>>,
+    tree: OnceCell<RTree<Segment>>,
+}
+
+impl Indexed {
+    pub fn new(parts: Parts) -> Indexed {
+        let (window, vertices) = (parts.window().unwrap_or_else(Window::new_empty), parts.coords().count());
+        Indexed { parts, window, vertices, scans: Cell::new(0), area: OnceCell::new(), tree: OnceCell::new() }
+    }
+
+    /// The area inside a ring.
+    pub fn of_ring(ring: &LineString) -> Indexed {
+        Indexed::new(Parts::of_polygons(vec![Polygon::new(ring.clone(), Vec::new())]))
+    }
+
+    /// Where a point lies with respect to the polygons.
+    pub fn locate(&self, at: Coord) -> CoordPos {
+        let polygons = &self.parts.polygons;
+        if polygons.is_empty() || !self.window.contains_point(&at.into()) {
+            return CoordPos::Outside;
+        }
+        if self.should_scan() {
+            let positions = polygons.iter().map(|polygon| polygon.coordinate_position(&at));
+            let found = positions.filter(|position| *position != CoordPos::Outside);
+            return found
+                .max_by_key(|position| *position == CoordPos::OnBoundary)
+                .unwrap_or(CoordPos::Outside);
+        }
+        let area = self.area.get_or_init(|| {
+            IntervalTreeMultiPolygon::new(
+                &polygons.iter().map(|one| one.orient(Direction::Default)).collect(),
+            )
+        });
+        match () {
+            () if area.contains(&at) => CoordPos::Inside,
+            () if area.intersects(&at) => CoordPos::OnBoundary,
+            () => CoordPos::Outside,
+        }
+    }
+
+    pub fn area_covers(&self, at: Coord) -> bool {
+        self.locate(at) != CoordPos::Outside
+    }
+
+    pub fn covers(&self, at: Coord) -> bool {
+        let is_area = self.parts.points.is_empty() && self.parts.lines.is_empty();
+        self.area_covers(at) || (!is_area && self.any_segment(window(at, at), |own| own.line.intersects(&at)))
+    }
+
+    /// Whether a segment whose box meets the window passes the test.
+    pub fn any_segment(&self, window: Window, mut test: impl FnMut(&Segment) -> bool) -> bool {
+        if !self.window.intersects(&window) {
+            return false;
+        }
+        match self.should_scan() {
+            true => self.parts.segments().any(|own| own.envelope().intersects(&window) && test(&own)),
+            false => self.tree().locate_in_envelope_intersecting(window).any(test),
+        }
+    }
+
+    /// Whether any of their points, lines and rings meet.
+    pub fn outlines_meet(&self, other: &Indexed) -> PgResult<bool> {
+        let (small, large) = if self.vertices < other.vertices { (self, other) } else { (other, self) };
+        for segment in small.parts.segments() {
+            interrupts::check()?;
+            if large.any_segment(segment.envelope(), |own| own.line.intersects(&segment.line)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A first vertex of either that lies in the other's polygons.
+    pub fn enclosed_vertex(&self, other: &Indexed) -> Option<Coord> {
+        let within = |a: &Indexed, b: &Indexed| a.parts.first_vertices().find(|at| b.area_covers(*at));
+        within(other, self).or_else(|| within(self, other))
+    }
+
+    pub fn intersects(&self, other: &Indexed) -> PgResult<bool> {
+        Ok(self.window.intersects(&other.window)
+            && (self.enclosed_vertex(other).is_some() || self.outlines_meet(other)?))
+    }
+
+    pub fn tree(&self) -> &RTree<Segment> {
+        self.tree.get_or_init(|| RTree::bulk_load(self.parts.segments().collect()))
+    }
+
+    /// Counts a search, and says whether to do it without an index.
+    pub fn should_scan(&self) -> bool {
+        self.vertices <= FEW_VERTICES || self.scans.replace(self.scans.get() + 1) < SCANS_BEFORE_INDEX
+    }
+}

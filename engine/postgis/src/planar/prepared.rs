@@ -1,0 +1,103 @@
+//! The last few arguments of predicates and distances, with their indexes. A join or a scan passes one geometry again
+//! and again. Entries are found by their bytes, so sessions that share a thread cannot confuse each other.
+
+use super::noding::check_crossings;
+use super::overlay::{Operation, overlay, union_polygons};
+use super::parts::{Indexed, Parts};
+use crate::model::Kind;
+use crate::stored::Stored;
+use geo::PreparedGeometry;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::FromDatum;
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+const MAX_ENTRIES: usize = 16;
+/// Stored bytes that a thread keeps once no statement holds them. Indexes take about ten times as much.
+const MAX_IDLE_BYTES: usize = 1 << 20;
+
+/// A stored value and what was made of it.
+type Entry = (Arc<[u8]>, Rc<Prepared>);
+
+thread_local! {
+    /// The most recently used is first.
+    static RECENT: RefCell<Vec<Entry>> = const { RefCell::new(Vec::new()) };
+}
+
+/// An argument that may have been seen before.
+#[derive(Clone, Copy)]
+pub struct Operand<'a> {
+    pub stored: Stored<'a>,
+    shared: Option<&'a Arc<[u8]>>,
+}
+
+impl<'a> FromDatum<'a> for Operand<'a> {
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        let shared = if let Datum::Extension { bytes, .. } = datum { Some(bytes) } else { None };
+        Ok(Operand { stored: Stored::from_datum(datum)?, shared })
+    }
+}
+
+impl Operand<'_> {
+    pub fn prepared(&self) -> PgResult<Rc<Prepared>> {
+        let Some(bytes) = self.shared.filter(|_| self.stored.kind != Kind::Point) else {
+            return self.prepare();
+        };
+        let known = RECENT.with_borrow_mut(|recent| {
+            let found = recent.iter().position(|entry| Arc::ptr_eq(&entry.0, bytes) || entry.0 == *bytes)?;
+            recent[..=found].rotate_right(1);
+            if !Arc::ptr_eq(&recent[0].0, bytes) {
+                recent[0].0 = bytes.clone();
+            }
+            Some(recent[0].1.clone())
+        });
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let prepared = self.prepare()?;
+        RECENT.with_borrow_mut(|recent| {
+            recent.truncate(MAX_ENTRIES - 1);
+            let mut idle_bytes = 0;
+            recent.retain(|(bytes, _)| {
+                let is_idle = Arc::strong_count(bytes) == 1;
+                idle_bytes += if is_idle { bytes.len() } else { 0 };
+                !is_idle || idle_bytes <= MAX_IDLE_BYTES
+            });
+            recent.insert(0, (bytes.clone(), prepared.clone()));
+        });
+        Ok(prepared)
+    }
+
+    fn prepare(&self) -> PgResult<Rc<Prepared>> {
+        let indexed = Indexed::new(Parts::of(&self.stored.decode()?.shape)?);
+        let is_collection =
+            matches!(self.stored.kind, Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface);
+        let may_overlap = is_collection && (indexed.parts.polygons.len() > 1 || indexed.parts.is_mixed());
+        Ok(Rc::new(Prepared { indexed, may_overlap, graph: OnceCell::new() }))
+    }
+}
+
+pub struct Prepared {
+    pub indexed: Indexed,
+    /// Whether it is a collection whose members may hide each other's boundaries.
+    pub may_overlap: bool,
+    graph: OnceCell<PreparedGeometry<'static, geo::Geometry>>,
+}
+
+impl Prepared {
+    /// What `geo` relates. A collection stands for the union of its members.
+    pub fn graph(&self) -> PgResult<&PreparedGeometry<'static, geo::Geometry>> {
+        if let Some(graph) = self.graph.get() {
+            return Ok(graph);
+        }
+        check_crossings(&self.indexed, &self.indexed)?;
+        let mut parts = self.indexed.parts.clone();
+        if self.may_overlap {
+            let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
+            parts = overlay(&parts, &area, Operation::Union)?;
+        }
+        Ok(self.graph.get_or_init(|| parts.into_geo().into()))
+    }
+}

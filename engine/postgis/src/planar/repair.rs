@@ -1,0 +1,113 @@
+//! Areas from lines, and valid polygons from invalid ones. `geo`'s repair moves vertices and loses collapsed parts.
+
+use super::fill::{FillRule, Start, enclosed};
+use super::graph::{UnionFind, faces};
+use super::overlay::{Operation, dissolve, overlay, union_polygons};
+use super::parts::{Indexed, Parts, rings};
+use super::segments::{Key, edge_key, key, segments};
+use geo::{Coord, LineString, Polygon};
+use redoubt_error::PgResult;
+use rustc_hash::{FxHashMap, FxHashSet};
+use std::collections::VecDeque;
+
+/// Keeps all lines and vertices. A face is filled if the shortest way to it crosses an odd number of lines.
+pub fn by_linework(parts: &Parts) -> PgResult<Parts> {
+    let mut lines = dissolve(Parts::of_lines(parts.rings().cloned().collect()))?.lines;
+    let faces = faces(&lines)?;
+    let owners = Owners::new(&faces);
+    let beyond = |face: usize| rings(&faces[face]).flat_map(|ring| owners.beyond(ring));
+    let outermost = (0..faces.len()).filter(|face| beyond(*face).any(|other| other.is_none()));
+    let mut queue: VecDeque<(usize, bool)> = outermost.map(|face| (face, true)).collect();
+    let mut filled = vec![None; faces.len()];
+    while let Some((face, is_filled)) = queue.pop_front() {
+        if filled[face].is_none() {
+            filled[face] = Some(is_filled);
+            queue.extend(beyond(face).flatten().map(|other| (other, !is_filled)));
+        }
+    }
+    let polygons = unite(faces, |face| filled[face] == Some(true))?;
+    let used: FxHashSet<_> =
+        segments(polygons.iter().flat_map(rings)).map(|one| edge_key(one.line)).collect();
+    lines.retain(|line| !line.lines().any(|one| used.contains(&edge_key(one))));
+    let mut repaired = Parts { points: Vec::new(), lines, polygons };
+    let mut kept: FxHashSet<Key> = repaired.coords().map(|at| key(*at)).collect();
+    repaired.points = parts.rings().filter_map(collapsed).filter(|at| kept.insert(key(*at))).collect();
+    Ok(repaired)
+}
+
+/// Fills each ring, takes holes from their shells, and unites the polygons. A hole outside its shell becomes a shell.
+pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Parts> {
+    let inside = |ring: &LineString| {
+        enclosed(std::slice::from_ref(ring), FillRule::NonZero, Start::FirstVertex).map(Parts::of_polygons)
+    };
+    let mut all = Parts::default();
+    for polygon in polygons {
+        let (shell, mut holes) = (Indexed::new(inside(polygon.exterior())?), Vec::new());
+        if shell.parts.is_empty() {
+            match collapsed(polygon.exterior()) {
+                _ if !keep_collapsed => {}
+                Some(point) => all.points.push(point),
+                None => all.lines.push(polygon.exterior().clone()),
+            }
+            continue;
+        }
+        for ring in polygon.interiors() {
+            let hole = Indexed::new(inside(ring)?);
+            if hole.intersects(&shell)? { holes.extend(hole.parts.polygons) } else { all.append(hole.parts) }
+        }
+        all.append(match holes.is_empty() {
+            true => shell.parts,
+            false => {
+                overlay(&shell.parts, &Parts::of_polygons(union_polygons(holes)?), Operation::Difference)?
+            }
+        });
+    }
+    if polygons.len() == 1 && all.polygons.is_empty() { Ok(all) } else { dissolve(all) }
+}
+
+/// The faces between noded lines, without those that fill the hole of a kept face.
+pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
+    let faces = faces(lines)?;
+    let owners = Owners::new(&faces);
+    // Member `2f` stands for "face f is kept", and `2f + 1` for the opposite.
+    let (mut same, mut is_inner) = (UnionFind::new(2 * faces.len()), vec![false; faces.len()]);
+    for (outer, face) in faces.iter().enumerate() {
+        for hole in face.interiors() {
+            let first = owners.beyond(hole).next().flatten();
+            if let Some(inner) = first.filter(|_| owners.beyond(hole).all(|other| other == first)) {
+                is_inner[inner] = true;
+                same.join(2 * outer, 2 * inner + 1);
+                same.join(2 * outer + 1, 2 * inner);
+            }
+        }
+    }
+    let kept: FxHashSet<usize> =
+        (0..faces.len()).filter(|face| !is_inner[*face]).map(|face| same.find(2 * face)).collect();
+    unite(faces, |face| kept.contains(&same.find(2 * face)))
+}
+
+/// The one position of a path that has no other.
+pub fn collapsed(path: &LineString) -> Option<Coord> {
+    path.0.first().copied().filter(|first| path.coords().all(|at| at == first))
+}
+
+fn unite(faces: Vec<Polygon>, mut keeps: impl FnMut(usize) -> bool) -> PgResult<Vec<Polygon>> {
+    union_polygons(faces.into_iter().enumerate().filter(|face| keeps(face.0)).map(|face| face.1).collect())
+}
+
+/// The face on the right of each segment.
+struct Owners(FxHashMap<(Key, Key), usize>);
+
+impl Owners {
+    fn new(faces: &[Polygon]) -> Owners {
+        let owned = faces.iter().enumerate().flat_map(|(index, face)| {
+            segments(rings(face)).map(move |one| ((key(one.line.start), key(one.line.end)), index))
+        });
+        Owners(owned.collect())
+    }
+
+    /// The face across each segment of a ring.
+    fn beyond(&self, ring: &LineString) -> impl Iterator<Item = Option<usize>> {
+        ring.lines().map(|line| self.0.get(&(key(line.end), key(line.start))).copied())
+    }
+}

@@ -1,0 +1,158 @@
+//! Segments, and R-trees of them.
+
+use geo::kernels::RobustKernel;
+use geo::{Coord, Kernel, Line, LineString, Orientation, Vector2DOps};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::{AABB, PointDistance, RTree, RTreeObject};
+use std::cmp::Ordering;
+
+/// A bounding box as R-trees have it.
+pub type Window = AABB<[f64; 2]>;
+
+/// A position that can be hashed.
+pub type Key = (u64, u64);
+
+/// A segment with its place among some paths.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Segment {
+    pub line: Line,
+    pub path: usize,
+    pub index: usize,
+}
+
+impl Segment {
+    pub fn place(&self) -> (usize, usize) {
+        (self.path, self.index)
+    }
+}
+
+impl RTreeObject for Segment {
+    type Envelope = Window;
+
+    fn envelope(&self) -> Window {
+        window(self.line.start, self.line.end)
+    }
+}
+
+impl PointDistance for Segment {
+    fn distance_2(&self, point: &[f64; 2]) -> f64 {
+        let point = Coord::from(*point);
+        (nearest_on(self.line, point) - point).magnitude_squared()
+    }
+}
+
+pub fn segments<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> impl Iterator<Item = Segment> {
+    paths.into_iter().enumerate().flat_map(|(path, vertices)| {
+        vertices.lines().enumerate().map(move |(index, line)| Segment { line, path, index })
+    })
+}
+
+pub fn segment_tree<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> RTree<Segment> {
+    RTree::bulk_load(segments(paths).collect())
+}
+
+/// Visits the pairs of segments whose boxes meet, in the paths' order, until `visit` finds something.
+pub fn find_pair<T>(
+    paths: &[LineString],
+    mut visit: impl FnMut(&Segment, &Segment) -> Option<T>,
+) -> PgResult<Option<T>> {
+    let (tree, mut later) = (segment_tree(paths), Vec::<&Segment>::new());
+    for a in segments(paths) {
+        interrupts::check()?;
+        later.extend(tree.locate_in_envelope_intersecting(a.envelope()).filter(|b| b.place() > a.place()));
+        later.sort_by_key(|b| b.place());
+        if let Some(found) = later.drain(..).find_map(|b| visit(&a, b)) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+pub fn window(a: Coord, b: Coord) -> Window {
+    AABB::from_corners(a.into(), b.into())
+}
+
+pub fn window_of<'a>(coords: impl IntoIterator<Item = &'a Coord>) -> Option<Window> {
+    let corners = coords.into_iter().map(|at| ([at.x, at.y], [at.x, at.y]));
+    let (low, high) = corners.reduce(|(low, high), ([x, y], _)| {
+        ([low[0].min(x), low[1].min(y)], [high[0].max(x), high[1].max(y)])
+    })?;
+    Some(AABB::from_corners(low, high))
+}
+
+pub fn widened(window: Window, margin: f64) -> Window {
+    AABB::from_corners(window.lower().map(|low| low - margin), window.upper().map(|high| high + margin))
+}
+
+/// The least distance between two boxes.
+pub fn gap(a: &Window, b: &Window) -> f64 {
+    let along =
+        |axis: usize| (a.lower()[axis] - b.upper()[axis]).max(b.lower()[axis] - a.upper()[axis]).max(0.0);
+    distance(Coord::zero(), Coord { x: along(0), y: along(1) })
+}
+
+pub fn key(at: Coord) -> Key {
+    // Adding zero turns -0 into 0.
+    ((at.x + 0.0).to_bits(), (at.y + 0.0).to_bits())
+}
+
+/// The same for both directions of a segment.
+pub fn edge_key(line: Line) -> (Key, Key) {
+    let (start, end) = (key(line.start), key(line.end));
+    (start.min(end), start.max(end))
+}
+
+/// By X, then by Y.
+pub fn by_position(a: &Coord, b: &Coord) -> Ordering {
+    (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
+}
+
+/// The exact counterclockwise order of the directions from `center`, beginning due east.
+pub fn by_angle(center: Coord, a: Coord, b: Coord) -> Ordering {
+    let is_below = |at: Coord| at.y < center.y || (at.y == center.y && at.x < center.x);
+    is_below(a).cmp(&is_below(b)).then_with(|| match turn(center, a, b) {
+        Orientation::CounterClockwise => Ordering::Less,
+        Orientation::Clockwise => Ordering::Greater,
+        Orientation::Collinear => Ordering::Equal,
+    })
+}
+
+pub fn turn(a: Coord, b: Coord, c: Coord) -> Orientation {
+    RobustKernel::orient2d(a, b, c)
+}
+
+/// Not `hypot`, which is slower and differs from PostGIS in the last digit.
+pub fn distance(a: Coord, b: Coord) -> f64 {
+    (a - b).magnitude_squared().sqrt()
+}
+
+pub fn midpoint(line: Line) -> Coord {
+    (line.start + line.end) / 2.0
+}
+
+/// How far along the segment its point nearest to `at` lies, from 0 to 1.
+pub fn fraction_on(line: Line, at: Coord) -> f64 {
+    geo::LineLocatePoint::line_locate_point(&line, &at.into()).unwrap_or(0.0)
+}
+
+pub fn nearest_on(line: Line, at: Coord) -> Coord {
+    match fraction_on(line, at) {
+        1.0 => line.end,
+        fraction => line.start + line.delta() * fraction,
+    }
+}
+
+pub fn without_repeats(path: &LineString) -> LineString {
+    geo::RemoveRepeatedPoints::remove_repeated_points(path)
+}
+
+/// The largest absolute coordinate, which decides how coarse rounding is.
+pub fn magnitude(paths: &[LineString]) -> f64 {
+    paths.iter().flatten().fold(0.0, |most, at| at.x.abs().max(at.y.abs()).max(most))
+}
+
+/// The power of two that scales the coordinates to integers of so many bits.
+pub fn scale_to_bits(paths: &[LineString], bits: i32) -> f64 {
+    2f64.powi(bits - magnitude(paths).max(1e-280).log2().ceil() as i32)
+}

@@ -1,0 +1,159 @@
+//! Douglas and Peucker's simplification. `geo`'s cannot preserve topology, and may recurse once for every vertex.
+
+use super::convert::flat;
+use super::segments::{Segment, segment_tree, window_of};
+use crate::model::{Coord, Kind, Shape};
+use geo::coordinate_position::{CoordPos, coord_pos_relative_to_ring};
+use geo::line_intersection::line_intersection;
+use geo::{Line, LineIntersection, LineString};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::{PointDistance, RTree, RTreeObject};
+use std::ops::Range;
+
+/// What a path is to its shape.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Line,
+    Shell,
+    Hole,
+}
+
+impl Role {
+    pub fn least_vertices(self) -> usize {
+        if self == Role::Line { 2 } else { 4 }
+    }
+}
+
+/// From a line or ring to what replaces it.
+pub type PathEdit<'a> = dyn FnMut(&[Coord], Role) -> PgResult<Vec<Coord>> + 'a;
+
+/// Replaces each straight line and ring that is not empty. One that becomes empty is dropped, with what depends on it.
+pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
+    Ok(match shape {
+        _ if shape.is_empty() => shape.clone(),
+        Shape::LineString(path) => Shape::LineString(edit(path, Role::Line)?),
+        Shape::Polygon(rings) => {
+            let mut edited = vec![edit(&rings[0], Role::Shell)?];
+            if !edited[0].is_empty() {
+                for hole in rings[1..].iter().filter(|hole| !hole.is_empty()) {
+                    edited.push(edit(hole, Role::Hole)?);
+                }
+            }
+            edited.retain(|ring| !ring.is_empty());
+            Shape::Polygon(edited)
+        }
+        Shape::Collection(kind, members) if *kind <= Kind::GeometryCollection => {
+            let mut edited = Vec::new();
+            for member in members {
+                edited
+                    .extend(Some(map_paths(member, edit)?).filter(|new| new.is_empty() == member.is_empty()));
+            }
+            Shape::Collection(*kind, edited)
+        }
+        _ => shape.clone(),
+    })
+}
+
+pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult<Shape> {
+    map_paths(shape, &mut |path, role| {
+        let least = if keep_collapsed && role == Role::Shell { 4 } else { 2 };
+        let kept = douglas_peucker(path, tolerance, least, |_| true)?;
+        let is_point = matches!(kept[..], [first, last] if first.same_xy(last) && !keep_collapsed);
+        Ok(if is_point || kept.len() < role.least_vertices() { Vec::new() } else { kept })
+    })
+}
+
+/// Takes no shortcut that meets another segment or passes over another path.
+pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<Shape> {
+    let mut paths = Vec::new();
+    map_paths(shape, &mut |path, _| {
+        paths.push(flat(path));
+        Ok(path.to_vec())
+    })?;
+    let mut current = Current {
+        originals: segment_tree(&paths),
+        replaced: paths.iter().map(|path| vec![false; path.0.len()]).collect(),
+        shortcuts: RTree::new(),
+        paths,
+    };
+    let mut numbers = 0..;
+    map_paths(shape, &mut |path, _| {
+        let number = numbers.next().unwrap_or(0);
+        let least = if current.paths[number].is_closed() { 4 } else { 2 };
+        douglas_peucker(path, tolerance, least, |section| current.try_shortcut(number, section))
+    })
+}
+
+/// `shortcut` is asked before a range of segments becomes one.
+fn douglas_peucker(
+    path: &[Coord],
+    tolerance: f64,
+    least_vertices: usize,
+    mut shortcut: impl FnMut(Range<usize>) -> bool,
+) -> PgResult<Vec<Coord>> {
+    let (mut kept, mut start, mut ends) = (vec![path[0]], 0, vec![path.len() - 1]);
+    while let Some(&end) = ends.last() {
+        interrupts::check()?;
+        let chord = Segment { line: Line::new(path[start], path[end]), path: 0, index: 0 };
+        let strays = (start + 1..end).map(|index| match geo::Coord::from(path[index]) {
+            at if tolerance == 0.0 && geo::Intersects::intersects(&chord.line, &at) => (index, 0.0),
+            at => (index, chord.distance_2(&at.into())),
+        });
+        let needs_more = kept.len() + ends.len() < least_vertices;
+        match strays.min_by(|a, b| b.1.total_cmp(&a.1)) {
+            Some((farthest, squared))
+                if needs_more || squared > tolerance * tolerance || !shortcut(start..end) =>
+            {
+                ends.push(farthest)
+            }
+            _ => {
+                kept.push(path[end]);
+                start = end;
+                ends.pop();
+            }
+        }
+    }
+    Ok(kept)
+}
+
+/// The segments of a geometry while it is simplified.
+struct Current {
+    paths: Vec<LineString>,
+    originals: RTree<Segment>,
+    replaced: Vec<Vec<bool>>,
+    shortcuts: RTree<Segment>,
+}
+
+impl Current {
+    fn try_shortcut(&mut self, path: usize, section: Range<usize>) -> bool {
+        let mut swept = LineString(self.paths[path].0[section.start..=section.end].to_vec());
+        let shortcut =
+            Segment { line: Line::new(swept[0], swept[section.len()]), path, index: section.start };
+        swept.close();
+        let window = window_of(&swept).unwrap_or(shortcut.envelope());
+        let remains = |other: &&Segment| {
+            !(self.replaced[other.path][other.index]
+                || (other.path == path && section.contains(&other.index)))
+        };
+        let obstructs = |other: &Segment| {
+            let ends = [other.line.start, other.line.end];
+            let meets = match line_intersection(shortcut.line, other.line) {
+                Some(LineIntersection::SinglePoint { intersection: at, .. }) => {
+                    !(ends.contains(&at) && [shortcut.line.start, shortcut.line.end].contains(&at))
+                }
+                Some(LineIntersection::Collinear { intersection }) => intersection.start != intersection.end,
+                None => false,
+            };
+            let is_swept = |at: &geo::Coord| coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside;
+            meets || (other.index == 0 && other.path != path && ends.iter().any(is_swept))
+        };
+        let originals = self.originals.locate_in_envelope_intersecting(window).filter(remains);
+        if originals.chain(self.shortcuts.locate_in_envelope_intersecting(window)).any(obstructs) {
+            return false;
+        }
+        self.replaced[path][section].fill(true);
+        self.shortcuts.insert(shortcut);
+        true
+    }
+}

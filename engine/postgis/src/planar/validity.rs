@@ -1,0 +1,147 @@
+//! OGC's rules for valid and simple geometries. Unlike `geo`'s validation, this says where a rule is broken.
+
+use super::graph::{UnionFind, box_tree};
+use super::parts::{Indexed, Parts, rings};
+use super::repair::collapsed;
+use super::segments::{Segment, by_angle, find_pair, key, midpoint, without_repeats};
+use geo::coordinate_position::CoordPos;
+use geo::line_intersection::line_intersection;
+use geo::{Coord, LineIntersection, LineString, Polygon, Winding};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::Envelope;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+/// A broken rule in PostGIS's words, and its place.
+pub type Flaw = (&'static str, Coord);
+
+const SELF_INTERSECTION: &str = "Self-intersection";
+const DISCONNECTED: &str = "Interior is disconnected";
+
+/// The first flaw of a multigeometry. With `allow_inverted`, a ring may touch itself to form a hole.
+pub fn find_flaw(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Flaw>> {
+    let all_rings: Vec<LineString> = parts.rings().map(without_repeats).collect();
+    let short_line = parts.lines.iter().find(|line| collapsed(line).is_some());
+    if let Some(short) = short_line.or(all_rings.iter().find(|ring| ring.0.len() < 4)) {
+        return Ok(Some(("Too few points in geometry component", short[0])));
+    }
+    let owners = parts.polygons.iter().enumerate().flat_map(|(owner, of)| rings(of).map(move |_| owner));
+    let owners: Vec<usize> = owners.collect();
+    let is_shell = |ring: usize| ring == 0 || owners[ring - 1] != owners[ring];
+    let interior_left: Vec<bool> =
+        (0..owners.len()).map(|ring| all_rings[ring].is_ccw() == is_shell(ring)).collect();
+    let (mut touching, mut first_at, mut counted) =
+        (UnionFind::new(owners.len()), FxHashMap::default(), FxHashSet::default());
+    let mut disconnected = None;
+    let crossing = find_pair(&all_rings, |a, b| {
+        let at = match line_intersection(a.line, b.line)? {
+            LineIntersection::SinglePoint { intersection, is_proper: false } => intersection,
+            LineIntersection::SinglePoint { intersection, .. } => {
+                return Some((SELF_INTERSECTION, intersection));
+            }
+            LineIntersection::Collinear { intersection } => {
+                return Some((SELF_INTERSECTION, intersection.start));
+            }
+        };
+        if a.path == b.path && (are_adjacent(&all_rings, a, b) || !allow_inverted) {
+            return (!are_adjacent(&all_rings, a, b)).then_some(("Ring Self-intersection", at));
+        }
+        let [before, after] = neighbours(&all_rings, a, at)?;
+        let [enters, leaves] =
+            neighbours(&all_rings, b, at)?.map(|other| is_between(at, after, other, before));
+        if enters != leaves {
+            return Some((SELF_INTERSECTION, at));
+        }
+        if a.path == b.path {
+            disconnected = disconnected.or((enters == interior_left[a.path]).then_some(at));
+        } else if owners[a.path] == owners[b.path] {
+            // Rings that touch in a cycle cut off a part of the interior.
+            let first = *first_at.entry((owners[a.path], key(at))).or_insert(a.path);
+            for ring in [a.path, b.path] {
+                if ring != first && counted.insert((ring, key(at))) && !touching.join(first, ring) {
+                    disconnected.get_or_insert(at);
+                }
+            }
+        }
+        None
+    })?;
+    match crossing {
+        None => Ok(misplaced_ring(&parts.polygons)?.or(disconnected.map(|at| (DISCONNECTED, at)))),
+        found => Ok(found),
+    }
+}
+
+/// Whether lines meet themselves and each other only at the ends of open lines.
+pub fn are_simple(lines: &[LineString]) -> PgResult<bool> {
+    let lines: Vec<LineString> = lines.iter().map(without_repeats).collect();
+    let ends_at = |segment: &Segment, at: Coord| {
+        let line = &lines[segment.path];
+        let is_last = segment.index + 2 == line.0.len();
+        !line.is_closed() && ((segment.index == 0 && at == line[0]) || (is_last && at == segment.line.end))
+    };
+    let meeting = find_pair(&lines, |a, b| match line_intersection(a.line, b.line)? {
+        LineIntersection::SinglePoint { intersection: at, is_proper: false }
+            if are_adjacent(&lines, a, b) || (ends_at(a, at) && ends_at(b, at)) =>
+        {
+            None
+        }
+        _ => Some(()),
+    })?;
+    Ok(meeting.is_none())
+}
+
+fn are_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> bool {
+    let path = &paths[a.path];
+    let wraps = a.index == 0 && later.index + 2 == path.0.len() && path.is_closed();
+    a.path == later.path && (a.index + 1 == later.index || wraps)
+}
+
+/// The ring's vertices before and after a point of a segment. None at its end, which the next segment deals with.
+fn neighbours(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coord; 2]> {
+    let (ring, line) = (&rings[segment.path].0, segment.line);
+    let previous = ring[segment.index.checked_sub(1).unwrap_or(ring.len() - 2)];
+    (at != line.end).then_some([if at == line.start { previous } else { line.start }, line.end])
+}
+
+/// Whether the three directions follow each other counterclockwise.
+fn is_between(center: Coord, from: Coord, middle: Coord, to: Coord) -> bool {
+    [(from, middle), (middle, to), (to, from)]
+        .iter()
+        .filter(|(a, b)| by_angle(center, *a, *b).is_lt())
+        .count()
+        == 2
+}
+
+/// Of rings that do not cross, one on the wrong side of another.
+fn misplaced_ring(polygons: &[Polygon]) -> PgResult<Option<Flaw>> {
+    for polygon in polygons.iter().filter(|polygon| !polygon.interiors().is_empty()) {
+        let shell = Indexed::of_ring(polygon.exterior());
+        if let Some(hole) = polygon.interiors().iter().find(|hole| !is_inside(hole, &shell)) {
+            return Ok(Some(("Hole lies outside shell", hole[0])));
+        }
+        if let Some(at) = nested(polygon.interiors().iter().map(Indexed::of_ring).collect())? {
+            return Ok(Some(("Holes are nested", at)));
+        }
+    }
+    let areas = polygons.iter().map(|polygon| Indexed::new(Parts::of_polygons(vec![polygon.clone()])));
+    Ok(nested(areas.collect())?.map(|at| ("Nested shells", at)))
+}
+
+fn nested(areas: Vec<Indexed>) -> PgResult<Option<Coord>> {
+    let tree = box_tree(&areas);
+    for (index, area) in areas.iter().enumerate() {
+        interrupts::check()?;
+        let shell = area.parts.polygons[0].exterior();
+        let others = tree.locate_all_at_point(shell[0].into()).filter(|found| found.data != index);
+        let mut others = others.map(|found| &areas[found.data]);
+        if others.any(|other| other.window.contains_envelope(&area.window) && is_inside(shell, other)) {
+            return Ok(Some(shell[0]));
+        }
+    }
+    Ok(None)
+}
+
+fn is_inside(ring: &LineString, area: &Indexed) -> bool {
+    let mut positions = ring.coords().copied().chain(ring.lines().map(midpoint)).map(|at| area.locate(at));
+    positions.find(|position| *position != CoordPos::OnBoundary) == Some(CoordPos::Inside)
+}
