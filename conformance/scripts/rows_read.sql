@@ -93,6 +93,19 @@ select * from run('select count(*) from sales where is_small(id)');
 create function doubled(t text) returns text language sql immutable strict as $$select t || coalesce(t, '')::int::text$$;
 create function share(a int, b int) returns int language sql immutable strict as 'select a + 10 / b';
 select doubled(t), share(null, 0) from (values ('1'), (null)) v (t);
+-- Computed columns below outer joins, and joins to UNION ALL.
+select * from run('select count(c.label) from people p left join cards c on c.buyer = p.id or c.id = p.id where p.is_staff');
+select * from run('select count(to_json(c)) from people p left join lateral (select 1, id from sales where seller + 9990 = p.id) c on true
+                     where p.id > 9980', 11000);
+select * from run('select count(*) from (select c.label, p.name from people p full join cards c on c.id = p.id limit 5) page');
+select * from run('select sum(a.id) from people p join parties a on a.id = any (array[p.id, p.id + 1]) where p.is_staff');
+select * from run('select sum(q.id) from people p left join (parties a join people q on q.id = a.person) on a.id = p.id where p.is_staff');
+select * from run('select sum(a.buyer) from people p join (select buyer from sales union all (select id from people order by id limit 3)) a
+                     on a.buyer = p.id where p.is_staff');
+-- Bounds of a range, DISTINCT over one value, and repeated look-ups.
+select * from run('select sum(buyer) from sales where id <@ int4range(5, 9)');
+select * from run($$select distinct on (state) id from sales where state = 'usual' order by state, id desc$$);
+select * from run('select count(q.name) from people p join people q on q.id = p.is_staff::int + 1 where p.id < 200');
 -- Custom plans: in a function, and for a text that came before with other literals.
 select * from run($$select last_sale('rare')$$);
 select * from run('select sum(sale_of(n, null)) from generate_series(1, 9) n');

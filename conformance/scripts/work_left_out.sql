@@ -53,3 +53,14 @@ SET enable_seqscan = off;
 SELECT count(*), current_setting('own.parsed') FROM notes WHERE words(body) @@ 'a:* & (b | ab)';
 SELECT (SELECT count(*) FROM notes WHERE words(body) @@ query::tsquery)
     FROM unnest(ARRAY['a', 'a:A', 'a <-> b', 'a:* & !b', repeat('x', 256), repeat('x', 300) || 'z']) query;
+-- An index scan visits a page once for the rows that follow each other on it.
+CREATE EXTENSION pg_trgm;
+CREATE TABLE wares AS SELECT i AS id, 'product ' || left(md5(i::text), 10) AS name FROM generate_series(1, 3000) i;
+CREATE INDEX ON wares (id);
+CREATE INDEX ON wares USING gist (name gist_trgm_ops);
+ANALYZE wares;
+SELECT * FROM run('SELECT * FROM wares ORDER BY id OFFSET 2000 LIMIT 1', 100);
+-- Texts that share only a common word with the one that is sought.
+SELECT * FROM run('SELECT name <-> ''product abc123'' FROM wares ORDER BY 1 LIMIT 5', 400);
+-- The width of a column is what ANALYZE has found.
+SELECT plan -> 'Plan Width' FROM plan_of('SELECT name FROM wares');

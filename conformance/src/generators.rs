@@ -6,18 +6,22 @@ mod migrations;
 mod rephrased;
 mod schemas;
 mod session;
+mod switches;
 mod types;
 
-use crate::side_by_side::{SideBySide, rows, sorted_rows};
+use crate::side_by_side::{Rows, SideBySide, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
+use switches::Switches;
 
 pub use migrations::replay;
 pub use schemas::SchemaHistory;
+pub use switches::SWITCHES_QUERY;
 
 /// Every generator.
 pub const ALL: &[Generator] = &[
     Generator { name: "queries", cases: 400, run: queries },
     Generator { name: "ordered", cases: 3000, run: ordered },
+    Generator { name: "views", cases: 600, run: views },
     types::GENERATOR,
     changes::GENERATOR,
     interleavings::GENERATOR,
@@ -78,10 +82,35 @@ pub fn named(name: &str) -> Result<&'static Generator, String> {
 }
 
 fn queries(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
-    SideBySide::new(servers, TABLES)?.tally(RandomQueries::new(seed).take(cases), sorted_rows)
+    ask_each(servers, seed, RandomQueries::new(seed).take(cases), sorted_rows)
 }
 
 fn ordered(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut queries = RandomQueries::new(seed);
-    SideBySide::new(servers, TABLES)?.tally((0..cases).map(|_| queries.ordered()), rows)
+    ask_each(servers, seed, (0..cases).map(|_| queries.ordered()), rows)
+}
+
+fn views(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let mut queries = RandomQueries::new(seed);
+    ask_each(servers, seed, (0..cases).map(|_| queries.over_views()), sorted_rows)
+}
+
+fn ask_each(
+    servers: &Servers,
+    seed: u64,
+    queries: impl Iterator<Item = String>,
+    rows: Rows,
+) -> Result<Tally, String> {
+    /// A SET discards cached plans, which some runs of queries are meant to reuse.
+    const QUERIES_PER_DRAW: usize = 10;
+    let (mut both, mut switches) = (SideBySide::new(servers, TABLES)?, Switches::new(servers, seed));
+    let (mut tally, mut settings) = (Tally::default(), String::new());
+    for (number, query) in queries.enumerate() {
+        if number % QUERIES_PER_DRAW == 0 {
+            settings = switches.draw();
+            both.execute(&(switches.reset() + &settings))?;
+        }
+        tally.record(&format!("{settings}{query}"), both.ask(&query, rows)?);
+    }
+    Ok(tally)
 }

@@ -10,6 +10,7 @@ mod ordered;
 mod queries;
 mod repeated;
 mod varied;
+mod views;
 
 use crate::dice::Dice;
 

@@ -107,15 +107,6 @@ impl SideBySide {
         Ok(())
     }
 
-    /// Asks both each query. An error when a server is gone.
-    pub fn tally(&mut self, queries: impl Iterator<Item = String>, rows: Rows) -> Result<Tally, String> {
-        let mut tally = Tally::default();
-        for query in queries {
-            tally.record(&query, self.ask(&query, rows)?);
-        }
-        Ok(tally)
-    }
-
     /// One query to both.
     pub fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
         let answer = |client: &mut RawClient, name: &str| {

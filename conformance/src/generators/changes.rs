@@ -2,7 +2,7 @@
 //! rows, row counts and then all tables are compared. No statement's effect depends on the order of its rows: a target
 //! row joins one source row at most, and keys move to where no other key is.
 
-use super::{Generator, Servers};
+use super::{Generator, Servers, Switches};
 use crate::Dice;
 use crate::raw_client::Message;
 use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
@@ -37,8 +37,10 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let (mut changes, mut tally) = (Changes { dice: Dice::new(seed), key_shift: 0 }, Tally::default());
     let read = |table| format!("SELECT tableoid::regclass, x::text FROM {table} x; ");
     let contents = TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *";
+    let mut switches = Switches::new(servers, seed);
     while tally.total() < cases {
-        let mut history = changes.refill();
+        let mut history = switches.draw() + &changes.refill();
+        both.execute(&switches.reset())?;
         both.execute(&history)?;
         for step in 0..ROUND {
             changes.key_shift = 100 << step;

@@ -6,7 +6,7 @@
 mod statements;
 
 use super::session::Session;
-use super::{Generator, Servers};
+use super::{Generator, Servers, Switches};
 use crate::dice::Dice;
 use crate::raw_client::Message;
 use crate::side_by_side::{Answers, SideBySide, Tally, compare, rows_and_tags, sorted_rows};
@@ -36,7 +36,14 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let sessions = [(); 2].map(|()| [servers.their_port, servers.our_port].map(Session::open));
     let mut run = Run { observer, sessions, script: Vec::new(), verdict: Answers::Same };
     let (mut seeds, mut tally) = (Dice::new(seed), Tally::default());
+    let mut switches = Switches::new(servers, seed);
     for _ in 0..cases {
+        let settings = switches.draw();
+        for [_, ours] in &mut run.sessions {
+            ours.send(&(switches.reset() + &settings))?;
+            ours.answer()?;
+        }
+        run.script.extend((!settings.is_empty()).then(|| format!("both: {settings}")));
         run.case(&mut Dice::new(seeds.roll(usize::MAX) as u64))?;
         let script = std::mem::take(&mut run.script).join("\n");
         tally.record(&script, std::mem::replace(&mut run.verdict, Answers::Same));

@@ -12,7 +12,7 @@ mod script;
 mod sessions;
 mod statements;
 
-use super::{Generator, Servers};
+use super::{Generator, Servers, Switches};
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, Tally};
 use player::Player;
@@ -42,8 +42,13 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
 
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let (mut player, mut dice, mut tally) = (Player::new(servers)?, Dice::new(seed), Tally::default());
+    let mut switches = Switches::new(servers, seed);
     for number in 0..cases {
-        let (point, steps) = case::draw(&mut dice);
+        let (point, mut steps) = case::draw(&mut dice);
+        let settings = switches.draw();
+        if !settings.is_empty() {
+            steps.insert(0, script::Step::new(script::Role::Worker, &settings));
+        }
         let verdict = player.judge(&steps);
         let script = format!("-- case {number}, {point:?}\n  {}", player.trace.join("\n  "));
         tally.record(&script, verdict.map_err(|error| format!("{error}\n  {script}"))?);

@@ -1,7 +1,7 @@
 //! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
 //! however it is asked.
 
-use super::{Generator, Servers};
+use super::{Generator, Servers, Switches};
 use crate::dice::Dice;
 use crate::random_queries::{NULL_TEST, RandomQueries, TABLES};
 use crate::raw_client::{Message, RawClient};
@@ -54,9 +54,10 @@ struct Phrasing {
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut both = SideBySide::new(servers, TABLES)?;
     let (mut queries, mut dice, mut tally) = (RandomQueries::new(seed), Dice::new(seed), Tally::default());
+    let mut switches = Switches::new(servers, seed);
     for _ in 0..cases {
         let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
-        let phrasings = phrasings(&query, &values, &mut dice);
+        let phrasings = phrasings(&query, &values, &mut switches, &mut dice);
         // PostgreSQL 15 takes `(x = ANY ('{}')) IS FALSE` to reject NULLs. It does not look into a COALESCE.
         let opaque = query.replace(NULL_TEST, "coalesce");
         let expected = values.iter().map(|values| ask(&mut both.theirs, &with_values(&opaque, values)));
@@ -84,7 +85,7 @@ fn with_values(query: &str, [a, b, array]: &Values) -> String {
     query.replace("$1", a).replace("$2", b).replace("$3", array)
 }
 
-fn phrasings(query: &str, values: &[Values], dice: &mut Dice) -> Vec<Phrasing> {
+fn phrasings(query: &str, values: &[Values], switches: &mut Switches, dice: &mut Dice) -> Vec<Phrasing> {
     let plain = Vec::from_iter(values.iter().map(|values| with_values(query, values)));
     let once = |set_up: String, statement: &str| Phrasing { set_up, statements: vec![statement.into()] };
     let called = |set_up: String, call: &str| Phrasing {
@@ -110,6 +111,8 @@ fn phrasings(query: &str, values: &[Values], dice: &mut Dice) -> Vec<Phrasing> {
         once("SET LOCAL redoubt.datafusion_above_cost = 0".into(), &plain[0]),
     ];
     all.extend(METHODS.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])));
+    all.extend(switches.names.iter().map(|name| once(format!("SET LOCAL {name} = off"), &plain[0])));
+    all.push(once(switches.draw(), &plain[0]));
     all.push(once(view.clone(), "TABLE v"));
     all.push(once(format!("{view}; {}", dice.pick(UNRELATED_DDL)), "TABLE v"));
     all

@@ -1,7 +1,7 @@
 //! Random histories of DDL. Definitions are made, then what they name is overloaded, replaced, renamed and reshaped; all
 //! of them are used after each change. At the end each server restores its own dump, and they are used once more.
 
-use super::{Generator, Servers};
+use super::{Generator, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
@@ -156,6 +156,7 @@ const PRINTED: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut history = History {
         both: SideBySide::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
+        switches: Switches::new(servers, seed),
         tally: Tally::default(),
         script: String::new(),
     };
@@ -228,6 +229,7 @@ impl SchemaHistory {
 
 struct History {
     both: SideBySide,
+    switches: Switches,
     tally: Tally,
     /// The DDL so far.
     script: String,
@@ -236,7 +238,7 @@ struct History {
 impl History {
     /// One history, up to the first step with a difference.
     fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
-        self.script = ddl.begin();
+        self.script = self.switches.draw() + &ddl.begin();
         self.both.execute(CLEAR)?;
         self.both.execute(&self.script)?;
         let differences = self.tally.different.len();

@@ -8,7 +8,7 @@ mod families;
 mod round;
 mod templates;
 
-use super::{Generator, Servers};
+use super::{Generator, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::Message;
@@ -30,12 +30,13 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut both = SideBySide::new(servers, DEFINITIONS)?;
     both.theirs.query(PLAIN_PLANS);
     let (mut dice, mut tally) = (Dice::new(seed), Tally::default());
+    let mut switches = Switches::new(servers, seed);
     for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
         let mut round = Round::new(family, &mut dice);
         let tables = round.tables();
         both.execute(&tables)?;
         for _ in first..cases.min(first + ROUND_CASES) {
-            let (statement, settings) = (round.statement(), settings(round.dice));
+            let (statement, settings) = (round.statement(), settings(round.dice) + &switches.draw());
             let (asked, answers) = ask(&mut both, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
         }

@@ -17,6 +17,11 @@ fn ordered() {
 }
 
 #[test]
+fn views() {
+    check("views");
+}
+
+#[test]
 fn types() {
     check("types");
 }

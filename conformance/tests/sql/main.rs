@@ -20,6 +20,7 @@ mod isolation;
 mod leniencies;
 mod modules;
 mod orders;
+mod plans;
 mod psql;
 mod queries;
 mod ratchet;

@@ -1,0 +1,35 @@
+//! The planner's rewrites, switched off at random. No answer may depend on them.
+
+use crate::dice::Dice;
+use crate::raw_client::RawClient;
+use crate::side_by_side::rows;
+
+/// The settings that switch rewrites. The server is asked, so that a new one is tested at once.
+pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
+
+/// It has dice of its own, so that a seed keeps its statements when a switch is added.
+pub(super) struct Switches {
+    pub names: Vec<String>,
+    dice: Dice,
+}
+
+impl Switches {
+    pub(super) fn new(servers: &super::Servers, seed: u64) -> Switches {
+        Switches {
+            names: rows(&RawClient::session(servers.our_port).query(SWITCHES_QUERY)),
+            dice: Dice::new(seed),
+        }
+    }
+
+    /// Statements that switch off some, or every second time none. PostgreSQL takes them for placeholders.
+    pub(super) fn draw(&mut self) -> String {
+        let percent = *self.dice.pick(&[0, 0, 20, 60]);
+        let off = self.names.iter().filter(|_| self.dice.in_hundred(percent));
+        off.map(|name| format!("SET {name} = off; ")).collect()
+    }
+
+    /// Statements that switch all on again.
+    pub(super) fn reset(&self) -> String {
+        self.names.iter().map(|name| format!("RESET {name}; ")).collect()
+    }
+}

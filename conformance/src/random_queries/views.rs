@@ -1,0 +1,109 @@
+//! Outer joins over what views are made of: computed columns, whole rows, joins and UNION ALL, within each other.
+
+use super::RandomQueries;
+use super::nesting::{SETTINGS, TABLES};
+
+const MAX_DEPTH: usize = 2;
+/// The tables are so small that look-ups for each outer row pay only if rows are dear.
+const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
+                        SET enable_material = off; SET redoubt.executor = row;";
+
+impl RandomQueries {
+    /// A statement, with settings that end with it.
+    pub fn over_views(&mut self) -> String {
+        let settings = if self.dice.in_hundred(40) { LOOK_UPS } else { *self.dice.pick(SETTINGS) };
+        let (from, own) = self.views_joined(0);
+        let (a, b, condition) = (self.computed(&own), self.computed(&own), self.view_filter(&own));
+        let row = self.dice.pick(&own).trim_end_matches(['.', 'a', 'b']);
+        let statement = match self.dice.roll(12) {
+            0 => format!("SELECT {a}, count({b}) FROM {from} WHERE {condition} GROUP BY 1"),
+            1 => format!("SELECT DISTINCT {a} FROM {from} WHERE {condition}"),
+            2 => format!("SELECT {a}, {b} FROM {from} WHERE {condition} ORDER BY 1, 2 LIMIT 3"),
+            3 => format!("SELECT {row}::text, {row} IS NULL, {a} FROM {from} WHERE {condition}"),
+            4 => format!("SELECT min({a}), max({a}) FROM {from} WHERE {condition}"),
+            5 => format!(
+                "SELECT a, EXISTS (SELECT FROM {from} WHERE {a} = o.a), b IN (SELECT {b} FROM {from}) FROM s2 o"
+            ),
+            6 => format!("SELECT * FROM s2 o WHERE a IN (SELECT {a} FROM {from} WHERE {condition})"),
+            7 => format!(
+                "DELETE FROM scratch; INSERT INTO scratch TABLE s2; \
+                 DELETE FROM scratch o USING {from} WHERE o.a = {a} AND {condition}; TABLE scratch"
+            ),
+            _ => format!("SELECT {} FROM {from} WHERE {condition}", own.join(", ")),
+        };
+        format!("{} {statement}", settings.replace("SET", "SET LOCAL"))
+    }
+
+    /// A FROM item and its columns.
+    fn views_joined(&mut self, depth: usize) -> (String, Vec<String>) {
+        let (mut text, mut own) = self.view(&[], depth);
+        for _ in 0..self.dice.roll(2) + usize::from(depth == 0) {
+            let join = *self.dice.pick(&["LEFT", "LEFT", "LEFT", "INNER", "INNER", "RIGHT", "FULL"]);
+            let is_lateral = matches!(join, "LEFT" | "INNER") && self.dice.in_hundred(25);
+            let (item, brought) = self.view(if is_lateral { &own } else { &[] }, depth);
+            let (near, far, other) =
+                (self.dice.pick(&own), self.dice.pick(&brought), self.dice.pick(&brought));
+            let condition = match self.dice.roll(if join == "FULL" { 1 } else { 9 }) {
+                1 => format!("{far} = {near} OR {other} = {near} + 1"),
+                2 => format!("{far} BETWEEN {near} AND {near} + 1"),
+                3 => format!("{far} = ANY (ARRAY[{near}, 2])"),
+                4 => format!("{far} = {near} AND {}", self.view_filter(&brought)),
+                5 => format!("{far} = 1 AND {near} = 2 OR {other} = 2 AND {near} < 2"),
+                _ => format!("{far} = {near}"),
+            };
+            text = format!("({text} {join} JOIN {item} ON {condition})");
+            own.extend(brought);
+        }
+        (text, own)
+    }
+
+    fn view(&mut self, beside: &[String], depth: usize) -> (String, Vec<String>) {
+        let item = match self.dice.roll(8) {
+            0..4 if depth < MAX_DEPTH => format!("LATERAL ({})", self.view_query(beside, depth + 1)),
+            4 if depth < MAX_DEPTH => {
+                let [first, second] = [(); 2].map(|()| self.view_query(beside, MAX_DEPTH));
+                let fence = self.dice.pick(&["", "", "ORDER BY 1, 2 LIMIT 2", "GROUP BY 1, 2"]);
+                format!("LATERAL ({first} UNION ALL ({second} {fence}))")
+            }
+            5 => "(SELECT a, b FROM t1 UNION ALL SELECT k, a FROM t3)".into(),
+            _ => self.dice.pick(TABLES).to_string(),
+        };
+        let name = self.name();
+        (format!("{item} {name}(a, b)"), vec![format!("{name}.a"), format!("{name}.b")])
+    }
+
+    fn view_query(&mut self, beside: &[String], depth: usize) -> String {
+        let (from, own) = self.views_joined(depth);
+        let (a, b) = (self.computed(&own), self.computed(&[&own, beside].concat()));
+        let condition = match beside {
+            [] => self.view_filter(&own),
+            _ => format!("{} = {}", self.dice.pick(&own), self.operand(beside)),
+        };
+        format!("SELECT {a}, {b} FROM {from} WHERE {condition}")
+    }
+
+    fn computed(&mut self, columns: &[String]) -> String {
+        let (column, other) = (self.dice.pick(columns), self.operand(columns));
+        match self.dice.roll(12) {
+            0 | 1 => format!("coalesce({column}, {other})"),
+            2 => format!("({column} + 1)"),
+            3 => format!("({column} IS NULL)::int"),
+            4 => format!("{}::int", self.dice.between(0, 3)),
+            5 => format!("CASE {column} WHEN 1 THEN {other} ELSE 2 END"),
+            _ => column.clone(),
+        }
+    }
+
+    fn view_filter(&mut self, columns: &[String]) -> String {
+        let (value, other) = (self.computed(columns), self.operand(columns));
+        match self.dice.roll(16) {
+            0 => format!("{value} IS NULL"),
+            1 => format!("{value} = {other}"),
+            2 => format!("{value} = 1"),
+            3 => format!("{value} IS DISTINCT FROM {other}"),
+            4 => format!("{value} <@ int4range(1, {})", self.dice.pick(&["3", "NULL"])),
+            5 => format!("{}EXISTS (SELECT FROM s3 y WHERE y.a = {value})", self.dice.pick(&["", "NOT "])),
+            _ => "true".into(),
+        }
+    }
+}

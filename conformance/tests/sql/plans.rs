@@ -1,0 +1,68 @@
+//! The planner's cases in `conformance/plans`. Each is a paragraph: comments, a query, and its plan.
+//!
+//! A comment `-- switch: SETTING` says that the plan must differ with that setting off, and the rows must not.
+//! `UPDATE_EXPECT=1` writes the plans as they are now.
+
+use redoubt_conformance::generators::SWITCHES_QUERY;
+use redoubt_conformance::{Server, project_path, scratch_dir};
+use std::fs;
+
+const FILES: [&str; 3] = ["scans", "joins", "subqueries"];
+/// EXPLAIN does not show when a value is read.
+const LATE_VALUES: &str = "redoubt.enable_late_values";
+
+#[test]
+fn queries_get_their_plans_and_each_rewrite_has_a_switch() {
+    let dir = project_path("conformance/plans");
+    let server = Server::start(&scratch_dir("plans").join("data"));
+    server.psql(&fs::read_to_string(dir.join("tables.sql")).unwrap());
+    server.psql("VACUUM ANALYZE people, sales, visits, notes");
+    let (mut untested, mut faults) =
+        (Vec::from_iter(server.psql(SWITCHES_QUERY).lines().map(String::from)), Vec::new());
+    for path in FILES.map(|name| dir.join(name).with_extension("plans")) {
+        let mut cases = Vec::new();
+        for case in fs::read_to_string(&path).unwrap().split("\n\n") {
+            let (query, expected) = case.split_once(';').expect("a query ends with a semicolon");
+            let (plan, rows) = plan_and_rows(&server, "", query);
+            if plan != expected.trim() {
+                faults.push(format!("{case}\n-- but it is\n{plan}"));
+            }
+            for switch in query.lines().filter_map(|line| line.strip_prefix("-- switch: ")) {
+                let (other_plan, other_rows) = plan_and_rows(&server, &format!("SET {switch} = off;"), query);
+                if other_plan == plan || other_rows != rows {
+                    faults.push(format!(
+                        "{query}\n-- has the same plan or other rows without {switch}\n{other_plan}"
+                    ));
+                }
+                untested.retain(|name| name != switch);
+            }
+            cases.push(format!("{query};\n{plan}\n"));
+        }
+        if std::env::var_os("UPDATE_EXPECT").is_some() {
+            fs::write(&path, cases.join("\n")).unwrap();
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+    assert_eq!(untested, [LATE_VALUES], "each switch needs a case");
+    let [late, early] = ["on", "off"].map(|value| {
+        blocks(&server, &format!("SET {LATE_VALUES} = {value};"), "SELECT * FROM notes ORDER BY id LIMIT 1")
+    });
+    assert!(late * 5 < early, "{late} blocks against {early}");
+}
+
+fn plan_and_rows(server: &Server, settings: &str, query: &str) -> (String, Vec<String>) {
+    let output = server.psql(&format!("{settings} EXPLAIN (COSTS OFF) {query}; SELECT '=='; {query}"));
+    let (plan, rows) = output.split_once("\n==").unwrap();
+    let mut rows = Vec::from_iter(rows.lines().map(String::from));
+    rows.sort();
+    (plan.into(), rows)
+}
+
+fn blocks(server: &Server, settings: &str, query: &str) -> u64 {
+    let output = server.psql(&format!("{settings} EXPLAIN (ANALYZE, BUFFERS, FORMAT json) {query}"));
+    let plans: serde_json::Value = serde_json::from_str(&output).unwrap();
+    ["Shared Hit Blocks", "Shared Read Blocks"]
+        .iter()
+        .map(|name| plans[0]["Plan"][name].as_u64().unwrap())
+        .sum()
+}
