@@ -49,7 +49,7 @@ pub use ports::unused_ports;
 pub use project::project_path;
 pub use random_queries::{RandomQueries, TABLES};
 pub use recording::{Ended, Exchange};
-pub use reference::{Reference, copy_with_modules, readable_copy};
+pub use reference::{Reference, copy_with_modules, copy_with_postgis, readable_copy, start_postgis};
 pub use regress::{FileRun, Run, SpecRun};
 pub use score::{FileScore, Score, judge};
 pub use server::{

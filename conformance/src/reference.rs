@@ -117,6 +117,19 @@ pub fn copy_with_modules(home: &Path) -> Result<Suite, String> {
     run(Command::new("cp").arg("-R").arg(modules.join("usr")).arg(&copy.root)).map(|()| copy)
 }
 
+/// A [`readable_copy`] of PostgreSQL 15's programs with Debian's PostGIS.
+pub fn copy_with_postgis(home: &Path) -> Result<Suite, String> {
+    readable_copy(&Suite::of(15)?.at(crate::suite::fetched("postgis")?), home)
+}
+
+/// A new PostgreSQL 15 in which `CREATE EXTENSION postgis` works.
+pub fn start_postgis() -> Result<Target, String> {
+    let home = scratch_dir("postgis");
+    let mut target = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
+    target.settings = &["wal_level=logical"];
+    target.start_fresh().map(|()| target)
+}
+
 /// The suite where PostgreSQL can read it, which may run as another user than we do, one that cannot see our home.
 pub fn readable_copy(suite: &Suite, home: &Path) -> Result<Suite, String> {
     run(Command::new("chmod").arg("755").arg(home))?;

@@ -108,7 +108,7 @@ impl Suite {
             }
         }
         command.env("LC_ALL", "C").env("PGSSLMODE", "disable").env("PGGSSENCMODE", "disable");
-        command.env("PGCONNECT_TIMEOUT", "20");
+        command.env("PGCONNECT_TIMEOUT", "20").env("PROJ_DATA", self.root.join("usr/share/proj"));
         let libraries = self.root.join("usr/lib");
         let paths = std::fs::read_dir(&libraries).into_iter().flatten().flatten().map(|entry| entry.path());
         if let Ok(joined) =

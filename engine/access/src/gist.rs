@@ -4,6 +4,7 @@
 //! An inner entry has a child and a key that stands for everything below it; what keys mean is the business of operator
 //! classes ([`redoubt_functions::GistClass`]), one per column. See `README.md` for splits and the locking rules.
 
+mod build;
 mod check;
 mod insert;
 mod keys;
@@ -12,7 +13,8 @@ mod search;
 mod split;
 mod vacuum;
 
-pub use keys::{GistColumns, GistCondition, GistTest, gist_key, is_coarser_gist_key};
+pub use build::GistBuilder;
+pub use keys::{GistColumns, GistCondition, GistTest, gist_key, gist_position, is_coarser_gist_key};
 pub use search::{GistEntry, GistSearch, gist_distance_rank};
 
 use std::sync::Arc;

@@ -47,8 +47,8 @@ pub use census::{Census, Items, visit_blocks};
 pub use engine::Engine;
 pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
 pub use gist::{
-    Gist, GistColumns, GistCondition, GistEntry, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES,
-    gist_distance_rank, gist_key, is_coarser_gist_key,
+    Gist, GistBuilder, GistColumns, GistCondition, GistEntry, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES,
+    gist_distance_rank, gist_key, gist_position, is_coarser_gist_key,
 };
 pub use heap::block_rows::BlockRows;
 pub use heap::{

@@ -164,13 +164,13 @@ impl<'a> Installer<'a> {
 
     fn base_type(&mut self, base: &BaseType) -> PgResult<()> {
         let oid = self.ddl.create_shell_type(self.schema, base.name, self.owner)?;
-        let mut made = [0; 6];
+        let mut made = [0; 7];
         for (name, made) in io_names(base).iter().zip(&mut made) {
             if let Some(function) = self.definition.functions.iter().find(|function| function.name == *name) {
                 *made = self.function(function)?;
             }
         }
-        let [typinput, typoutput, typreceive, typsend, typmodin, typmodout] = made;
+        let [typinput, typoutput, typreceive, typsend, typmodin, typmodout, typanalyze] = made;
         self.ddl.define_base_type(&PgType {
             typlen: -1,
             typbyval: false,
@@ -182,6 +182,7 @@ impl<'a> Installer<'a> {
             typreceive,
             typsend,
             typmodout,
+            typanalyze,
             typdelim: base.delimiter,
             typmodin,
             ..self.ddl.view().type_must(oid)?.row.clone()
@@ -228,6 +229,7 @@ impl<'a> Installer<'a> {
 }
 
 /// The functions that must exist before a base type can be defined.
-fn io_names(base: &BaseType) -> [String; 6] {
-    ["in", "out", "recv", "send", "typmod_in", "typmod_out"].map(|suffix| format!("{}_{suffix}", base.name))
+fn io_names(base: &BaseType) -> [String; 7] {
+    ["in", "out", "recv", "send", "typmod_in", "typmod_out", "analyze"]
+        .map(|suffix| format!("{}_{suffix}", base.name))
 }

@@ -276,6 +276,28 @@ pub trait Env {
         Err(PgError::internal("a query was run outside a session"))
     }
 
+    /// See [`crate::extension::cached`].
+    fn statement_cache(&self) -> Option<&crate::extension::StatementCache> {
+        None
+    }
+
+    /// The quoted name of an installed extension's schema.
+    ///
+    /// # Errors
+    /// Those of reading the catalog.
+    fn extension_schema(&self, _extension: &str) -> PgResult<Option<String>> {
+        Ok(None)
+    }
+
+    /// What a type's [`crate::extension::AnalyzeFn`] made of a column, if the user may read all of its values. With
+    /// `inherited`, a summary that covers the table's children is preferred.
+    ///
+    /// # Errors
+    /// `42703` when there is no such column.
+    fn column_summary(&self, _table: Oid, _column: &str, _inherited: bool) -> PgResult<Option<Vec<f32>>> {
+        Ok(None)
+    }
+
     /// The dictionaries that a text search configuration has for each token type.
     ///
     /// # Errors

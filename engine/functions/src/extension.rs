@@ -3,10 +3,15 @@
 //! Their code lies in a higher crate, which hands it over when the server starts. From then on it is found as
 //! built-in code is: by the symbol in `pg_proc.prosrc`.
 
+mod planning;
+mod statement_cache;
+
 pub use crate::args::{FromDatum, IntoDatum, arg};
 pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
 pub use crate::text::unicode::Letters;
+pub use planning::{AnalyzeFn, Implied, Operand, SUMMARY_KIND, SelectivityFn, SupportFn};
+pub use statement_cache::{StatementCache, cached};
 
 use crate::{Datum, Env, FinalFn, GinClass, GistClass, ScalarFn, SrfFn, TransFn};
 use redoubt_error::PgResult;
@@ -27,12 +32,18 @@ pub enum Code {
     Window(WindowFn),
     /// A type's input function, and with it the type.
     Input(ScalarFn, &'static ExtensionType),
-    /// The first support function of a GiST operator class, and with it the class.
+    /// The first support function of a GiST, SP-GiST or BRIN operator class, and with it the class.
     Gist(&'static dyn GistClass),
     /// The second support function of a GIN operator class, and with it the class.
     Gin(&'static dyn GinClass),
     /// The first support function of an HNSW or IVFFlat operator class, and with it the class.
     Vector(&'static VectorClass),
+    /// A type's function for ANALYZE.
+    Analyze(AnalyzeFn),
+    /// An operator's selectivity estimator.
+    Selectivity(SelectivityFn),
+    /// A planner support function.
+    Support(SupportFn),
 }
 
 /// From the arguments in each row of a partition to the result for each.

@@ -22,6 +22,9 @@ use std::fmt::Debug;
 /// How bad it would be to put a value under a key: less is better, the second number decides between equals.
 pub type Penalty = (f64, f64);
 
+/// From a key to its position on a curve.
+pub type Curve = fn(&[u8]) -> u64;
+
 /// The strategy of a search for the nearest values. A class with several distances numbers them from here.
 pub const DISTANCE_STRATEGY: i16 = 15;
 
@@ -64,6 +67,16 @@ pub trait GistClass: Debug + Send + Sync {
     fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let _ = (key, query);
         0.0
+    }
+
+    /// The strategy of a symmetric distance operator's function, where a type's classes know different distances.
+    fn distance_strategy(&self, _function: &str) -> Option<i16> {
+        None
+    }
+
+    /// A space-filling curve, along which an index is then built by sorting.
+    fn curve(&self) -> Option<Curve> {
+        None
     }
 
     /// The same class with signatures of another length, if its keys are signatures.

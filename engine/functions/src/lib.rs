@@ -74,7 +74,7 @@ pub use descriptor::{Attribute, TupleDesc};
 pub use env::{ByteaOutput, CallContext, DateFormat, DateOrder, Env, IntervalStyle, RegKind, Settings};
 pub use geometry::{Geometry, Point};
 pub use gin::{GinClass, GinQuery, gin_class};
-pub use gist::{DISTANCE_STRATEGY, GistClass, Penalty, bounds, gist_class, terms};
+pub use gist::{Curve, DISTANCE_STRATEGY, GistClass, Penalty, bounds, gist_class, terms};
 pub use hash::{hash_float, hash_words};
 pub use io::functions::type_read_or_written_by;
 pub use jsonb::assign::assign_jsonb;

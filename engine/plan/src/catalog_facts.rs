@@ -11,6 +11,7 @@ mod partition_cache;
 mod partitions;
 mod rules;
 mod statistics;
+mod support;
 mod tree;
 
 pub use cache::FactsCache;
@@ -19,7 +20,7 @@ pub use partitions::Partitions;
 pub use statistics::SampledTable;
 
 use crate::facts::*;
-use redoubt_analyze::query::Expr;
+use redoubt_analyze::query::{Call, Expr};
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
 use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
@@ -484,6 +485,10 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let found = self.view.strategy_in_family(operator, family)?;
         Ok(found.map(|row| row.amopstrategy))
+    }
+
+    fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>> {
+        self.supported_conditions(call, side)
     }
 
     fn btree_operator(&self, family: Oid, strategy: u8, left: Oid, right: Oid) -> PgResult<Oid> {

@@ -13,9 +13,11 @@ use redoubt_functions::extension::{NearestMethod, VectorClass};
 use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
 use std::sync::Arc;
 
+mod column_stats;
 mod expressions;
 mod settings;
 
+pub use column_stats::ColumnStats;
 pub use expressions::{column_type, operator_call};
 pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, Rewrites};
 
@@ -336,25 +338,6 @@ pub struct MovingFacts {
     pub inverse_proc: Oid,
 }
 
-/// Statistics of one column (`pg_statistic`).
-#[derive(Clone, Debug, Default)]
-pub struct ColumnStats {
-    /// Fraction of NULLs.
-    pub null_fraction: f64,
-    /// Average width in bytes.
-    pub width: i32,
-    /// Distinct values: positive a count, negative a fraction of the rows, 0 unknown.
-    pub distinct: f64,
-    /// Most common values and their frequencies.
-    pub common: Vec<(Datum, f64)>,
-    /// The same of the elements of arrays or `tsvector`s, among the rows that are not NULL.
-    pub elements: Vec<(Datum, f64)>,
-    /// Histogram bounds of the values that are not most common.
-    pub histogram: Vec<Datum>,
-    /// Correlation of physical and logical order, if computed.
-    pub correlation: Option<f64>,
-}
-
 /// Everything that changing a table's rows must obey.
 #[derive(Clone, Debug)]
 pub struct TableRules {
@@ -513,6 +496,8 @@ pub trait PlanCatalog {
         let member = members.iter().find(|member| member.family == family);
         Ok(member.map(|member| i16::from(member.strategy)))
     }
+    /// Operators' calls that hold wherever this call does, with its argument 0 or 1 on their left.
+    fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>>;
     /// The operator of a family with this strategy and these operand types, 0 if none.
     fn btree_operator(&self, family: Oid, strategy: u8, left: Oid, right: Oid) -> PgResult<Oid>;
     /// The default B-tree family of a type (through domains and binary-compatible types), 0 if none.

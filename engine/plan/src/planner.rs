@@ -76,6 +76,7 @@ mod setop;
 mod skip_scan;
 pub(crate) mod sublink;
 mod sublink_joins;
+mod support;
 mod tid_paths;
 mod unread_columns;
 mod virtual_columns;

@@ -7,15 +7,19 @@ use crate::transaction::Transaction;
 use redoubt_analyze::RowSecurity;
 use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
 use redoubt_functions::collation::{self, Collation};
+use redoubt_functions::extension::StatementCache;
 use redoubt_functions::random::Prng;
 use redoubt_functions::text_search::{TsDictionary, TsMapping};
 use redoubt_functions::{
     CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, Rows, Settings as FormatSettings, TupleDesc,
     TypeRef,
 };
+use redoubt_plan::{CatalogFacts, PlanCatalog};
 use std::any::Any;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -193,6 +197,40 @@ impl Env for StatementEnv<'_> {
 
     fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
         self.tx.host.select(self, context, text)
+    }
+
+    fn statement_cache(&self) -> Option<&StatementCache> {
+        Some(&self.scope.cache)
+    }
+
+    fn extension_schema(&self, extension: &str) -> PgResult<Option<String>> {
+        let row = self.catalog.scan::<PgExtension>()?.into_iter().find(|row| *row.extname == *extension);
+        row.map_or(Ok(None), |row| self.reg_name(RegKind::Namespace, row.extnamespace))
+    }
+
+    fn column_summary(&self, table: Oid, column: &str, inherited: bool) -> PgResult<Option<Vec<f32>>> {
+        let (Some(table), user) = (self.catalog.relation_by_oid(table)?, self.facts.user_oid()) else {
+            return Ok(None);
+        };
+        let Some((attno, _)) = (1..).zip(table.desc.attrs.iter()).find(|(_, attr)| *attr.name == *column)
+        else {
+            let message = format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+        };
+        let sees_all_rows = !table.class.relrowsecurity
+            || self.catalog.is_superuser(user)?
+            || !table.class.relforcerowsecurity
+                && self.catalog.has_privileges_of(user, table.class.relowner)?;
+        let held = [
+            self.catalog.privileges_on_relation(user, &table)?,
+            self.catalog.privileges_on_column(user, &table, attno)?,
+        ];
+        if !sees_all_rows || !held.iter().any(|held| held.contains(Privileges::SELECT)) {
+            return Ok(None);
+        }
+        let facts = CatalogFacts { view: self.catalog, env: self, path: self.path, host: self.scope };
+        let of_tree = facts.tree_stats(table.oid, attno)?.filter(|_| inherited);
+        Ok(of_tree.or(facts.column_stats(table.oid, attno)?).map(|stats| stats.summary.clone()))
     }
 
     fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {

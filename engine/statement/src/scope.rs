@@ -43,6 +43,8 @@ pub struct StatementScope<'a> {
     path_for: (Arc<[String]>, Oid),
     /// The functions in SQL that it has called, each with the role of the first call.
     called: RefCell<Vec<(Oid, Oid)>>,
+    /// What its functions keep between calls.
+    pub(crate) cache: redoubt_functions::extension::StatementCache,
     /// Where unqualified new objects go.
     creation: Creation,
     /// The session's temporary schema, if it has one.
@@ -108,6 +110,7 @@ impl<'a> StatementScope<'a> {
             path: Vec::new(),
             path_for: (tx.settings.search_path(), tx.facts.user_oid()),
             called: RefCell::default(),
+            cache: Default::default(),
             creation: Creation::Nowhere,
             temporary_schema: None,
             for_constraint: false,

@@ -32,13 +32,7 @@ impl Gist {
     /// # Errors
     /// `54000` when the entry is too long, `XX002` when the index is damaged, or what the volume says.
     pub fn insert(&self, columns: &GistColumns, key: &[u8], tid: Tid, spare_bytes: usize) -> PgResult<()> {
-        let item = leaf_item(tid, key);
-        if item.len() > MAX_GIST_ENTRY_BYTES {
-            let bytes = item.len();
-            let message =
-                format!("index row size {bytes} exceeds maximum {MAX_GIST_ENTRY_BYTES} of GiST indexes");
-            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
-        }
+        let item = checked_item(tid, key)?;
         if self.insert_into_leaf(columns, key, &item, spare_bytes)? {
             return Ok(());
         }
@@ -106,6 +100,18 @@ impl Gist {
             (block, parent_lsn, level) = (child, lsn, Some(links.level));
         }
     }
+}
+
+/// A leaf's item, unless it is too long.
+pub(super) fn checked_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
+    let item = leaf_item(tid, key);
+    if item.len() > MAX_GIST_ENTRY_BYTES {
+        let bytes = item.len();
+        let message =
+            format!("index row size {bytes} exceeds maximum {MAX_GIST_ENTRY_BYTES} of GiST indexes");
+        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(item)
 }
 
 /// The child where the key does least harm.

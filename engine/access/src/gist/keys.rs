@@ -61,6 +61,11 @@ pub fn gist_key<'v>(
     Ok(())
 }
 
+/// Where a key lies on the curve of the first column's class, if that has one. NULL comes last.
+pub fn gist_position(columns: &GistColumns, key: &[u8]) -> Option<u64> {
+    Some(parts(key).next().flatten().map_or(u64::MAX, columns.first()?.curve()?))
+}
+
 fn push(part: Option<&[u8]>, out: &mut Vec<u8>) {
     // Keys are shorter than a page; a class that made a longer one is stopped by the limit on entries.
     let len = part.map_or(NULL, |part| u16::try_from(part.len()).unwrap_or(NULL - 1));
@@ -117,11 +122,20 @@ pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> 
 }
 
 /// The key that stands for all of these.
-pub(super) fn union_of<'k>(columns: &GistColumns, mut keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
-    let first = keys.next().unwrap_or_default();
-    keys.fold(first[..first.len() - payload(columns, first).len()].to_vec(), |all, key| {
-        united(columns, &all, key)
-    })
+pub(super) fn union_of<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
+    let mut unions: Vec<Option<Vec<u8>>> = vec![None; columns.len()];
+    for key in keys {
+        for ((class, union), part) in columns.iter().zip(&mut unions).zip(parts(key)) {
+            match (union, part) {
+                (Some(union), Some(part)) => class.unite(union, part),
+                (union, Some(part)) => *union = Some(part.to_vec()),
+                (_, None) => {}
+            }
+        }
+    }
+    let mut out = Vec::new();
+    unions.iter().for_each(|union| push(union.as_deref(), &mut out));
+    out
 }
 
 /// Whether the first entry is the better place for a value: the columns are asked one after the other.

@@ -14,12 +14,12 @@ use crate::gist::keys::{GistColumns, pick_split, union_of, united};
 use crate::gist::node::{Links, Node, SPECIAL_BYTES, inner_item, key_of};
 
 /// Bytes for items and their slots.
-const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES;
+pub(super) const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES;
 
 /// More levels than any index has.
 const MAX_LEVELS: usize = 24;
 
-type Items = Vec<Vec<u8>>;
+pub(super) type Items = Vec<Vec<u8>>;
 
 /// What comes in: its key, the leaf's item, and how many bytes are to be left free on the leaf.
 type Entry<'e> = (&'e [u8], &'e [u8], usize);
@@ -193,7 +193,7 @@ fn size(items: &[Vec<u8>]) -> usize {
 }
 
 /// The limit on entries does not bound inner keys: each of their columns is as long as the longest below.
-fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
+pub(super) fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
     if size(items) > CAPACITY {
         return Err(PgError::new(
             code::PROGRAM_LIMIT_EXCEEDED,
@@ -203,7 +203,7 @@ fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
     Ok(())
 }
 
-fn key_over(columns: &GistColumns, items: &Items) -> Vec<u8> {
+pub(super) fn key_over(columns: &GistColumns, items: &Items) -> Vec<u8> {
     union_of(columns, items.iter().map(|item| key_of(item)))
 }
 
@@ -281,7 +281,7 @@ fn grow(
     Ok(())
 }
 
-fn write(mtr: &mut Mtr<'_>, page: Latched, links: Links, items: &Items) {
+pub(super) fn write(mtr: &mut Mtr<'_>, page: Latched, links: Links, items: &Items) {
     mtr.change(page, &Op::Initialise { kind: kinds::GIST_NODE, special: &links.encode() });
     fill(mtr, page, items);
 }

@@ -11,8 +11,8 @@ use super::index_postings::Postings;
 use crate::maintenance::{memory_for, workers_for};
 use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, LongKey, Nearest, RowChain,
-    RowVersions, Tid, TupleRef, deform,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, Nearest,
+    RowChain, RowVersions, Tid, TupleRef, deform, gist_position,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -114,7 +114,7 @@ fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgRe
         let (pages, entries) = match &keys.facts.clone().form {
             IndexForm::Searched(columns) => {
                 let tree = scope.engine().gist(catalog_index.node)?;
-                let entries = fill_searched(tx, (&tree, columns), fillfactor, keys)?;
+                let entries = fill_searched(tx, (&tree, columns), fillfactor, fill, keys)?;
                 (tree.nblocks(), entries)
             }
             &IndexForm::Nearest { method, class, .. } => {
@@ -171,6 +171,11 @@ pub(crate) fn with_sorted_keys<R>(
     let wanted = facts.indexes(relation.oid)?.into_iter().find(|facts| facts.oid == index);
     let index_facts =
         wanted.ok_or_else(|| PgError::internal(format!("table {} has no index {index}", relation.oid)))?;
+    if fill.is_none()
+        && matches!(&index_facts.form, IndexForm::Searched(columns) if columns[0].curve().is_none())
+    {
+        return Err(PgError::unsupported("CLUSTER by a GiST index"));
+    }
     let settings = PlannerSettings::default();
     let planner =
         PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
@@ -197,6 +202,7 @@ fn fill_searched(
     tx: Transaction<'_>,
     (tree, columns): (&Arc<Gist>, &Arc<GistColumns>),
     fillfactor: Option<u8>,
+    fill: Fill,
     keys: &mut SortedKeys,
 ) -> PgResult<u64> {
     // Beside writers, those whom the snapshot sees have made their entries by now.
@@ -205,12 +211,18 @@ fn fill_searched(
     entered.sort_unstable();
     let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILL).clamp(10, 100)) / 100;
     let mut entries = 0_u64;
+    let has_curve = columns[0].curve().is_some();
+    let mut builder = (has_curve && fill == Fill::Whole).then(|| GistBuilder::new(tree, columns, spare));
     while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-        if entered.binary_search(&pair.tid).is_err() {
-            tree.insert(columns, &[pair.key(), pair.payload()].concat(), pair.tid, spare)?;
+        match &mut builder {
+            Some(builder) => builder.add(pair.payload(), pair.tid)?,
+            None if entered.binary_search(&pair.tid).is_ok() => {}
+            None if has_curve => tree.insert(columns, pair.payload(), pair.tid, spare)?,
+            None => tree.insert(columns, &[pair.key(), pair.payload()].concat(), pair.tid, spare)?,
         }
         count_entry(tx, &mut entries)?;
     }
+    builder.map(GistBuilder::finish).transpose()?;
     Ok(entries)
 }
 
@@ -347,6 +359,13 @@ fn collect_keys(
             }
             _ => {
                 progress.add(Param::INDEX_TUPLES_TOTAL, 1);
+                if let IndexForm::Searched(columns) = &maker.index.form
+                    && let Some(position) = gist_position(columns, &newest)
+                {
+                    // The whole entry goes behind its position.
+                    payload.splice(..0, newest.drain(..));
+                    newest.extend(position.to_be_bytes());
+                }
                 let pair = Pair::new(&newest, &payload, row.root, (row.live, has_null));
                 pair.sort_into(keys, fill == Some(Fill::Whole) && maker.index.is_ordered())?;
             }

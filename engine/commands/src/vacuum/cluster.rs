@@ -6,7 +6,6 @@ use super::inform;
 use crate::ddl::lookup::{check_may_maintain, check_not_system, lock_existing};
 use crate::ddl::truncate::check_not_in_use;
 use crate::steps::Steps;
-use redoubt_access::IndexKind;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgIndex;
@@ -191,9 +190,6 @@ fn check_clusterable(index: &Index) -> PgResult<()> {
     }
     if !index.row.indisvalid {
         return refuse(format!("cannot cluster on invalid index \"{}\"", index.name));
-    }
-    if method.and_then(|method| method.kind()) == Some(IndexKind::Gist) {
-        return Err(PgError::unsupported("CLUSTER by a GiST index"));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
+use redoubt_functions::extension::{self, Code, SUMMARY_KIND};
 use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -237,5 +238,16 @@ pub(super) fn statistics_row(
     }
     let values = Vec::from_iter(rows.rows.iter().map(|row| &row[at]).filter(|value| !value.is_null()));
     super::elements::slots(scope, &values, column.target)?.into_iter().for_each(|slot| slots.add(slot));
+    let catalog = scope.catalog();
+    let analyzer = catalog.type_must(attribute.type_oid)?.typanalyze;
+    if let Some(Code::Analyze(summarize)) =
+        catalog.proc_by_oid(analyzer)?.and_then(|proc| extension::code(&proc.prosrc))
+    {
+        slots.add(Slot {
+            kind: SUMMARY_KIND,
+            numbers: Some(summarize(&values, column.target)?),
+            ..Slot::default()
+        });
+    }
     Ok(slots.row(table, attno, statistics, attribute.collation))
 }

@@ -86,7 +86,7 @@ fn brin_class(symbol: &str, column: &IndexColumn, pages_per_range: u32) -> Optio
         ("brin_inclusion_opcinfo", types::ANYRANGE) => {
             BrinClass::Inclusion(gist_class("range_gist_consistent")?)
         }
-        _ => return None,
+        _ => BrinClass::Inclusion(gist_class(symbol)?),
     })
 }
 

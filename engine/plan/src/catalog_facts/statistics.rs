@@ -62,6 +62,10 @@ impl CatalogFacts<'_> {
             (row.stakind5, row.stanumbers5, row.stavalues5),
         ];
         for (kind, numbers, values) in slots {
+            if kind == redoubt_functions::extension::SUMMARY_KIND {
+                stats.summary = numbers.unwrap_or_default();
+                continue;
+            }
             let least = if kind == KIND_CORRELATION { -1.0 } else { 0.0 };
             let numbers =
                 Vec::from_iter(numbers.into_iter().flatten().map(|number| within(number, least, 1.0)));

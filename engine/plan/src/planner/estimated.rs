@@ -69,7 +69,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
-    fn has_hidden_rows(&self, var: &Var) -> bool {
+    pub(super) fn has_hidden_rows(&self, var: &Var) -> bool {
         let inner = self.bases.get(&var.rt).and_then(|base| match &base.kind {
             BaseKind::Subquery(planned) => Some(&planned.level.from),
             _ => None,

@@ -82,8 +82,12 @@ impl LevelPlanner<'_, '_> {
                     && let Some(bound) = self.row_bound(range, index, column, clause)?
                 {
                     found.push(bound);
-                } else if clause.relids.len() == 1 {
-                    for clause in self.bounds_of(range, index, column, clause)? {
+                } else {
+                    let mut implied = self.implied_clauses(range, &index.columns[column], clause)?;
+                    if clause.relids.len() == 1 {
+                        implied.extend(self.bounds_of(range, index, column, clause)?);
+                    }
+                    for clause in implied {
                         let test = self.match_clause(range, index, column, &clause)?;
                         found.extend(test.map(|test| IndexClause {
                             derived: true,
@@ -374,6 +378,7 @@ impl LevelPlanner<'_, '_> {
             filter.extend(movable.cloned());
             let joins: Vec<Rc<Clause>> = conditions
                 .iter()
+                .filter(|condition| !condition.derived)
                 .map(|condition| &condition.clause)
                 .chain(&filter)
                 .filter(|clause| clause.relids.len() > 1)

@@ -341,9 +341,10 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             let conditions = self.match_clauses(member, index, &clauses)?;
-            let driven = conditions
-                .iter()
-                .any(|condition| joins.iter().any(|join| Rc::ptr_eq(join, &condition.clause)));
+            let driven = conditions.iter().any(|condition| {
+                joins.iter().any(|join| Rc::ptr_eq(join, &condition.clause))
+                    || condition.derived && condition.clause.relids.len() > 1
+            });
             if driven {
                 self.add_index_scans(member, index, &conditions, &clauses, outer.clone(), &mut paths)?;
             }

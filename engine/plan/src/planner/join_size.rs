@@ -113,7 +113,10 @@ impl LevelPlanner<'_, '_> {
                     let inner_join = inner_rows * self.clause_selectivity(clause)?;
                     self.semi_equality(outer, inner, inner_rows)?.min(inner_join)
                 }
-                _ => self.clause_selectivity(clause)?,
+                _ => match self.extension_selectivity(&clause.expr)? {
+                    Some(share) => 1.0 - (-share * inner_rows).exp(),
+                    None => self.clause_selectivity(clause)?,
+                },
             };
         }
         Ok(product.clamp(0.0, 1.0))

@@ -109,11 +109,14 @@ impl LevelPlanner<'_, '_> {
         self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
             |member| {
                 let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
-                let (sides, strategy) = searched_operands(&call.name)?;
+                let own =
+                    || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(&call.name)?)));
+                let (sides, strategy) = searched_operands(&call.name).or_else(own)?;
                 sides.into_iter().find_map(|side| {
                     let column = index.columns[..index.key_columns].iter().zip(classes.iter()).position(
                         |(column, class)| {
-                            class.has_distance() && matches_column(range, column, &call.args[side])
+                            (class.has_distance() || class.distance_strategy(&call.name).is_some())
+                                && matches_column(range, column, &call.args[side])
                         },
                     )?;
                     let from = &call.args[1 - side];

@@ -139,6 +139,9 @@ impl LevelPlanner<'_, '_> {
 
     /// The selectivity of a condition.
     pub(crate) fn selectivity(&self, expr: &Expr) -> PgResult<f64> {
+        if let Some(share) = self.extension_selectivity(expr)? {
+            return Ok(share);
+        }
         let result = match expr {
             Expr::Const { value: Datum::Bool(true), .. } => 1.0,
             Expr::Const { .. } => 0.0,

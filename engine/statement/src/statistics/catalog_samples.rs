@@ -61,6 +61,7 @@ impl StatementScope<'_> {
                 &rows,
             )?;
             columns[at] = Some(Arc::new(ColumnStats {
+                summary: Vec::new(),
                 null_fraction: found.null_fraction,
                 width: found.width,
                 distinct: found.distinct,

@@ -42,7 +42,11 @@ impl Builder<'_> {
                 tests.push(IndexCondition { column: 0, test, further: Vec::new() });
             }
         }
-        let recheck = self.recheck(conditions)?;
+        let mut recheck = self.recheck(conditions)?;
+        if !index.is_ordered() && conditions.iter().all(|condition| condition.derived) {
+            // The filter tests what they follow from.
+            recheck.program = Filter::default().program;
+        }
         let scan = self.scan_of(*range)?;
         let id = self.node(NodeKind::IndexScan(IndexScan {
             scan,
