@@ -19,7 +19,7 @@ endif
 PROFILE :=
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console advisories
+.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -37,6 +37,7 @@ help:
 	@echo "make clients        real drivers and mappers of six languages against a new server  (ONLY=django)"
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
+	@echo "make test-kubernetes the operator, its manual, and accidents under load, on a Kubernetes of three zones; needs root  (ONLY=test_manual)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless, storage or zones measures that feature)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
@@ -156,6 +157,12 @@ applications: build
 test-console: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) conformance/browser/run
+
+test-kubernetes: $(if $(REDOUBT_BIN),,build)
+	@tools/install-client
+	$(if $(OPERATOR_BIN),,tools/operator-cargo build --locked)
+	@REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) OPERATOR_BIN=$(or $(OPERATOR_BIN),$(CARGO_TARGET_DIR)/operator/debug/redoubt-operator) \
+	    RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests conformance/kubernetes/run $(ONLY)
 
 growth: build
 	@tools/install-client

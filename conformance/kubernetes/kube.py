@@ -44,3 +44,19 @@ def wait_for(what, check):
             failure = error
         time.sleep(1)
     raise AssertionError(f"waited in vain until {what}") from failure
+
+
+def open_namespace(name):
+    """A namespace under the strictest Pod Security Standard, with an operator for it alone."""
+    run("python3", Path(__file__).with_name("volumes.py"))
+    kubectl("create", "namespace", name)
+    kubectl("label", "namespace", name, "pod-security.kubernetes.io/enforce=restricted")
+    values = f"image=redoubt-operator:test,serverImage=redoubt:test,watchNamespace={name}"
+    run("helm", "install", "redoubt", PROJECT / "operator/chart", "--namespace", name, "--set", values, "--wait")
+
+
+def close_namespace(name):
+    """The operator goes last, because it has finalizers to remove."""
+    kubectl("delete", "--namespace", name, "clusters,snapshots", "--all")
+    run("helm", "uninstall", "redoubt", "--namespace", name)
+    kubectl("delete", "namespace", name)
