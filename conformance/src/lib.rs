@@ -35,6 +35,7 @@ mod suite;
 mod target;
 mod todo;
 mod work;
+pub mod zones;
 
 pub use chart::draw;
 pub use compare::{Compared, Expected, compare};

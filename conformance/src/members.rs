@@ -67,8 +67,13 @@ impl Member {
     /// # Panics
     /// When the binary does not start.
     pub fn start(dir: &Path, arguments: &[&str]) -> Member {
+        Self::run(dir, &[&["start", "--processes"], arguments].concat())
+    }
+
+    /// Runs any command of `redoubt` in a directory.
+    pub fn run(dir: &Path, words: &[&str]) -> Member {
         let mut command = Command::new(redoubt_binary());
-        command.arg("start").arg("-D").arg(dir).arg("--processes").args(arguments);
+        command.args(words).arg("-D").arg(dir);
         // What it says is shown with the test's own output.
         command.stdin(Stdio::piped()).stdout(Stdio::null());
         Member(command.spawn().expect("the binary starts"))

@@ -1,7 +1,5 @@
 //! Three zones, and a tenth of the data in `shared_buffers`. Each peer runs alone over the same links.
 
-mod network;
-
 use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, create, remove, stop, wait_until};
 use crate::accounting::used;
 use crate::figures::percentile;
@@ -10,7 +8,7 @@ use crate::pgbench::read_logs;
 use crate::postgres::Postgres;
 use crate::processes::{Owned, ending_with_us};
 use crate::sustained::SCARCE_KB;
-use network::{Network, host};
+use redoubt_conformance::zones::{Network, host};
 use redoubt_conformance::{redoubt_binary, unused_port};
 use std::sync::atomic::Ordering;
 

@@ -4,6 +4,7 @@
 use crate::{Disk, NOISE, PATIENCE, wait_until};
 use redoubt_conformance::members::{Member, is_complete, kill_9, segment_numbers, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, Noted, NotingClients, check_noted};
+use redoubt_conformance::zones::{Network, host};
 use redoubt_conformance::{Server, unused_port};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -39,6 +40,7 @@ struct Cluster {
     /// Those that were started again.
     members: BTreeMap<String, Member>,
     random: u64,
+    is_across_zones: bool,
 }
 
 impl Cluster {
@@ -50,9 +52,20 @@ impl Cluster {
 
     fn restart(&mut self, member: &str) {
         let port = self.server.port.to_string();
-        let role =
-            member.strip_prefix("node-").map_or(vec!["--writer", "-p", &port], |id| vec!["--node", id]);
-        self.members.insert(member.into(), Member::start(&self.disk.0, &[&role, &SETTINGS[..]].concat()));
+        let role = match member.strip_prefix("node-") {
+            Some(id) if self.is_across_zones => {
+                format!(
+                    "node --id {id} --listen {}:0 -credoubt.shards=1",
+                    host(id.parse().expect("a number"))
+                )
+            }
+            Some(id) => format!("start --processes --node {id}"),
+            None => format!("start --processes --writer -p {port}"),
+        };
+        self.members.insert(
+            member.into(),
+            Member::run(&self.disk.0, &Vec::from_iter(role.split(' ').chain(SETTINGS))),
+        );
     }
 
     /// Commits go on, small and large, and pages are read.
@@ -175,6 +188,10 @@ impl Cluster {
     }
 
     fn kill_all(&mut self, _: &NotingClients, _: [u64; 2]) {
+        self.restart_all();
+    }
+
+    fn restart_all(&mut self) {
         let all: Vec<_> = (1..=6).map(node).chain(["writer".into()]).collect();
         all.iter().for_each(|member| kill_9(&self.disk.0, member));
         all.iter().for_each(|member| self.restart(member));
@@ -198,13 +215,33 @@ fn node(id: u64) -> String {
 #[test]
 fn acknowledged_rows_survive() {
     let Some(disk) = Disk::of_size("5G") else { return };
+    run_accidents(disk, false);
+}
+
+#[test]
+fn acknowledged_rows_survive_with_delay_and_loss() {
+    let Some(disk) = Disk::of_size("5G") else { return };
+    let run = |network: &Network| {
+        network.loss_percent.store(1, std::sync::atomic::Ordering::Relaxed);
+        run_accidents(disk, true);
+        Ok(network.bytes())
+    };
+    assert!(Network::around(run).expect("a network").iter().all(|bytes| *bytes > 1 << 20));
+}
+
+fn run_accidents(disk: Disk, is_across_zones: bool) {
     let number = |name| std::env::var(name).map_or(0, |text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES"));
     let arguments =
         [&["--processes", "-crestart_after_crash=off", "--segment-pages", "4096"], &SETTINGS[..]].concat();
     let server = Server::start_with(&disk.0, unused_port(), &arguments);
     server.psql(&format!("{NOTED_TABLE}; {NOISE}"));
-    let mut cluster = Cluster { disk, server, members: BTreeMap::new(), random: number("FAULT_SEED") };
+    let mut cluster =
+        Cluster { disk, server, members: BTreeMap::new(), random: number("FAULT_SEED"), is_across_zones };
+    if is_across_zones {
+        cluster.restart_all();
+        cluster.wait_until_whole();
+    }
     let (mut noted, kinds): (Vec<Noted>, _) = (Vec::new(), ACCIDENTS.len() as u64);
     for round in (0..).take_while(|round| *round < kinds || Instant::now() < end) {
         let (name, accident) = ACCIDENTS[if round < kinds { round } else { cluster.below(kinds) } as usize];

@@ -1,6 +1,5 @@
 //! A network namespace without a link to anything else, in which all packets between hosts pass a relay that delays them.
 
-use crate::peer::output_of;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -20,6 +19,7 @@ const WRITER: u8 = 7;
 const DELAYS: [Duration; 2] = [Duration::from_micros(100), Duration::from_micros(500)];
 const MTU: usize = 1500;
 
+/// The address of a host.
 pub fn host(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 51, 100, number)
 }
@@ -31,8 +31,8 @@ fn zone_of(number: u8) -> u8 {
 /// What is asked of the relay, and what it counts.
 #[derive(Default)]
 pub struct Network {
+    /// The share of packets to drop.
     pub loss_percent: AtomicU64,
-    /// Bytes inside zones, and between them.
     bytes: [AtomicU64; 2],
 }
 
@@ -51,6 +51,7 @@ impl Network {
         std::thread::scope(|scope| scope.spawn(inside).join().expect("no panic"))
     }
 
+    /// Bytes inside zones, and between them.
     pub fn bytes(&self) -> [u64; 2] {
         self.bytes.each_ref().map(|bytes| bytes.load(Ordering::Relaxed))
     }
@@ -87,7 +88,6 @@ impl Network {
 
 /// All hosts' addresses are local. A rule before the local routes sends what processes say to them out through the relay.
 fn enter_namespace() -> io::Result<Tun> {
-    let ip = |words: &str| output_of(Command::new("ip").args(words.split(' '))).map_err(io::Error::other);
     let name = format!("redoubt-zones-{}", std::process::id());
     ip(&format!("netns add {name}"))?;
     let namespace = File::open(format!("/run/netns/{name}"));
@@ -105,8 +105,14 @@ fn enter_namespace() -> io::Result<Tun> {
         ip(&format!("address add {} dev lo", host(number)))?;
     }
     ip(&format!("route add {}/24 dev zones src {} table 1", host(0), host(WRITER)))?;
-    for rule in ["add priority 1 iif lo table 1", "add priority 2 table local", "delete priority 0"] {
+    for rule in ["add priority 50 iif lo table 1", "add priority 100 table local", "delete priority 0"] {
         ip(&format!("rule {rule}"))?;
     }
     Ok(tun)
+}
+
+fn ip(words: &str) -> io::Result<()> {
+    let output = Command::new("ip").args(words.split(' ')).output()?;
+    let failure = || io::Error::other(format!("ip {words}: {}", String::from_utf8_lossy(&output.stderr)));
+    output.status.success().then_some(()).ok_or_else(failure)
 }
