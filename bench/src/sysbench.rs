@@ -9,7 +9,7 @@ use std::process::Command;
 
 /// Tables, and rows of each. They are made anew before every round, since some loads leave them larger or empty.
 const TABLES: u32 = 4;
-const ROWS: u32 = 10_000;
+const ROWS: u32 = 100_000;
 
 /// Debian's sysbench, unpacked.
 pub struct Sysbench {
@@ -53,7 +53,11 @@ impl Sysbench {
         command.arg(self.root.join("usr/share/sysbench").join(format!("{script}.lua")));
         command.args(["--db-driver=pgsql", "--pgsql-host=127.0.0.1", "--pgsql-user=postgres"]);
         command.args(["--pgsql-db=postgres", &format!("--pgsql-port={}", peer.port())]);
-        command.args([format!("--threads={clients}"), format!("--tables={TABLES}")]);
+        command.args([
+            format!("--threads={clients}"),
+            format!("--tables={TABLES}"),
+            "--rand-type=uniform".into(),
+        ]);
         command.args([format!("--table-size={ROWS}")]).args(arguments);
         // What is wrong it says on standard output.
         let output = command.output().map_err(|error| format!("sysbench: {error}"))?;
