@@ -44,14 +44,15 @@ help:
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make groups         a volume of 13,000 small protection groups grows, commits, fails over and repairs a node  (GROUPS=)"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
-	@echo "make faults         thirty minutes of accidents under load on one machine, thirty of pairs on three; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
+	@echo "make faults         thirty minutes of accidents under load on one machine, thirty with delay and loss, thirty of pairs on three; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
 	@echo "make build          the binary alone: $(BIN)  (PROFILE=dev, also for run and docs, is the build of make test)"
 	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
 	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
-	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=1 packs make optimize's binary; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
+	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=0 skips make optimize; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
+	@echo "make test-upgrade   clusters of the last release, which is built once, are upgraded under load"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
 build:
@@ -82,6 +83,7 @@ optimize:
 	@tools/install-client
 	@packaging/optimize $(BIN)-optimized
 
+PGO ?= 1
 WITH_PGO := $(filter 1,$(PGO))
 package: $(if $(REDOUBT_BIN),,$(if $(WITH_PGO),optimize,build))
 	@packaging/build $(or $(REDOUBT_BIN),$(BIN)$(if $(WITH_PGO),-optimized)) $(DIST)
@@ -95,6 +97,14 @@ test-install:
 	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
+
+LAST_RELEASE := c1547efa
+.PHONY: test-upgrade
+test-upgrade: build
+	@tools/install-client
+	@tools/install-test-tools
+	old=$$(tools/build-release $(LAST_RELEASE)); \
+	REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --ignored --test-threads=1 release
 
 advisories:
 	@tools/check-dependencies --fetch

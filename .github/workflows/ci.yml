@@ -50,7 +50,7 @@ jobs:
       - name: All tests, with the build that users get
         run: make --keep-going test test-all advisories PROFILE=release
         if: env.NIGHTLY == 'true'
-      - run: make package
+      - run: make package PGO=${{ github.ref_type == 'tag' && 1 || 0 }}
         if: github.event_name != 'pull_request'
       - uses: actions/upload-artifact@v4
         if: github.event_name != 'pull_request'

@@ -20,6 +20,7 @@ mod pgbench;
 mod pgbouncer;
 mod readers;
 mod regression;
+mod releases;
 mod replication;
 mod replication_18;
 mod routers;
@@ -28,6 +29,7 @@ mod serverless;
 mod space;
 mod supervision;
 mod two_phase;
+mod without_quorum;
 
 use redoubt_conformance::raw_client::{Message, RawClient, startup};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};

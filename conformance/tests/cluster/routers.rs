@@ -7,7 +7,7 @@ use redoubt_conformance::{etcd, members, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 const TABLE: &str = "CREATE TABLE t AS SELECT generate_series(1, 2000) n";
@@ -25,8 +25,12 @@ struct Machines {
 impl Machines {
     /// The writer starts before the nodes, and they before etcd. The second machine has the reader.
     fn start(settings: &str) -> Self {
+        Self::start_from(&redoubt_binary(), settings)
+    }
+
+    fn start_from(binary: &Path, settings: &str) -> Self {
         let ((first_port, _reserved), home) = (reserve_ports(), scratch_dir("routers"));
-        install(&redoubt_binary(), &home.join("redoubt"));
+        install(binary, &home.join("redoubt"));
         let mut all = Self { home, first_port, _reserved, token: String::new(), running: BTreeMap::new() };
         all.start_etcd();
         let init = format!("cluster init --metadata etcd://{}", local(first_port));
@@ -174,7 +178,16 @@ fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
 
 #[test]
 fn all_machines_are_upgraded_from_a_node_s() {
-    let mut all = Machines::start("");
+    check_upgrade(Machines::start(""));
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn all_machines_are_upgraded_from_the_last_release() {
+    check_upgrade(Machines::start_from(&crate::releases::last_release(), ""));
+}
+
+fn check_upgrade(mut all: Machines) {
     let binary = all.home.join("redoubt");
     install(&redoubt_binary(), &binary);
     let settings = all.home.join("n3/postgresql.local.conf");

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 /// The table has more pages than this, and `shared_buffers` a quarter as many.
 const PAGES: f64 = 2000.0;
-/// In the 512-byte blocks that `stat` counts, for pages that compress well.
-const PATCHES_PER_BLOCK: u64 = 2;
+/// In the 512-byte blocks that `stat` counts.
+const BLOCKS_PER_PATCH: u64 = 2;
 const TABLE: &str = "CREATE TABLE t AS SELECT g AS k, 1 AS n, rpad('secret', 900, 'x') AS filler FROM generate_series(1, 20000) g";
 
 fn start(dir: &Path, setting: &str) -> (Server, u16) {
@@ -163,11 +163,15 @@ fn dropped_tables_leave_the_file_cache() {
         let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
         files.flat_map(|file| file.metadata()).map(|file| file.blocks()).sum()
     };
-    server.psql(TABLE);
+    // It does not compress, so the catalogs are a small part of the cache.
+    server.psql(
+        "CREATE TABLE t AS SELECT k, (SELECT string_agg(sha512(int4send(k * 14 + i)), '') FROM generate_series(1, 14) i)
+         FROM generate_series(1, 20000) k",
+    );
     // A page leaves memory only once it is durable and another comes in, so one pass may write few patches.
     wait_until("most pages have a patch", || {
         server.psql("SELECT max(prosrc) FROM pg_proc; BEGIN; DELETE FROM t WHERE k % 8 = 0; ROLLBACK");
-        blocks("patches") > PAGES as u64 / PATCHES_PER_BLOCK
+        blocks("patches") > PAGES as u64 * BLOCKS_PER_PATCH
     });
     let before = ["pages", "patches"].map(|file| (file, blocks(file)));
     server.psql("DROP TABLE t");

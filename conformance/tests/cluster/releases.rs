@@ -1,0 +1,95 @@
+//! A cluster of the last release serves while its members are replaced. `make test-upgrade` builds that release and runs these.
+
+use crate::maintenance::{install, runs_from, upgrade_under_load};
+use crate::network::output;
+use crate::{Client, Cluster, WHO, reserve_ports, wait};
+use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Format 5 gives these keys another hash.
+const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
+    CREATE TABLE d0 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+    CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+    INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
+
+pub fn last_release() -> PathBuf {
+    std::env::var_os("REDOUBT_LAST_RELEASE").expect("make test-upgrade sets REDOUBT_LAST_RELEASE").into()
+}
+
+fn check_documents(mut client: Client) {
+    (1..=20).for_each(|n| client.check(&format!("SELECT count(*) FROM v WHERE j = '[{n}]'"), "1"));
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn every_layout_is_upgraded_under_load() {
+    for (mode, readers_offset) in [(&[][..], 0), (&["--processes"], 0), (&["--processes", "--readers=1"], 1)]
+    {
+        let (home, (port, _reserved)) = (scratch_dir("release"), reserve_ports());
+        let (binary, dir) = (home.join("redoubt"), home.join("data"));
+        install(&last_release(), &binary);
+        let mut command = Command::new(&binary);
+        command.args(Server::command(&dir, port, mode).get_args());
+        command.args([
+            "-credoubt.switchover_wait_ms=60s",
+            "-credoubt.writer_lease_ms=60s",
+            "-carchive_mode=on",
+        ]);
+        let server = Server::start_by(command, &dir, port);
+        server.psql(DOCUMENTS);
+        let ctl = |words: &[&str]| {
+            output(Command::new(redoubt_binary()).arg("ctl").args(words).arg("-D").arg(&dir))
+        };
+        install(&redoubt_binary(), &binary);
+        check_documents(upgrade_under_load(port, port + readers_offset, || {
+            ctl(&["upgrade"]).unwrap_or_else(|error| error)
+        }));
+        check_documents(Client::connect(port + readers_offset));
+        ctl(&["backup", "drill"]).expect("the archive is whole");
+        server.assert_integrity();
+        install(&last_release(), &binary);
+        assert!(ctl(&["upgrade"]).is_err_and(|error| error.contains("the new binary has directory 4")));
+        assert_eq!(server.stop(), Some(0));
+        let start_old = || {
+            output(Command::new(&binary).args(Server::command(&dir, port, mode).get_args()))
+                .expect_err("refused")
+        };
+        assert!(start_old().contains("has format version 5"));
+        if mode.is_empty() {
+            // As on a machine that has missed the upgrade.
+            fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
+            assert!(start_old().contains("the catalogs are of version 4"));
+        }
+        fs::remove_dir_all(home).expect("removed");
+    }
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn no_old_reader_follows_a_new_writer() {
+    let home = scratch_dir("release");
+    let binary = home.join("redoubt");
+    install(&last_release(), &binary);
+    let cluster = Cluster::start_at(&binary, home.join("data"), 2, |_| Vec::new());
+    let is_new = |reader: &serde_json::Value| {
+        runs_from(&members::pid(&cluster.server.dir, &format!("instance-{}", reader["id"])), &binary)
+    };
+    let new_readers = || cluster.with_role("reader").into_iter().filter(is_new).count();
+    cluster.writer().run(DOCUMENTS);
+    install(&redoubt_binary(), &binary);
+    cluster.kill("instance-2");
+    wait("it is back", || Client::connect_at(crate::local(cluster.server.port + 3), "postgres").is_ok());
+    wait("it is new", || new_readers() == 1);
+    check_documents(cluster.instance(2));
+    assert_eq!(cluster.run("ctl failover --to 2"), "instance-2 is the writer");
+    wait("the old reader has started again", || new_readers() == 2);
+    check_documents(cluster.instance(3));
+    // Its nodes and its router are still old.
+    cluster.writer().after("UPDATE d SET j = j").check(WHO, "instance-2|f");
+    check_documents(upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
+        cluster.run("ctl upgrade")
+    }));
+    fs::remove_file(&binary).expect("removed");
+}

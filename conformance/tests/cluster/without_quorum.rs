@@ -1,0 +1,78 @@
+//! What is answered while no storage node runs: reserved values of sequences, and commits of temporary tables.
+
+use crate::{Client, Cluster, Paused};
+
+const NEXT: &str = "SELECT nextval('s')";
+
+fn pause_nodes(cluster: &Cluster) -> Vec<Paused> {
+    (1..=6).map(|id| cluster.pause(&format!("node-{id}"))).collect()
+}
+
+fn take_values(client: &mut Client, values: std::ops::RangeInclusive<i64>) {
+    values.for_each(|value| client.check(NEXT, &(-5 * value).to_string()));
+}
+
+#[test]
+fn reserved_values_are_skipped_only_after_a_crash() {
+    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    let mut client =
+        cluster.writer().after("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
+    take_values(&mut client, 1..=10);
+    assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
+    cluster.wait_until_whole();
+    take_values(&mut client, 11..=34);
+    client = client.after("SELECT nextval('dropped')").after("DROP SEQUENCE dropped");
+    client.check("SELECT last_value FROM s", "-170");
+    take_values(&mut client, 35..=35);
+    let paused = pause_nodes(&cluster);
+    take_values(&mut client, 36..=60);
+    client.check("SELECT last_value FROM s", "-300");
+    cluster.kill("instance-2");
+    drop(paused);
+    let mut client = cluster.writer();
+    client.check("SELECT last_value FROM s", "-330");
+    take_values(&mut client, 67..=72);
+    cluster.wait_until_whole();
+    client.run("SELECT setval('s', -500)");
+    cluster.kill("instance-1");
+    take_values(&mut cluster.writer(), 101..=101);
+}
+
+#[test]
+fn only_commits_of_temporary_tables_do_not_wait() {
+    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    let mut client = cluster
+        .writer()
+        .after("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
+    let mut work = || {
+        for (statement, sum) in [
+            ("INSERT INTO t (k, n) SELECT g, 1 FROM generate_series(1, 10) g", "10"),
+            ("UPDATE t SET n = 2 WHERE k > 5", "15"),
+            ("INSERT INTO t (k) VALUES (1), (6) ON CONFLICT (k) DO NOTHING", "15"),
+            ("BEGIN ISOLATION LEVEL REPEATABLE READ; UPDATE t SET n = n * 2; COMMIT", "30"),
+            ("BEGIN; SAVEPOINT a; DELETE FROM t; ROLLBACK TO a; DELETE FROM t WHERE k = 1; COMMIT", "28"),
+            ("DELETE FROM t", "0"),
+        ] {
+            client.run(statement);
+            for executor in ["datafusion", "row"] {
+                client.check(
+                    &format!("SET redoubt.executor = {executor}; SELECT coalesce(sum(n), 0) FROM t"),
+                    sum,
+                );
+            }
+        }
+    };
+    // The first turn brings the pages into memory.
+    work();
+    let paused = pause_nodes(&cluster);
+    work();
+    drop(paused);
+    client.run("VACUUM t");
+    client.check("SELECT pg_relation_size('t')", "0");
+    // Others see only what is durable.
+    let mut other = cluster.writer();
+    for rows in 1..=20 {
+        client.run("WITH too AS (INSERT INTO kept VALUES (1)) INSERT INTO t DEFAULT VALUES");
+        other.check("SELECT count(*) FROM kept", &rows.to_string());
+    }
+}
