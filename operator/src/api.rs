@@ -2,6 +2,11 @@
 //!
 //! The schema bounds every number: one object that cannot be decoded would stop the watch of all.
 
+#![expect(
+    clippy::duplicated_attributes,
+    reason = "it takes the types of different columns for one attribute"
+)]
+
 use k8s_openapi::api::core::v1::Toleration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

@@ -209,7 +209,11 @@ impl Namespace {
             let ((), output, errors, status) =
                 tokio::join!(write, read(process.stdout()), read(process.stderr()), status);
             let status = json!(status);
-            let said = if errors.is_empty() { status["message"].to_string() } else { last_lines(&errors) };
+            let said = if errors.is_empty() {
+                status["message"].to_string()
+            } else {
+                last_lines(&format!("{output}{errors}"))
+            };
             match status["details"]["causes"][0]["message"].as_str() {
                 _ if status["status"] == "Success" => Ok(output),
                 // The second is psql's code for an error in its script.

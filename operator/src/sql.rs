@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
 /// Whatever the owner of a database has set for its sessions must not count for the superuser's.
-pub const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c role=none -c default_transaction_read_only=off \
+pub const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c default_transaction_read_only=off \
     -c statement_timeout=0 -c lock_timeout=10s -c client_min_messages=error -c log_statement=none \
     -c log_min_error_statement=panic -c log_min_duration_statement=-1";
 

@@ -80,8 +80,11 @@ impl Manifests<'_> {
         let mut pod = self.pod(Kind::Instance, &["redoubt", "ctl", "backup", "destroy"]);
         pod.option("from", self.record.archive_location());
         pod.reach(self.record.spec.archive.as_ref()?);
-        self.admit(&mut pod);
-        Some(self.task("destroy-archive", pod))
+        self.give_keys(&mut pod);
+        let mut task = self.task("destroy-archive", pod);
+        // A deletion in the foreground would end a pod that the Cluster owns.
+        task["metadata"]["ownerReferences"] = json!([]);
+        Some(task)
     }
 
     pub(super) fn node(&self, zone: usize) -> Value {
@@ -182,6 +185,10 @@ impl Manifests<'_> {
     fn admit(&self, pod: &mut PodSpec) {
         pod.pod["serviceAccountName"] = json!(self.cluster.child("member"));
         pod.pod["automountServiceAccountToken"] = json!(true);
+        self.give_keys(pod);
+    }
+
+    fn give_keys(&self, pod: &mut PodSpec) {
         if let Some(secret) = &self.record.spec.encryption_secret {
             pod.mount_secret("encryption", KEYS_FOLDER, secret);
             pod.variable("REDOUBT_KEY_FILE", json!({ "value": format!("{KEYS_FOLDER}/keys") }));

@@ -96,13 +96,14 @@ impl Pass<'_> {
         Err(Error::Waiting("detaching the clone".into()))
     }
 
-    /// After an interruption there is no writer, until the command is run again in any instance.
+    /// In the writer's pod the command checks before it stops anything. After an interruption there is no writer, until it is
+    /// run again in any instance's.
     pub(super) async fn upgrade_postgres(&self) -> Result {
         let Some(version) = self.record.pending_upgrade() else { return Ok(()) };
         let (words, note) =
             (format!("upgrade-postgres --to={version}"), format!("upgrading to PostgreSQL {version}"));
-        let pod = self.facts.running(Kind::Instance).next();
-        if let Some(pod) = pod {
+        self.any_member()?;
+        if let Some(pod) = self.facts.writer().or_else(|| self.facts.running(Kind::Instance).next()) {
             self.event("Upgrade", &note).await;
             self.namespace
                 .exec(pod, &exclusive_command("/tmp/upgrade.lock", &words), None, LONG_COMMAND_LIMIT)

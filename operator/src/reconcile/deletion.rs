@@ -13,17 +13,20 @@ use kube::api::{DeleteParams, ListParams};
 impl Pass<'_> {
     /// Returns whether the Cluster can go.
     pub(super) async fn finalize(&mut self) -> Result<bool> {
+        self.list_members().await?;
         if self.cluster.spec.deletion_policy != DeletionPolicy::Retain
             && self.stored.is_some()
             && let Err(error) = self.delete_data().await
         {
             return self.write_status(&[("Settled", Err(error))]).await.map(|()| false);
         }
+        if let Some(task) = self.facts.pods.get(&self.cluster.child("destroy-archive")) {
+            self.namespace.delete(task).await?;
+        }
         self.namespace.set_finalizer(self.cluster, false).await.map(|()| true)
     }
 
     async fn delete_data(&mut self) -> Result {
-        self.list_members().await?;
         if self.facts.pods.values().any(|pod| kind_of(pod).is_some()) {
             // Nodes stop last, so that the writer can finish its archive.
             let has_instances = self.facts.pods.values().any(|pod| kind_of(pod) == Some(Kind::Instance));
