@@ -35,7 +35,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("statement", &["columnar", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error", "version"]),
     ("routines", &["statement", "page", "exec", "plan", "analyze", "sql", "catalog", "txn", "functions", "error", "version"]),
     ("extensions", &["sql", "catalog", "functions", "error", "version"]),
-    ("postgis", &["extensions", "catalog", "functions", "error"]),
+    ("postgis", &["extensions", "catalog", "functions", "error", "version"]),
     ("commands", &["extensions", "routines", "statement", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error", "version"]),
     ("session", &["extensions", "commands", "routines", "statement", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error", "version"]),
     ("wire", &["session", "functions", "error", "version", "page"]),

@@ -1,11 +1,21 @@
 //! The extension `postgis`, written from PostGIS's manual and its answers. `README.md` has the map.
 
+mod accessors;
 pub mod boxes;
 pub mod calls;
+mod constructors;
+mod curves;
+mod dump;
+mod edit;
+mod formats;
+mod grids;
+mod management;
 pub mod model;
 mod planar;
 mod spatial;
 pub mod stored;
+mod systems;
+mod types;
 
 use redoubt_extensions::Extension;
 use redoubt_extensions::definition::Definition;
@@ -20,6 +30,15 @@ pub const EXTENSION: Extension = Extension {
 };
 
 fn define(x: &mut Definition) {
+    types::define(x);
+    formats::define(x);
+    constructors::define(x);
+    accessors::define(x);
+    edit::define(x);
+    dump::define(x);
+    curves::define(x);
+    grids::define(x);
     spatial::define(x);
     planar::define(x);
+    management::define(x);
 }

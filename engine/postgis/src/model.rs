@@ -260,6 +260,27 @@ impl Shape {
         }
     }
 
+    /// A collection's members; none of another shape.
+    pub fn members(&self) -> &[Shape] {
+        if let Shape::Collection(_, members) = self { members } else { &[] }
+    }
+
+    /// Its single points, curves and surfaces. Unlike in [`Shape::leaves`], compound curves and curve polygons stay whole.
+    pub fn into_parts(self) -> Vec<Shape> {
+        match self {
+            Shape::Collection(kind, members) if kind.multi() == Kind::GeometryCollection => {
+                members.into_iter().flat_map(Shape::into_parts).collect()
+            }
+            _ => vec![self],
+        }
+    }
+
+    /// The first kind in it that is neither one of the seven simple ones nor in `also`.
+    pub fn kind_outside(&self, also: &[Kind]) -> Option<Kind> {
+        let own = Some(self.kind()).filter(|kind| *kind > Kind::GeometryCollection && !also.contains(kind));
+        own.or_else(|| self.members().iter().find_map(|member| member.kind_outside(also)))
+    }
+
     /// The shapes in it that are no collections, at any depth; or itself.
     pub fn leaves(&self) -> impl Iterator<Item = &Shape> {
         let (mut current, mut outer) = (std::slice::from_ref(self).iter(), Vec::new());
@@ -342,6 +363,11 @@ impl Geometry {
     /// A point in the plane.
     pub fn point(srid: i32, x: f64, y: f64) -> Geometry {
         Geometry { srid, dims: Dims::XY, shape: Shape::Point(Some(Coord::xy(x, y))) }
+    }
+
+    /// With its shape changed.
+    pub fn map(self, change: impl FnOnce(Shape) -> Shape) -> Geometry {
+        Geometry { shape: change(self.shape), ..self }
     }
 
     /// Another shape with this one's SRID and dimensions.

@@ -62,7 +62,7 @@ pub fn narrowest(mut members: Vec<Shape>, empty: Kind) -> Shape {
 /// With segments in place of arcs.
 pub fn straightened(shape: &Shape) -> PgResult<Cow<'_, Shape>> {
     Ok(if is_curved(shape) {
-        return Err(redoubt_error::PgError::unsupported("computing with curves"));
+        Cow::Owned(crate::curves::linearized(shape.clone())?)
     } else {
         Cow::Borrowed(shape)
     })

@@ -1,0 +1,284 @@
+//! The properties and parts of a geometry.
+
+use crate::calls::error;
+use crate::edit::collections::homogenized;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use crate::scalar;
+use crate::stored::Stored;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use std::collections::HashMap;
+
+pub(crate) fn define(x: &mut Definition) {
+    for first in ["geom geometry", "geog geography"] {
+        x.function(&format!("st_srid({first}) int4"), scalar!(|g: Stored| g.srid));
+        x.function(
+            &format!("geometrytype({first}) text"),
+            scalar!(|g: Stored| g.kind.name().to_uppercase() + if g.dims == Dims::XYM { "M" } else { "" }),
+        );
+    }
+    x.function("st_geometrytype(geometry) text", scalar!(|g: Stored| format!("ST_{}", g.kind.name())));
+    x.function("st_x(geometry) float8", scalar!(|g: Stored| position(g, 'X')?.map(|at| at.x)));
+    x.function("st_y(geometry) float8", scalar!(|g: Stored| position(g, 'Y')?.map(|at| at.y)));
+    x.function(
+        "st_z(geometry) float8",
+        scalar!(|g: Stored| position(g, 'Z')?.filter(|_| g.dims.z).map(|at| at.z)),
+    );
+    x.function(
+        "st_m(geometry) float8",
+        scalar!(|g: Stored| position(g, 'M')?.filter(|_| g.dims.m).map(|at| at.m)),
+    );
+    x.function("st_ndims(geometry) int2", scalar!(|g: Stored| g.dims.count() as i16));
+    x.function("st_coorddim(geometry geometry) int2", scalar!(|g: Stored| g.dims.count() as i16));
+    x.function("st_zmflag(geometry) int2", scalar!(|g: Stored| i16::from(g.dims.flags())));
+    x.function("st_dimension(geometry) int4", scalar!(|g: Geometry| dimension(&g.shape, g.dims)));
+    x.function("st_isempty(geometry) bool", scalar!(|g: Stored| g.is_empty()));
+    x.function(
+        "st_iscollection(geometry) bool",
+        scalar!(|g: Stored| matches!(Shape::empty(g.kind), Shape::Collection(..))),
+    );
+    x.function("st_isclosed(geometry) bool", scalar!(|g: Geometry| is_closed(&g.shape, g.dims)));
+    x.function("st_hasarc(geometry geometry) bool", scalar!(|g: Geometry| g.shape.has_arc()));
+    x.function("st_npoints(geometry) int4", scalar!(|g: Geometry| g.shape.coords().count() as i32));
+    x.function(
+        "st_numpoints(geometry) int4",
+        scalar!(|g: Geometry| is_curve(&g).then(|| g.shape.coords().count() as i32)),
+    );
+    x.function(
+        "st_nrings(geometry) int4",
+        scalar!(|g: Geometry| g.shape.into_parts().into_iter().filter_map(rings).flatten().count() as i32),
+    );
+    x.function("st_memsize(geometry) int4", scalar!(|g: Geometry| serialized_bytes(&g) as i32));
+    x.function("st_summary(geometry) text", scalar!(|g: Geometry| summary(&g, &g.shape, "", 0)));
+    x.function("st_summary(geography) text", scalar!(|g: Geometry| summary(&g, &g.shape, "G", 0)));
+    for name in ["st_orderingequals", "_st_orderingequals"] {
+        x.function(
+            &format!("{name}(geom1 geometry, geom2 geometry) bool"),
+            scalar!(|a: Stored, b: Stored| a.bytes == b.bytes),
+        );
+    }
+    define_parts(x);
+}
+
+fn define_parts(x: &mut Definition) {
+    x.function("st_numgeometries(geometry) int4", scalar!(|g: Geometry| members(&g.shape).len() as i32));
+    x.function(
+        "st_geometryn(geometry, int4) geometry",
+        scalar!(|g: Geometry, n: i32| nth(members(&g.shape), n).map(|member| g.with(member))),
+    );
+    x.function(
+        "st_numpatches(geometry) int4",
+        scalar!(|g: Geometry| patches(&g).map(|all| all.len() as i32)),
+    );
+    x.function(
+        "st_patchn(geometry, int4) geometry",
+        scalar!(|g: Geometry, n: i32| patches(&g).and_then(|all| nth(all, n)).map(|patch| g.with(patch))),
+    );
+    for name in ["st_numinteriorring", "st_numinteriorrings"] {
+        x.function(
+            &format!("{name}(geometry) int4"),
+            scalar!(|g: Geometry| rings(g.shape).map(|all| all.len().saturating_sub(1) as i32)),
+        );
+    }
+    x.function(
+        "st_exteriorring(geometry) geometry",
+        scalar!(|g: Geometry| {
+            rings(g.shape)
+                .map(|all| Geometry { shape: nth(&all, 1).unwrap_or(Shape::empty(Kind::LineString)), ..g })
+        }),
+    );
+    x.function(
+        "st_interiorringn(geometry, int4) geometry",
+        scalar!(|g: Geometry, n: i32| {
+            rings(g.shape).and_then(|all| nth(all.get(1..)?, n)).map(|shape| Geometry { shape, ..g })
+        }),
+    );
+    x.function(
+        "st_startpoint(geometry) geometry",
+        scalar!(|g: Geometry| g.shape.coords().next().map(|at| g.with(point(at)))),
+    );
+    x.function("st_endpoint(geometry) geometry", scalar!(|g: Geometry| vertex(&g, -1)));
+    x.function("st_pointn(geometry, int4) geometry", scalar!(|g: Geometry, n: i32| vertex(&g, n)));
+    x.function("st_points(geometry) geometry", scalar!(|g: Geometry| g.with(multi_point(g.shape.coords()))));
+    x.function("st_boundary(geometry) geometry", scalar!(|g: Geometry| g.map(boundary)));
+}
+
+/// Whether the first and the last position agree in X, Y and Z.
+pub(crate) fn ends_meet(mut path: impl Iterator<Item = Coord>) -> bool {
+    path.next().is_some_and(|first| place(first) == place(path.last().unwrap_or(first)))
+}
+
+/// 0 for points, 1 for curves, 2 for surfaces and 3 for solids.
+pub(crate) fn dimension(shape: &Shape, dims: Dims) -> i32 {
+    match shape.kind() {
+        Kind::Point | Kind::MultiPoint => 0,
+        Kind::LineString
+        | Kind::CircularString
+        | Kind::CompoundCurve
+        | Kind::MultiLineString
+        | Kind::MultiCurve => 1,
+        Kind::PolyhedralSurface if is_closed(shape, dims) => 3,
+        Kind::GeometryCollection => {
+            shape.members().iter().map(|member| dimension(member, dims)).max().unwrap_or(0)
+        }
+        _ => 2,
+    }
+}
+
+/// The rings of a single surface, as curves.
+pub(crate) fn rings(shape: Shape) -> Option<Vec<Shape>> {
+    match shape {
+        Shape::Polygon(rings) => Some(rings.into_iter().map(Shape::LineString).collect()),
+        Shape::Triangle(ring) => Some(Vec::from_iter((!ring.is_empty()).then_some(Shape::LineString(ring)))),
+        Shape::Collection(Kind::CurvePolygon, rings) => Some(rings),
+        _ => None,
+    }
+}
+
+pub(crate) fn position(g: Stored<'_>, letter: char) -> PgResult<Option<Coord>> {
+    if g.kind == Kind::Point {
+        Ok(g.point())
+    } else {
+        Err(error(format!("Argument to ST_{letter}() must have type POINT")))
+    }
+}
+
+fn point(at: Coord) -> Shape {
+    Shape::Point(Some(at))
+}
+
+fn multi_point(positions: impl Iterator<Item = Coord>) -> Shape {
+    Shape::Collection(Kind::MultiPoint, positions.map(point).collect())
+}
+
+fn place(at: Coord) -> [u64; 3] {
+    [at.x, at.y, at.z].map(|value| (value + 0.0).to_bits())
+}
+
+fn is_curve(g: &Geometry) -> bool {
+    Kind::MultiCurve.admits(g.kind())
+}
+
+/// A single shape is its own first member.
+fn members(shape: &Shape) -> &[Shape] {
+    match shape {
+        _ if shape.is_empty() => &[],
+        Shape::Collection(_, members) => members,
+        _ => std::slice::from_ref(shape),
+    }
+}
+
+fn patches(g: &Geometry) -> Option<&[Shape]> {
+    (g.kind() == Kind::PolyhedralSurface).then(|| members(&g.shape))
+}
+
+/// Counts from 1.
+fn nth<T: Clone>(items: &[T], n: i32) -> Option<T> {
+    items.get(usize::try_from(n).ok()?.checked_sub(1)?).cloned()
+}
+
+/// Counts from 1, or back from -1.
+fn vertex(g: &Geometry, n: i32) -> Option<Geometry> {
+    let path = is_curve(g).then(|| Vec::from_iter(g.shape.coords()))?;
+    nth(&path, if n < 0 { n + 1 + path.len() as i32 } else { n }).map(|at| g.with(point(at)))
+}
+
+fn is_closed(shape: &Shape, dims: Dims) -> bool {
+    match shape {
+        _ if shape.is_empty() => false,
+        Shape::Collection(Kind::CompoundCurve, _) => ends_meet(shape.coords()),
+        Shape::Collection(Kind::PolyhedralSurface | Kind::Tin, faces) => {
+            let mut faces_at = HashMap::<_, usize>::new();
+            for edge in faces.iter().filter_map(|face| face.paths().next()).flat_map(|shell| shell.windows(2))
+            {
+                let (a, b) = (place(edge[0]), place(edge[1]));
+                *faces_at.entry((a.min(b), a.max(b))).or_default() += 1;
+            }
+            dims.z && faces.len() > 3 && faces_at.iter().all(|((a, b), count)| a == b || *count == 2)
+        }
+        Shape::Collection(_, members) => members.iter().all(|member| is_closed(member, dims)),
+        _ => shape.paths().all(|path| ends_meet(path.iter().copied())),
+    }
+}
+
+fn boundary(shape: Shape) -> Shape {
+    match shape.kind() {
+        kind @ (Kind::Point | Kind::MultiPoint) => Shape::empty(kind),
+        Kind::Polygon | Kind::Triangle => {
+            homogenized(Shape::Collection(Kind::MultiLineString, rings(shape).unwrap_or_default()))
+        }
+        Kind::CurvePolygon => Shape::Collection(Kind::MultiCurve, rings(shape).unwrap_or_default()),
+        Kind::LineString
+        | Kind::CircularString
+        | Kind::CompoundCurve
+        | Kind::MultiLineString
+        | Kind::MultiCurve => {
+            // The places where an odd number of curves end.
+            let mut odd = HashMap::new();
+            let ends = Vec::from_iter(
+                shape.paths().flat_map(|path| path.first().into_iter().chain(path.last())).copied(),
+            );
+            for (number, end) in ends.iter().enumerate() {
+                if odd.remove(&place(*end)).is_none() {
+                    odd.insert(place(*end), number);
+                }
+            }
+            multi_point(
+                ends.into_iter()
+                    .enumerate()
+                    .filter(|(number, end)| odd.get(&place(*end)) == Some(number))
+                    .map(|(_, end)| end),
+            )
+        }
+        _ => homogenized(Shape::Collection(
+            Kind::GeometryCollection,
+            shape.members().iter().cloned().map(boundary).collect(),
+        )),
+    }
+}
+
+/// Whether PostGIS stores a box with it.
+fn is_boxed(shape: &Shape) -> bool {
+    let is_plain =
+        matches!(shape.kind(), Kind::Point | Kind::MultiPoint | Kind::LineString | Kind::MultiLineString);
+    !(shape.is_empty() || is_plain && shape.members().len() < 2 && shape.coords().nth(2).is_none())
+}
+
+/// Its size in PostGIS, which applications compare with numbers that they took there.
+fn serialized_bytes(g: &Geometry) -> usize {
+    fn words(shape: &Shape) -> usize {
+        1 + match shape {
+            Shape::Polygon(rings) => rings.len().div_ceil(2),
+            _ => shape.members().iter().map(words).sum(),
+        }
+    }
+    8 * (1 + words(&g.shape) + g.dims.count() * (g.shape.coords().count() + usize::from(is_boxed(&g.shape))))
+}
+
+fn summary(g: &Geometry, shape: &Shape, geodetic: &str, indent: usize) -> String {
+    let (boxed, located) =
+        (if indent == 0 && is_boxed(shape) { "B" } else { "" }, if g.srid == 0 { "" } else { "S" });
+    let head =
+        format!("{:indent$}{}[{}{boxed}{geodetic}{located}]", "", shape.kind().name(), g.dims.suffix());
+    let (noun, lines): (_, Vec<String>) = match shape {
+        Shape::Point(_) => return head,
+        Shape::Polygon(rings) => (
+            "ring",
+            rings
+                .iter()
+                .enumerate()
+                .map(|(at, ring)| format!("   ring {at} has {} points", ring.len()))
+                .collect(),
+        ),
+        Shape::Collection(_, members) => {
+            ("element", members.iter().map(|member| summary(g, member, geodetic, indent + 2)).collect())
+        }
+        _ => return format!("{head} with {} points", shape.coords().count()),
+    };
+    format!(
+        "{head} with {} {noun}{}{}",
+        lines.len(),
+        ["s", ":\n", "s:\n"][lines.len().min(2)],
+        lines.join("\n")
+    )
+}

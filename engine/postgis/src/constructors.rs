@@ -1,0 +1,141 @@
+//! Geometries from numbers and from simpler geometries.
+
+use crate::boxes::Bounds;
+use crate::calls::{Geometries, aggregate, argument, error, gather, notice};
+use crate::formats::is_closed;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use crate::types::valid_srid;
+use crate::{gathered, scalar};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::IntoDatum;
+use redoubt_functions::{CallContext, Datum, Env};
+
+pub(crate) fn define(x: &mut Definition) {
+    const PLANE: &str = "xcoordinate float8, ycoordinate float8";
+    x.function("st_point(float8, float8) geometry", point::<false, false>);
+    x.function("st_point(float8, float8, srid int4) geometry", point::<false, false>);
+    x.function("st_makepoint(float8, float8) geometry", point::<false, false>);
+    x.function("st_makepoint(float8, float8, float8) geometry", point::<true, false>);
+    x.function("st_makepoint(float8, float8, float8, float8) geometry", point::<true, true>);
+    x.function("st_makepointm(float8, float8, float8) geometry", point::<false, true>);
+    x.function(
+        &format!("st_pointz({PLANE}, zcoordinate float8, srid int4 = 0) geometry"),
+        point::<true, false>,
+    );
+    x.function(
+        &format!("st_pointm({PLANE}, mcoordinate float8, srid int4 = 0) geometry"),
+        point::<false, true>,
+    );
+    x.function(
+        &format!("st_pointzm({PLANE}, zcoordinate float8, mcoordinate float8, srid int4 = 0) geometry"),
+        point::<true, true>,
+    );
+    x.function(
+        "st_makeenvelope(float8, float8, float8, float8, int4 = 0) geometry",
+        scalar!(ctx, |left: f64, bottom: f64, right: f64, top: f64, srid: i32| {
+            let shape = Bounds { min: Coord::xy(left, bottom), max: Coord::xy(right, top) }.polygon();
+            Geometry { srid: valid_srid(srid, ctx.env), dims: Dims::XY, shape }
+        }),
+    );
+    x.function(
+        "st_makeline(geom1 geometry, geom2 geometry) geometry",
+        scalar!(ctx, |a: Geometry, b: Geometry| {
+            if a.kind().max(b.kind()) > Kind::LineString {
+                return Err(error("Input geometries must be points or lines"));
+            }
+            a.check_same_srid(&b, "LWGEOM_makeline")?;
+            line(Geometries(vec![a, b]), ctx.env)
+        }),
+    );
+    x.function("st_makeline(geometry[]) geometry", scalar!(ctx, |parts: Geometries| line(parts, ctx.env)));
+    aggregate(
+        x,
+        "st_makeline(geometry) geometry",
+        ("pgis_makeline_transfn", gather),
+        ("pgis_makeline_finalfn", gathered!(ctx, |rows| line(Geometries::of_rows(rows)?, ctx.env))),
+    );
+    x.function(
+        "st_linefrommultipoint(geometry) geometry",
+        scalar!(|g: Geometry| {
+            if g.kind() != Kind::MultiPoint {
+                return Err(error("makeline: input must be a multipoint"));
+            }
+            g.with(Shape::LineString(g.shape.coords().collect()))
+        }),
+    );
+    x.function("st_makepolygon(geometry) geometry", scalar!(|shell: Geometry| polygon(shell, Vec::new())));
+    x.function(
+        "st_makepolygon(geometry, geometry[]) geometry",
+        scalar!(|shell: Geometry, holes: Geometries| polygon(shell, holes.0)),
+    );
+    x.function(
+        "st_polygon(geometry, int4) geometry",
+        scalar!(ctx, |shell: Geometry, srid: i32| {
+            polygon(Geometry { srid: valid_srid(srid, ctx.env), ..shell }, Vec::new())
+        }),
+    );
+}
+
+/// The ordinates, and perhaps an SRID.
+fn point<const Z: bool, const M: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (dims, mut ordinates) = (Dims { z: Z, m: M }, [0.0; 4]);
+    for (at, ordinate) in ordinates[..dims.count()].iter_mut().enumerate() {
+        *ordinate = argument(args, at)?;
+    }
+    let srid = valid_srid(argument::<Option<i32>>(args, dims.count())?.unwrap_or(0), ctx.env);
+    Geometry { srid, dims, shape: Shape::Point(Some(Coord::from_ordinates(dims, ordinates))) }.into_datum()
+}
+
+fn line(Geometries(mut parts): Geometries, env: &dyn Env) -> PgResult<Option<Geometry>> {
+    if parts.is_empty() {
+        return Ok(None);
+    }
+    parts.retain(|part| matches!(part.kind(), Kind::Point | Kind::MultiPoint | Kind::LineString));
+    let Some(first) = parts.first() else {
+        notice(env, "No points or linestrings in input array");
+        return Ok(None);
+    };
+    let (mut path, mut dims) = (Vec::<Coord>::new(), first.dims);
+    for part in &parts {
+        first.check_same_srid(part, "LWGEOM_makeline_garray")?;
+        dims = dims.union(part.dims);
+        let continues = part.kind() == Kind::LineString
+            && path.last().zip(part.shape.coords().next()).is_some_and(|(end, start)| end.same_xy(start));
+        path.extend(part.shape.coords().skip(usize::from(continues)));
+    }
+    Ok(Some(Geometry { srid: first.srid, dims, shape: Shape::LineString(path) }))
+}
+
+fn polygon(shell: Geometry, holes: Vec<Geometry>) -> PgResult<Geometry> {
+    let (srid, dims) = (shell.srid, shell.dims);
+    let ring = |(at, g): (usize, Geometry)| {
+        let Shape::LineString(ring) = g.shape else {
+            return Err(error(if at == 0 {
+                "Shell is not a line".into()
+            } else {
+                format!("Hole {} is not a line", at - 1)
+            }));
+        };
+        let role = if at == 0 { "shell" } else { "holes" };
+        let fault = if g.srid != srid {
+            "mixed SRIDs in input lines".into()
+        } else if g.dims != dims {
+            "mixed dimensioned rings".into()
+        } else if ring.len() < 4 {
+            format!("{role} must have at least 4 points")
+        } else if !is_closed(&ring) {
+            format!("{role} must be closed")
+        } else {
+            return Ok(ring);
+        };
+        Err(error(format!("lwpoly_from_lwlines: {fault}")))
+    };
+    Ok(Geometry {
+        srid,
+        dims,
+        shape: Shape::Polygon(
+            [shell].into_iter().chain(holes).enumerate().map(ring).collect::<PgResult<_>>()?,
+        ),
+    })
+}

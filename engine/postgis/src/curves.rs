@@ -1,0 +1,178 @@
+//! Between curves and straight segments.
+
+use crate::accessors::rings;
+use crate::boxes::circle_through;
+use crate::calls::error;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::scalar;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::{interrupts, memory};
+use std::f64::consts::{FRAC_PI_2, TAU};
+
+const MAX_SEGMENTS_PER_ARC: f64 = 1e7;
+const SYMMETRIC: i32 = 1;
+const RETAIN_ANGLE: i32 = 2;
+
+pub(crate) fn define(x: &mut Definition) {
+    x.function(
+        "st_curvetoline(geom geometry, tol float8 = 32, toltype int4 = 0, flags int4 = 0) geometry",
+        scalar!(|g: Geometry, tolerance: f64, meaning: i32, flags: i32| {
+            Geometry { shape: Stroke { tolerance, meaning, flags }.shape(g.shape)?, ..g }
+        }),
+    );
+    x.function("st_forcecurve(geometry) geometry", scalar!(|g: Geometry| g.map(as_curve)));
+    for version in ["", ", version text"] {
+        x.function(
+            &format!("st_forcesfs(geometry{version}) geometry"),
+            scalar!(|g: Geometry, version: Option<&str>| {
+                let shape = linearized(g.shape)?;
+                Geometry { shape: if version == Some("1.2") { shape } else { without_surfaces(shape) }, ..g }
+            }),
+        );
+    }
+}
+
+/// With 32 segments in place of each quarter of a circle.
+pub(crate) fn linearized(shape: Shape) -> PgResult<Shape> {
+    Stroke { tolerance: 32.0, meaning: 0, flags: 0 }.shape(shape)
+}
+
+fn as_curve(shape: Shape) -> Shape {
+    match shape {
+        Shape::LineString(_) if shape.is_empty() => Shape::empty(Kind::CompoundCurve),
+        Shape::LineString(_) => Shape::Collection(Kind::CompoundCurve, vec![shape]),
+        Shape::Polygon(_) => Shape::Collection(Kind::CurvePolygon, rings(shape).unwrap_or_default()),
+        Shape::Collection(Kind::MultiLineString, members) => Shape::Collection(Kind::MultiCurve, members),
+        Shape::Collection(Kind::MultiPolygon, members) => Shape::Collection(Kind::MultiSurface, members),
+        _ => shape,
+    }
+}
+
+fn without_surfaces(shape: Shape) -> Shape {
+    match shape {
+        Shape::Triangle(ring) => Shape::Polygon(Vec::from_iter((!ring.is_empty()).then_some(ring))),
+        Shape::Collection(Kind::Tin | Kind::PolyhedralSurface | Kind::GeometryCollection, members) => {
+            Shape::Collection(Kind::GeometryCollection, members.into_iter().map(without_surfaces).collect())
+        }
+        _ => shape,
+    }
+}
+
+/// The arguments of `ST_CurveToLine`.
+struct Stroke {
+    tolerance: f64,
+    meaning: i32,
+    flags: i32,
+}
+
+impl Stroke {
+    fn shape(&self, shape: Shape) -> PgResult<Shape> {
+        Ok(match shape {
+            Shape::CircularString(_) | Shape::Collection(Kind::CompoundCurve, _) => {
+                Shape::LineString(self.path(&shape)?)
+            }
+            Shape::Collection(Kind::CurvePolygon, rings) => {
+                Shape::Polygon(rings.iter().map(|ring| self.path(ring)).collect::<PgResult<_>>()?)
+            }
+            Shape::Collection(kind, members) => {
+                let kind = match kind {
+                    Kind::MultiCurve => Kind::MultiLineString,
+                    Kind::MultiSurface => Kind::MultiPolygon,
+                    _ => kind,
+                };
+                Shape::Collection(
+                    kind,
+                    members.into_iter().map(|member| self.shape(member)).collect::<PgResult<_>>()?,
+                )
+            }
+            _ => shape,
+        })
+    }
+
+    fn path(&self, curve: &Shape) -> PgResult<Vec<Coord>> {
+        let mut out = Vec::new();
+        for section in curve.leaves() {
+            let Shape::CircularString(path) = section else {
+                out.extend(section.coords());
+                continue;
+            };
+            for arc in path.windows(3).step_by(2) {
+                out.push(arc[0]);
+                out.extend(self.between_ends([arc[0], arc[1], arc[2]])?);
+            }
+            out.extend(path.last());
+        }
+        if curve.kind() == Kind::CompoundCurve {
+            out.dedup();
+        }
+        Ok(out)
+    }
+
+    /// The angle of one segment.
+    fn step(&self, radius: f64) -> PgResult<f64> {
+        let tolerance = self.tolerance;
+        let rule = match self.meaning {
+            0 if tolerance.fract() != 0.0 => "segments per quadrant must be an integer value",
+            0 if tolerance >= 1.0 => return Ok(FRAC_PI_2 / tolerance),
+            0 => "segments per quadrant must be at least 1",
+            1 if tolerance > 0.0 => return Ok(4.0 * (tolerance / radius / 2.0).min(1.0).sqrt().asin()),
+            1 => "max deviation must be bigger than 0",
+            2 if tolerance > 0.0 => return Ok(tolerance),
+            2 => "max angle must be bigger than 0",
+            other => return Err(error(format!("lwarc_linearize: unsupported tolerance type {other}"))),
+        };
+        Err(error(format!("lwarc_linearize: {rule}, got {tolerance}")))
+    }
+
+    fn between_ends(&self, arc @ [start, middle, end]: [Coord; 3]) -> PgResult<Vec<Coord>> {
+        let Some((center, radius)) = circle_through(arc) else { return Ok(vec![middle]) };
+        let is_clockwise =
+            (middle.x - start.x) * (end.y - start.y) < (middle.y - start.y) * (end.x - start.x);
+        let is_mirrored = is_clockwise && self.flags & SYMMETRIC != 0;
+        let (start, end) = if is_mirrored { (end, start) } else { (start, end) };
+        let sign = if is_clockwise && !is_mirrored { -1.0 } else { 1.0 };
+        let bearing = |at: Coord| (at.y - center.y).atan2(at.x - center.x);
+        let first = bearing(start);
+        let turn_to = |at| (sign * (bearing(at) - first)).rem_euclid(TAU);
+        let (to_middle, (whole, least)) =
+            (turn_to(middle), if start.same_xy(end) { (TAU, 3.0) } else { (turn_to(end), 2.0) });
+        let mut step = self.step(radius)?;
+        if (whole / step).ceil() < least {
+            step = whole / least;
+        }
+        let mut lead = 0.0;
+        if self.flags & SYMMETRIC != 0 {
+            if self.flags & RETAIN_ANGLE == 0 {
+                step = whole / (whole / step).ceil();
+            } else {
+                lead = (whole - step * (whole / step).trunc()) / 2.0;
+            }
+        }
+        let segments = ((whole - lead) / step - 1e-9).ceil();
+        if segments > MAX_SEGMENTS_PER_ARC {
+            return Err(PgError::new(
+                code::PROGRAM_LIMIT_EXCEEDED,
+                format!("an arc would have more than {MAX_SEGMENTS_PER_ARC} segments"),
+            ));
+        }
+        interrupts::check()?;
+        memory::claim(2 * segments as usize * size_of::<Coord>())?;
+        let position = |number: u32| {
+            let turn = lead + step * f64::from(number);
+            let (from, to, share) = if turn <= to_middle {
+                (start, middle, turn / to_middle)
+            } else {
+                (middle, end, (turn - to_middle) / (whole - to_middle))
+            };
+            let (sin, cos) = (first + sign * turn).sin_cos();
+            Coord {
+                x: center.x + radius * cos,
+                y: center.y + radius * sin,
+                ..from.zip(to, |a, b| a + (b - a) * share)
+            }
+        };
+        let numbers = u32::from(lead <= 0.0)..segments as u32;
+        Ok(if is_mirrored { numbers.rev().map(position).collect() } else { numbers.map(position).collect() })
+    }
+}

@@ -1,0 +1,95 @@
+//! A row for each part, ring, segment or point of a geometry, with the path that leads to it.
+
+use crate::calls::{error, result_row};
+use crate::model::{Coord, Geometry, Shape};
+use crate::set;
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::array;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::IntoDatum;
+use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
+
+pub(crate) fn define(x: &mut Definition) {
+    x.set_function(
+        "st_dump(geometry) setof geometry_dump",
+        set!(ctx, |g: Geometry| Dump::run(ctx, &g, |dump, leaf| dump.emit(&[], leaf.clone()))?),
+    );
+    x.set_function(
+        "st_dumppoints(geometry) setof geometry_dump",
+        set!(ctx, |g: Geometry| {
+            Dump::run(ctx, &g, |dump, leaf| dump.windows(leaf, 1, |run| Shape::Point(Some(run[0]))))?
+        }),
+    );
+    x.set_function(
+        "st_dumpsegments(geometry) setof geometry_dump",
+        set!(ctx, |g: Geometry| {
+            Dump::run(ctx, &g, |dump, leaf| {
+                if leaf.has_arc() {
+                    Ok(())
+                } else {
+                    dump.windows(leaf, 2, |run| Shape::LineString(run.into()))
+                }
+            })?
+        }),
+    );
+    x.set_function(
+        "st_dumprings(geometry) setof geometry_dump",
+        set!(ctx, |g: Geometry| {
+            let Shape::Polygon(_) = g.shape else { return Err(error("Input is not a polygon")) };
+            Dump::run(ctx, &g, |dump, leaf| {
+                leaf.paths()
+                    .zip(0..)
+                    .try_for_each(|(ring, at)| dump.emit(&[at], Shape::Polygon(vec![ring.into()])))
+            })?
+        }),
+    );
+}
+
+type Visit = fn(&mut Dump<'_>, &Shape) -> PgResult<()>;
+
+struct Dump<'a> {
+    ctx: &'a CallContext<'a>,
+    whole: &'a Geometry,
+    path: Vec<i32>,
+    rows: Vec<Datum>,
+}
+
+impl Dump<'_> {
+    fn run(ctx: &CallContext<'_>, whole: &Geometry, visit: Visit) -> PgResult<Vec<Datum>> {
+        let mut dump = Dump { ctx, whole, path: Vec::new(), rows: Vec::new() };
+        if !whole.is_empty() {
+            dump.descend(&whole.shape, visit)?;
+        }
+        Ok(dump.rows)
+    }
+
+    fn descend(&mut self, shape: &Shape, visit: Visit) -> PgResult<()> {
+        let Shape::Collection(_, members) = shape else { return visit(self, shape) };
+        for (member, at) in members.iter().zip(1..) {
+            self.path.push(at);
+            self.descend(member, visit)?;
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    /// A row for each run of so many positions.
+    fn windows(&mut self, leaf: &Shape, length: usize, shape: fn(&[Coord]) -> Shape) -> PgResult<()> {
+        let has_rings = matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_));
+        for (path, ring) in leaf.paths().zip(1..) {
+            for (run, at) in path.windows(length).zip(1..) {
+                self.emit(&[ring, at][usize::from(!has_rings)..], shape(run))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn emit(&mut self, steps: &[i32], shape: Shape) -> PgResult<()> {
+        interrupts::check()?;
+        let path = array(types::INT4, self.path.iter().chain(steps).copied()).into_datum()?;
+        memory::keep_value(
+            &mut self.rows,
+            result_row(self.ctx, vec![path, self.whole.with(shape).into_datum()?])?,
+        )
+    }
+}

@@ -1,0 +1,105 @@
+//! Making collections, and sorting their members out.
+
+use crate::calls::{Geometries, aggregate, error, gather};
+use crate::model::{Geometry, Kind, Shape};
+use crate::{gathered, scalar};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::{Aggregate, Definition};
+use std::collections::BTreeMap;
+
+pub(super) fn define(x: &mut Definition) {
+    x.function(
+        "st_collect(geom1 geometry, geom2 geometry) geometry",
+        scalar!(|a: Option<Geometry>, b: Option<Geometry>| match (a, b) {
+            (Some(a), Some(b)) => collect(Geometries(vec![a, b]), "LWGEOM_collect")?,
+            (a, b) => a.or(b),
+        }),
+    )
+    .called_on_null();
+    x.aggregate(
+        "st_memcollect(geometry) geometry",
+        Aggregate { transition: "st_collect", last: None, initial: None },
+    );
+    x.function(
+        "st_collect(geometry[]) geometry",
+        scalar!(|all: Geometries| collect(all, "LWGEOM_collect_garray")),
+    );
+    aggregate(
+        x,
+        "st_collect(geometry) geometry",
+        ("pgis_collect_transfn", gather),
+        (
+            "pgis_collect_finalfn",
+            gathered!(_, |rows| collect(Geometries::of_rows(rows)?, "LWGEOM_collect_garray")),
+        ),
+    );
+    x.function(
+        "st_multi(geometry) geometry",
+        scalar!(|g: Geometry| g.map(|shape| match shape.kind().multi() {
+            Kind::GeometryCollection => shape,
+            kind if shape.is_empty() => Shape::empty(kind),
+            kind => Shape::Collection(kind, vec![shape]),
+        })),
+    );
+    x.function(
+        "st_forcecollection(geometry) geometry",
+        scalar!(|g: Geometry| g.map(|shape| match shape {
+            Shape::Collection(_, members) => Shape::Collection(Kind::GeometryCollection, members),
+            _ => Shape::Collection(Kind::GeometryCollection, vec![shape]),
+        })),
+    );
+    for number in ["", ", int4"] {
+        x.function(
+            &format!("st_collectionextract(geometry{number}) geometry"),
+            scalar!(|g: Geometry, number: Option<i32>| extracted(g, number.unwrap_or(0))),
+        );
+    }
+    x.function("st_collectionhomogenize(geometry) geometry", scalar!(|g: Geometry| g.map(homogenized)));
+}
+
+pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<Option<Geometry>> {
+    let Some(first @ &Geometry { srid, dims, .. }) = all.first() else { return Ok(None) };
+    for other in &all {
+        first.check_same_srid(other, function)?;
+        if other.dims != dims {
+            return Err(error("Cannot ST_Collect geometries with differing dimensionality."));
+        }
+    }
+    Ok(Some(Geometry { srid, dims, shape: Shape::collect(all.into_iter().map(|g| g.shape).collect()) }))
+}
+
+/// The simplest form: at most one member for each kind, and no collection of one.
+pub(crate) fn homogenized(shape: Shape) -> Shape {
+    let simplest =
+        |members: Vec<Shape>| <[Shape; 1]>::try_from(members).map_or_else(Shape::collect, |[only]| only);
+    match shape {
+        _ if shape.is_empty() => Shape::empty(shape.kind()),
+        Shape::Collection(Kind::GeometryCollection, _) => {
+            let mut by_kind = BTreeMap::<Kind, Vec<Shape>>::new();
+            shape
+                .into_parts()
+                .into_iter()
+                .for_each(|part| by_kind.entry(part.kind()).or_default().push(part));
+            simplest(by_kind.into_values().map(simplest).collect())
+        }
+        _ if shape.members().len() == 1 => simplest(shape.into_parts()),
+        _ => shape,
+    }
+}
+
+/// The points (1), lines (2) or polygons (3); for 0, the highest of them that it has.
+fn extracted(g: Geometry, number: i32) -> PgResult<Geometry> {
+    let kind = match number {
+        0 => g.shape.leaves().map(Shape::kind).filter(|kind| *kind <= Kind::Polygon).max(),
+        1..=3 => Kind::from_number(number as u8),
+        _ => return Err(error("ST_CollectionExtract: only point, linestring and polygon may be extracted")),
+    };
+    Ok(g.map(|shape| match (&shape, kind) {
+        (Shape::Collection(..), _) => {
+            let members = shape.leaves().filter(|leaf| Some(leaf.kind()) == kind && !leaf.is_empty());
+            Shape::Collection(kind.map_or(Kind::GeometryCollection, Kind::multi), members.cloned().collect())
+        }
+        (_, Some(kind)) if kind != shape.kind() => Shape::empty(kind),
+        _ => shape,
+    }))
+}

@@ -1,0 +1,162 @@
+//! The direction of lines and rings, and the order of members.
+
+use crate::calls::error;
+use crate::curves::linearized;
+use crate::formats::is_closed;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use crate::scalar;
+use crate::stored::Stored;
+use geo::Area;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use std::cmp::Ordering;
+
+pub(super) fn define(x: &mut Definition) {
+    x.function("st_reverse(geometry) geometry", scalar!(|g: Geometry| edited(g, reverse)));
+    for name in ["st_forcerhr", "st_forcepolygoncw"] {
+        x.function(
+            &format!("{name}(geometry) geometry"),
+            scalar!(|g: Geometry| edited(g, |shape| orient(shape, true))),
+        );
+    }
+    x.function(
+        "st_forcepolygonccw(geometry) geometry",
+        scalar!(|g: Geometry| edited(g, |shape| orient(shape, false))),
+    );
+    x.function("st_ispolygoncw(geometry) bool", scalar!(|g: Geometry| is_oriented(&g.shape, true)));
+    x.function("st_ispolygonccw(geometry) bool", scalar!(|g: Geometry| is_oriented(&g.shape, false)));
+    x.function(
+        "st_normalize(geom geometry) geometry",
+        scalar!(|g: Geometry| {
+            edited(
+                Geometry { srid: g.srid, dims: Dims { m: false, ..g.dims }, shape: linearized(g.shape)? },
+                normalize,
+            )
+        }),
+    );
+    x.function(
+        "st_scroll(geometry, geometry) geometry",
+        scalar!(|g: Geometry, start: Stored| scrolled(g, start)),
+    );
+}
+
+fn edited(mut g: Geometry, edit: fn(&mut Shape)) -> Geometry {
+    edit(&mut g.shape);
+    g
+}
+
+fn reverse(shape: &mut Shape) {
+    let Shape::Collection(kind, members) = shape else { return shape.edit_paths(<[_]>::reverse) };
+    members.iter_mut().for_each(reverse);
+    if *kind == Kind::CompoundCurve {
+        members.reverse();
+    }
+}
+
+fn runs_against(ring: &[Coord], clockwise: bool) -> bool {
+    let area = geo::Polygon::new(ring.iter().copied().collect(), Vec::new()).signed_area();
+    if clockwise { area > 0.0 } else { area < 0.0 }
+}
+
+/// Holes run against their shell.
+fn orient(shape: &mut Shape, clockwise: bool) {
+    shape.edit_leaves(&mut |leaf| {
+        let rings = match leaf {
+            Shape::Polygon(rings) => &mut rings[..],
+            Shape::Triangle(ring) => std::slice::from_mut(ring),
+            _ => return,
+        };
+        rings
+            .iter_mut()
+            .enumerate()
+            .filter(|(at, ring)| runs_against(ring, clockwise == (*at == 0)))
+            .for_each(|(_, ring)| ring.reverse());
+    });
+}
+
+fn is_oriented(shape: &Shape, clockwise: bool) -> bool {
+    let surfaces = shape.leaves().filter(|leaf| matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_)));
+    !surfaces
+        .flat_map(|surface| surface.paths().enumerate())
+        .any(|(at, ring)| runs_against(ring, clockwise == (at == 0)))
+}
+
+/// Paths begin at their least position, shells run clockwise, and holes and members descend.
+fn normalize(shape: &mut Shape) {
+    let normalize_ring = |ring: &mut Vec<Coord>, clockwise| {
+        let least = (0..ring.len()).min_by(|a, b| compare_coords(&ring[*a], &ring[*b]));
+        if is_closed(ring) {
+            begin_at(ring, least.unwrap_or(0));
+        }
+        if runs_against(ring, clockwise) {
+            ring.reverse();
+        }
+    };
+    match shape {
+        Shape::LineString(path) | Shape::Triangle(path) if is_closed(path) => normalize_ring(path, true),
+        Shape::LineString(path)
+            if first_difference(path.iter(), path.iter().rev(), compare_coords).is_gt() =>
+        {
+            path.reverse()
+        }
+        Shape::Polygon(rings) if !rings.is_empty() => {
+            rings.iter_mut().enumerate().for_each(|(at, ring)| normalize_ring(ring, at == 0));
+            rings[1..].sort_by(|a, b| compare_paths(b, a));
+        }
+        Shape::Collection(_, members) => {
+            members.iter_mut().for_each(normalize);
+            members.sort_by(|a, b| compare(b, a));
+        }
+        _ => {}
+    }
+}
+
+fn compare(a: &Shape, b: &Shape) -> Ordering {
+    let rank = |shape: &Shape| (shape.kind().plain_member().unwrap_or(shape.kind()), shape.kind());
+    rank(a).cmp(&rank(b)).then_with(|| match a {
+        Shape::Collection(_, members) => first_difference(members.iter(), b.members().iter(), compare)
+            .then(members.len().cmp(&b.members().len())),
+        _ => first_difference(a.paths(), b.paths(), compare_paths)
+            .then_with(|| a.paths().count().cmp(&b.paths().count())),
+    })
+}
+
+fn compare_paths(a: &[Coord], b: &[Coord]) -> Ordering {
+    a.len().cmp(&b.len()).then_with(|| first_difference(a.iter(), b.iter(), compare_coords))
+}
+
+fn compare_coords(a: &Coord, b: &Coord) -> Ordering {
+    (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
+}
+
+fn first_difference<T>(
+    a: impl Iterator<Item = T>,
+    b: impl Iterator<Item = T>,
+    compare: fn(T, T) -> Ordering,
+) -> Ordering {
+    a.zip(b).map(|(a, b)| compare(a, b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+fn begin_at(ring: &mut Vec<Coord>, start: usize) {
+    if start > 0 {
+        ring.remove(0);
+        ring.rotate_left(start - 1);
+        ring.push(ring[0]);
+    }
+}
+
+fn scrolled(mut g: Geometry, start: Stored<'_>) -> PgResult<Geometry> {
+    let Shape::LineString(ring) = &mut g.shape else { return Err(error("First argument must be a line")) };
+    let start = start.point().ok_or_else(|| error("Second argument must be a point"))?;
+    if !is_closed(ring) {
+        return Err(error("ptarray_scroll_in_place: input POINTARRAY is not closed"));
+    }
+    let at = ring.iter().position(|at| at.ordinates(g.dims).eq(start.ordinates(g.dims)));
+    begin_at(
+        ring,
+        at.ok_or_else(|| {
+            error("ptarray_scroll_in_place: input POINTARRAY does not contain the given point")
+        })?,
+    );
+    Ok(g)
+}

@@ -1,0 +1,179 @@
+//! Text and binary forms, a module each. Here are the functions of the well-known two.
+
+mod geohash;
+pub(crate) mod geojson;
+mod gml;
+mod kml;
+mod lat_lon;
+pub(crate) mod number;
+mod polyline;
+mod svg;
+mod twkb;
+pub(crate) mod wkb;
+pub(crate) mod wkt;
+mod xml;
+
+use crate::calls::{argument, error, guard};
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::types::{self, with_valid_srid};
+use crate::{scalar, systems};
+use Dialect::{Extended, Iso};
+use number::DECIMALS;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+use redoubt_functions::{CallContext, Datum, Env, ScalarFn};
+
+/// Of well-known text or binary.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Dialect {
+    Iso,
+    /// With the SRID, and PostGIS's own marks of Z and M.
+    Extended,
+}
+
+pub(crate) fn define(x: &mut Definition) {
+    define_writers(x);
+    define_readers(x);
+    for define in [
+        geohash::define,
+        geojson::define,
+        gml::define,
+        kml::define,
+        lat_lon::define,
+        polyline::define,
+        svg::define,
+        twkb::define,
+    ] {
+        define(x);
+    }
+}
+
+fn define_writers(x: &mut Definition) {
+    for arguments in ["geometry", "geometry, int4", "geography", "geography, int4", "text"] {
+        x.function(
+            &format!("st_astext({arguments}) text"),
+            scalar!(ctx, |g: &Datum, decimals: Option<i32>| wkt::write(
+                &operand(ctx, g)?,
+                Iso,
+                decimals.unwrap_or(DECIMALS)
+            )),
+        );
+        x.function(
+            &format!("st_asewkt({arguments}) text"),
+            scalar!(ctx, |g: &Datum, decimals: Option<i32>| wkt::write(
+                &operand(ctx, g)?,
+                Extended,
+                decimals.unwrap_or(DECIMALS)
+            )),
+        );
+    }
+    let iso: ScalarFn = scalar!(|g: Geometry, order: Option<&str>| wkb::write(&g, Iso, order));
+    let extended: ScalarFn = scalar!(|g: Geometry, order: Option<&str>| wkb::write(&g, Extended, order));
+    let hex: ScalarFn = scalar!(|g: Geometry, order: Option<&str>| wkb::write_hex(&g, order));
+    for order in ["", ", text"] {
+        x.function(&format!("st_asbinary(geometry{order}) bytea"), iso);
+        x.function(&format!("st_asbinary(geography{order}) bytea"), iso);
+        x.function(&format!("st_asewkb(geometry{order}) bytea"), extended);
+        x.function(&format!("st_ashexewkb(geometry{order}) text"), hex);
+    }
+    x.function("bytea(geometry) bytea", extended).implicit_cast();
+    x.function("bytea(geography) bytea", extended).implicit_cast();
+    x.function("text(geometry) text", hex).implicit_cast();
+}
+
+fn define_readers(x: &mut Definition) {
+    let text: ScalarFn = scalar!(ctx, |text: &str| types::parse(text, ctx.env));
+    let binary: ScalarFn = scalar!(ctx, |bytes: &[u8]| with_valid_srid(wkb::read(bytes)?, ctx.env));
+    x.function("geometry(text) geometry", text).implicit_cast();
+    x.function("geometry(bytea) geometry", binary).implicit_cast();
+    for prefix in ["", "st_"] {
+        x.function(&format!("{prefix}geomfromewkt(text) geometry"), text);
+        x.function(&format!("{prefix}geomfromewkb(bytea) geometry"), binary);
+    }
+    let text: ScalarFn = scalar!(ctx, |text: &str| types::geography(wkt::read(text)?, ctx.env));
+    let binary: ScalarFn = scalar!(ctx, |bytes: &[u8]| types::geography(wkb::read(bytes)?, ctx.env));
+    x.function("st_geogfromtext(text) geography", text);
+    x.function("st_geographyfromtext(text) geography", text);
+    x.function("st_geogfromwkb(bytea) geography", binary);
+    x.function("geography(bytea) geography", binary).implicit_cast();
+    x.function("st_wkttosql(text) geometry", read_standard::<0>);
+    x.function("st_wkbtosql(wkb bytea) geometry", read_standard::<0>);
+    let by_kind: [(&str, &str, ScalarFn); 8] = [
+        ("geom geometry", "geom", read_standard::<0>),
+        ("point", "point", read_standard::<{ Kind::Point as u8 }>),
+        ("line", "line linestring", read_standard::<{ Kind::LineString as u8 }>),
+        ("poly polygon", "poly polygon", read_standard::<{ Kind::Polygon as u8 }>),
+        ("mpoint multipoint", "mpoint multipoint", read_standard::<{ Kind::MultiPoint as u8 }>),
+        ("mline multilinestring", "mline multiline", read_standard::<{ Kind::MultiLineString as u8 }>),
+        ("mpoly multipolygon", "mpoly multipoly", read_standard::<{ Kind::MultiPolygon as u8 }>),
+        ("geomcoll", "geomcoll", read_standard::<{ Kind::GeometryCollection as u8 }>),
+    ];
+    for (of_text, of_binary, code) in by_kind {
+        for srid in ["", ", int4"] {
+            for name in of_text.split(' ') {
+                x.function(&format!("st_{name}fromtext(text{srid}) geometry"), code);
+            }
+            for name in of_binary.split(' ') {
+                x.function(&format!("st_{name}fromwkb(bytea{srid}) geometry"), code);
+            }
+        }
+    }
+}
+
+/// Text or binary, and perhaps an SRID. Unless `KIND` is 0, any other kind gives NULL.
+fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    guard(|| {
+        let (g, warning) = match argument::<&Datum>(args, 0)? {
+            Datum::Text(text) => {
+                (wkt::read(text)?, "OGC WKT expected, EWKT provided - use GeomFromEWKT() for this")
+            }
+            bytes => (
+                wkb::read(bytes.as_bytes()?)?,
+                "OGC WKB expected, EWKB provided - use GeometryFromEWKB() for this",
+            ),
+        };
+        if g.srid > 0 {
+            ctx.env.notice(PgError::report(Severity::Warning, code::WARNING, warning));
+        }
+        let srid = argument::<Option<i32>>(args, 1)?.unwrap_or(g.srid);
+        (KIND == 0 || g.kind() as u8 == KIND)
+            .then(|| with_valid_srid(Geometry { srid, ..g }, ctx.env))
+            .into_datum()
+    })
+}
+
+/// A writer's overload for `text` settles calls with a bare literal, which would fit both types.
+fn operand(ctx: &CallContext<'_>, value: &Datum) -> PgResult<Geometry> {
+    match value {
+        Datum::Text(text) => types::parse(text, ctx.env),
+        _ => Geometry::from_datum(value),
+    }
+}
+
+/// `EPSG:4326`, or the URN; none for the unknown system.
+fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> {
+    if srid == 0 {
+        return Ok(None);
+    }
+    let (authority, code) = systems::authority(env, srid)?
+        .ok_or_else(|| error(format!("SRID {srid} unknown in spatial_ref_sys table")))?;
+    Ok(Some(if as_urn {
+        format!("urn:ogc:def:crs:{authority}::{code}")
+    } else {
+        format!("{authority}:{code}")
+    }))
+}
+
+/// Refuses a shape with anything in it that a form cannot hold.
+fn check_kinds(shape: &Shape, writer: &str, also: &[Kind]) -> PgResult<()> {
+    shape
+        .kind_outside(also)
+        .map_or(Ok(()), |kind| Err(error(format!("{writer}: '{}' geometry type not supported", kind.name()))))
+}
+
+/// Whether a path ends where it begins, in the plane. NaN is a place like any other.
+pub(crate) fn is_closed(path: &[Coord]) -> bool {
+    let same = |a: f64, b: f64| a == b || a.is_nan() && b.is_nan();
+    path.first().zip(path.last()).is_some_and(|(a, b)| same(a.x, b.x) && same(a.y, b.y))
+}

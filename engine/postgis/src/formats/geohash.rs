@@ -1,0 +1,107 @@
+//! Geohashes: each bit halves the longitudes or the latitudes in turn, and five bits make a letter.
+
+use crate::boxes::{Bounds, BoxValue};
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry};
+use crate::scalar;
+use crate::stored::Stored;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::{interrupts, memory};
+
+const LETTERS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
+const WORLD: [[f64; 2]; 2] = [[-180.0, 180.0], [-90.0, 90.0]];
+const POINT_LETTERS: usize = 20;
+
+pub(super) fn define(x: &mut Definition) {
+    for first in ["geom geometry", "geog geography"] {
+        x.function(
+            &format!("st_geohash({first}, maxchars int4 = 0) text"),
+            scalar!(|g: Stored, letters: i32| g.bounds().map(|bounds| encode(bounds, letters))),
+        );
+    }
+    x.function(
+        "st_box2dfromgeohash(text, int4 = NULL) box2d",
+        scalar!(|hash: Option<&str>, letters: Option<i32>| decode(hash, letters)?.map(BoxValue::flat)),
+    )
+    .called_on_null();
+    x.function(
+        "st_geomfromgeohash(text, int4 = NULL) geometry",
+        scalar!(|hash: Option<&str>, letters: Option<i32>| {
+            decode(hash, letters)?.map(|cell| Geometry {
+                srid: 0,
+                dims: Dims::XY,
+                shape: crate::types::boxes::shape_of(cell),
+            })
+        }),
+    )
+    .called_on_null();
+    x.function(
+        "st_pointfromgeohash(text, int4 = NULL) geometry",
+        scalar!(|hash: Option<&str>, letters: Option<i32>| {
+            decode(hash, letters)?.map(center).map(|[x, y]| Geometry::point(0, x, y))
+        }),
+    )
+    .called_on_null();
+}
+
+fn center(Bounds { min, max }: Bounds) -> [f64; 2] {
+    [min.x + (max.x - min.x) / 2.0, min.y + (max.y - min.y) / 2.0]
+}
+
+/// Without a number of letters, as many as name a cell around the whole box.
+fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
+    let Bounds { min, max } = bounds;
+    if min.x < -180.0 || min.y < -90.0 || max.x > 180.0 || max.y > 90.0 {
+        return Err(error(format!(
+            "Geohash requires inputs in decimal degrees, got ({} {}, {} {}).",
+            min.x, min.y, max.x, max.y
+        )));
+    }
+    let letters = match letters {
+        1.. => letters as usize,
+        _ if min == max => POINT_LETTERS,
+        _ => {
+            let shared = bits([min.x.next_down(), min.y.next_down()])
+                .zip(bits([max.x, max.y]))
+                .take(5 * POINT_LETTERS)
+                .take_while(|(a, b)| a == b);
+            shared.count() / 2 * 2 / 5
+        }
+    };
+    memory::claim(letters)?;
+    let mut bits = bits(center(bounds));
+    (0..letters)
+        .map(|_| {
+            interrupts::check()
+                .map(|()| char::from(LETTERS[bits.by_ref().take(5).fold(0, |sum, bit| sum << 1 | bit)]))
+        })
+        .collect()
+}
+
+fn bits(at: [f64; 2]) -> impl Iterator<Item = usize> {
+    let mut cell = WORLD;
+    [0, 1].into_iter().cycle().map(move |axis| {
+        let middle = cell[axis][0].midpoint(cell[axis][1]);
+        let bit = usize::from(at[axis] >= middle);
+        cell[axis][1 - bit] = middle;
+        bit
+    })
+}
+
+fn decode(hash: Option<&str>, letters: Option<i32>) -> PgResult<Option<Bounds>> {
+    let Some(hash) = hash else { return Ok(None) };
+    let (mut cell, mut axis) = (WORLD, 0);
+    for letter in hash.chars().take(letters.and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX)) {
+        let value = LETTERS
+            .iter()
+            .position(|known| char::from(*known) == letter.to_ascii_lowercase())
+            .ok_or_else(|| error(format!("decode_geohash_bbox: Invalid character '{letter}'")))?;
+        for shift in (0..5).rev() {
+            cell[axis][1 - (value >> shift & 1)] = cell[axis][0].midpoint(cell[axis][1]);
+            axis = 1 - axis;
+        }
+    }
+    let [[west, east], [south, north]] = cell;
+    Ok(Some(Bounds { min: Coord::xy(west, south), max: Coord::xy(east, north) }))
+}

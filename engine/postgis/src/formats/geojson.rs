@@ -1,0 +1,296 @@
+//! GeoJSON (RFC 7946), with the `crs` member of its predecessor.
+
+use super::number::{DECIMALS, push_all, separated};
+use super::{check_kinds, operand, system_name};
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84, deeper};
+use crate::{scalar, systems};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::calls::{call, invalid_parameter};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::FromDatum;
+use redoubt_functions::{CallContext, Datum, Env, RecordValue, io, memory, types};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+const BOX: i32 = 1;
+const SHORT_CRS: i32 = 2;
+const LONG_CRS: i32 = 4;
+const CRS_UNLESS_WGS84: i32 = 8;
+
+pub(super) fn define(x: &mut Definition) {
+    for arguments in [
+        "geom geometry, maxdecimaldigits int4 = 9, options int4 = 8",
+        "geog geography, maxdecimaldigits int4 = 9, options int4 = 0",
+        "text",
+    ] {
+        x.function(
+            &format!("st_asgeojson({arguments}) text"),
+            scalar!(ctx, |g: &Datum, decimals: Option<i32>, options: Option<i32>| {
+                write(&operand(ctx, g)?, decimals.unwrap_or(9), options.unwrap_or(0), ctx.env)
+            }),
+        );
+    }
+    x.function("st_asgeojson(r record, geom_column text = '', maxdecimaldigits int4 = 9, pretty_bool bool = false) text",
+        scalar!(ctx, |row: &RecordValue, column: &str, decimals: i32, is_pretty: bool| { feature(ctx.env, row, column, decimals, if is_pretty { ",\n " } else { ", " }) })).stable();
+    for name in ["json", "jsonb"] {
+        x.function(
+            &format!("{name}(geometry) {name}"),
+            scalar!(ctx, |g: &Datum| io::input(ctx.result_type, -1, &to_json(g, ctx.env)?, ctx.env)),
+        )
+        .explicit_cast();
+    }
+    for name in ["text", "json", "jsonb"] {
+        x.function(
+            &format!("st_geomfromgeojson({name}) geometry"),
+            scalar!(ctx, |json: &Datum| {
+                read(&io::output_string(json, ctx.arg_type(0)?, ctx.env)?, WGS84, ctx.env)
+            }),
+        );
+    }
+}
+
+pub(crate) fn to_json(value: &Datum, env: &dyn Env) -> PgResult<String> {
+    let g = Geometry::from_datum(value)?;
+    let is_known = g.srid != 0 && systems::authority(env, g.srid)?.is_some();
+    write(&g, DECIMALS, if is_known { SHORT_CRS } else { 0 }, env)
+}
+
+pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geometry> {
+    memory::claim(8 * text.len())?;
+    let (object, mut reader) = (Object::read(text)?, Reader { dims: Dims::XY });
+    let shape = reader.object(&object, 0)?;
+    let crs: Value =
+        object.get("crs").and_then(|crs| serde_json::from_str(crs.get()).ok()).unwrap_or_default();
+    let srid = match crs["properties"]["name"].as_str() {
+        Some(name) => {
+            let mut parts = name.trim_start_matches("urn:ogc:def:crs:").split(':');
+            match (parts.next(), parts.next_back().and_then(|code| code.parse().ok())) {
+                (Some(authority), Some(code)) => {
+                    systems::srid_of(env, &authority.to_ascii_uppercase(), code)?.unwrap_or(0)
+                }
+                _ => 0,
+            }
+        }
+        None => default_srid,
+    };
+    Ok(Geometry { srid, dims: reader.dims, shape })
+}
+
+fn write(g: &Geometry, decimals: i32, options: i32, env: &dyn Env) -> PgResult<String> {
+    check_kinds(&g.shape, "lwgeom_to_geojson", &[Kind::Triangle, Kind::Tin])?;
+    let (mut members, dims) = (String::new(), Dims { m: false, ..g.dims });
+    if (options & (SHORT_CRS | LONG_CRS) != 0 || options & CRS_UNLESS_WGS84 != 0 && g.srid != WGS84)
+        && let Some(name) = system_name(env, g.srid, options & LONG_CRS != 0)?
+    {
+        members = format!(r#""crs":{{"type":"name","properties":{{"name":{}}}}},"#, Value::from(name));
+    }
+    if options & BOX != 0 {
+        let (bounds, decimals) = (g.shape.bounds().unwrap_or_default(), decimals.clamp(0, 1000) as usize);
+        members.push_str("\"bbox\":");
+        list(&mut members, bounds.min.ordinates(dims).chain(bounds.max.ordinates(dims)), |out, value| {
+            *out += &format!("{value:.decimals$}")
+        });
+        members.push(',');
+    }
+    let mut out = String::new();
+    Writer { dims, decimals }.object(&mut out, &g.shape, &members);
+    Ok(out)
+}
+
+fn feature(
+    env: &dyn Env,
+    row: &RecordValue,
+    column: &str,
+    decimals: i32,
+    separator: &str,
+) -> PgResult<String> {
+    let (mut geometry, mut properties) = (None, Vec::new());
+    for (attribute, value) in
+        row.desc.attrs.iter().zip(row.fields.iter()).filter(|(attribute, _)| !attribute.dropped)
+    {
+        if geometry.is_none()
+            && (column.is_empty() || *attribute.name == *column)
+            && env
+                .type_info(attribute.type_oid)?
+                .is_some_and(|info| matches!(&*info.name, "geometry" | "geography"))
+        {
+            geometry = Some(match Option::<Geometry>::from_datum(value)? {
+                Some(g) => write(&g, decimals, CRS_UNLESS_WGS84, env)?,
+                None => r#"{"type": null}"#.into(),
+            });
+            continue;
+        }
+        let ctx = CallContext::new(env).with_types(std::slice::from_ref(&attribute.type_oid), types::JSON);
+        let json = if value.is_null() {
+            "null".into()
+        } else {
+            io::output_string(&call(&ctx, "to_json", std::slice::from_ref(value))?, types::JSON, env)?
+        };
+        properties.push(format!("{}: {json}", Value::from(&*attribute.name)));
+    }
+    let (geometry, properties) = (
+        geometry.ok_or_else(|| invalid_parameter("geometry column is missing"))?,
+        properties.join(separator),
+    );
+    Ok(format!(r#"{{"type": "Feature", "geometry": {geometry}, "properties": {{{properties}}}}}"#))
+}
+
+struct Writer {
+    dims: Dims,
+    decimals: i32,
+}
+
+impl Writer {
+    fn object(&self, out: &mut String, shape: &Shape, more_members: &str) {
+        let kind = match shape.kind() {
+            Kind::Triangle => Kind::Polygon,
+            Kind::Tin => Kind::GeometryCollection,
+            kind => kind,
+        };
+        out.extend([r#"{"type":""#, kind.name(), "\",", more_members]);
+        if let Shape::Collection(Kind::GeometryCollection | Kind::Tin, members) = shape {
+            out.push_str("\"geometries\":");
+            list(
+                out,
+                members.iter().take(if shape.is_empty() { 0 } else { members.len() }),
+                |out, member| self.object(out, member, ""),
+            );
+        } else {
+            out.push_str("\"coordinates\":");
+            self.coordinates(out, shape);
+        }
+        out.push('}');
+    }
+
+    fn coordinates(&self, out: &mut String, shape: &Shape) {
+        let position = |out: &mut String, at: &Coord| {
+            out.push('[');
+            push_all(out, at.ordinates(self.dims), ",", self.decimals);
+            out.push(']');
+        };
+        match shape {
+            _ if shape.is_empty() => out.push_str("[]"),
+            Shape::Point(Some(at)) => position(out, at),
+            Shape::LineString(path) => list(out, path, position),
+            Shape::Collection(_, members) => list(out, members, |out, member| self.coordinates(out, member)),
+            _ => list(out, shape.paths(), |out, ring| list(out, ring, position)),
+        }
+    }
+}
+
+fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnMut(&mut String, T)) {
+    out.push('[');
+    separated(out, items, ",", write);
+    out.push(']');
+}
+
+/// Members stay text, because `serde_json` does not round every number correctly.
+struct Object<'a>(BTreeMap<String, &'a RawValue>);
+
+impl<'a> Object<'a> {
+    fn read(text: &'a str) -> PgResult<Self> {
+        serde_json::from_str(text).map(Object).map_err(|fault| {
+            if fault.is_data() {
+                return invalid();
+            }
+            if fault.is_eof() {
+                return error(format!("unexpected end of data (at offset {})", text.len()));
+            }
+            let before: usize =
+                text.split_inclusive('\n').take(fault.line().saturating_sub(1)).map(str::len).sum();
+            error(format!("unexpected character (at offset {})", before + fault.column().saturating_sub(1)))
+        })
+    }
+
+    fn get(&self, name: &str) -> Option<&'a RawValue> {
+        self.0.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| *value)
+    }
+
+    fn require(&self, name: &str) -> PgResult<&'a RawValue> {
+        self.get(name).ok_or_else(|| error(format!("Unable to find '{name}' in GeoJSON string")))
+    }
+}
+
+struct Reader {
+    dims: Dims,
+}
+
+impl Reader {
+    fn object(&mut self, object: &Object<'_>, depth: usize) -> PgResult<Shape> {
+        redoubt_functions::interrupts::check()?;
+        let written = object
+            .get("type")
+            .ok_or_else(|| if object.0.is_empty() { invalid() } else { error("unknown GeoJSON type") })?
+            .get()
+            .trim_matches('"');
+        match Kind::ALL[..7].iter().find(|(_, name)| name.eq_ignore_ascii_case(written)) {
+            Some((Kind::GeometryCollection, _)) => {
+                let members = elements(object.require("geometries")?)?
+                    .into_iter()
+                    .map(|member| self.object(&Object::read(member.get())?, deeper(depth)?));
+                Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?))
+            }
+            Some((kind, _)) => self.coordinates(*kind, object.require("coordinates")?),
+            None => Err(error("invalid GeoJson representation")),
+        }
+    }
+
+    fn coordinates(&mut self, kind: Kind, json: &RawValue) -> PgResult<Shape> {
+        Ok(match (kind, kind.plain_member()) {
+            (_, Some(member)) => {
+                let mut members = elements(json)?
+                    .into_iter()
+                    .map(|json| self.coordinates(member, json))
+                    .collect::<PgResult<Vec<_>>>()?;
+                members.retain(|member| kind == Kind::MultiLineString || !member.is_empty());
+                Shape::Collection(kind, members)
+            }
+            (Kind::Point, _) => Shape::Point(self.position(json)?),
+            (Kind::LineString, _) => Shape::LineString(self.path(json)?),
+            _ => {
+                let mut rings = Vec::new();
+                for ring in elements(json)? {
+                    if !ring.get().starts_with('[') {
+                        return Err(error("The 'coordinates' in GeoJSON ring are not an array"));
+                    }
+                    rings.extend(Some(self.path(ring)?).filter(|ring| !ring.is_empty()));
+                    if rings.is_empty() {
+                        break;
+                    }
+                }
+                Shape::Polygon(rings)
+            }
+        })
+    }
+
+    fn path(&mut self, json: &RawValue) -> PgResult<Vec<Coord>> {
+        elements(json)?.into_iter().filter_map(|json| self.position(json).transpose()).collect()
+    }
+
+    fn position(&mut self, json: &RawValue) -> PgResult<Option<Coord>> {
+        let number = |json: &RawValue| match json.get() {
+            "null" => Ok(0.0),
+            text => text.trim_matches('"').parse().map_err(|_| invalid()),
+        };
+        match elements(json)?[..] {
+            [] => Ok(None),
+            [_] => Err(error("Too few ordinates in GeoJSON")),
+            [x, y] => Ok(Some(Coord::xy(number(x)?, number(y)?))),
+            [x, y, z, ..] => {
+                self.dims.z = true;
+                Ok(Some(Coord { x: number(x)?, y: number(y)?, z: number(z)?, m: 0.0 }))
+            }
+        }
+    }
+}
+
+fn elements(json: &RawValue) -> PgResult<Vec<&RawValue>> {
+    serde_json::from_str(json.get())
+        .map_err(|_| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
+}
+
+fn invalid() -> PgError {
+    error("invalid GeoJSON representation")
+}

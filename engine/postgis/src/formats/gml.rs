@@ -1,0 +1,192 @@
+//! Writing the geometries of GML 2.1.2 and 3.1.1.
+
+mod read;
+
+use super::number::DECIMALS;
+use super::xml::Writer;
+use super::{check_kinds, operand, system_name};
+use crate::calls::{argument, error, guard};
+use crate::model::{Coord, Dims, Kind, Shape};
+use crate::scalar;
+use quick_xml::escape::escape;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::IntoDatum;
+use redoubt_functions::{CallContext, Datum};
+
+const LONG_CRS: i32 = 1;
+const NO_DIMENSION: i32 = 2;
+const PLAIN_LINES: i32 = 4;
+const LATITUDE_FIRST: i32 = 16;
+const BOX_ONLY: i32 = 32;
+
+pub(super) fn define(x: &mut Definition) {
+    const OPTIONS: &str = "maxdecimaldigits int4 = 15, options int4 = 0";
+    for arguments in [
+        &format!("geom geometry, {OPTIONS}"),
+        &format!("version int4, geom geometry, {OPTIONS}, nprefix text = NULL, id text = NULL"),
+        "text",
+    ] {
+        x.function(&format!("st_asgml({arguments}) text"), |ctx, args| {
+            guard(|| write(ctx, args, 0).into_datum())
+        })
+        .called_on_null();
+    }
+    for version in ["", "version int4, "] {
+        x.function(
+            &format!("st_asgml({version}geog geography, {OPTIONS}, nprefix text = 'gml', id text = '') text"),
+            |ctx, args| guard(|| write(ctx, args, PLAIN_LINES | LATITUDE_FIRST | BOX_ONLY).into_datum()),
+        );
+    }
+    for name in ["st_geomfromgml", "st_gmltosql"] {
+        for srid in ["", ", int4"] {
+            x.function(
+                &format!("{name}(text{srid}) geometry"),
+                scalar!(ctx, |text: &str, srid: Option<i32>| read::read(text, srid.unwrap_or(0), ctx.env)),
+            );
+        }
+    }
+}
+
+/// `refused` are the options that `geography` lacks; its long CRS puts the latitude first by itself.
+fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option<String>> {
+    let (is_3, args) = match args {
+        [Datum::Int4(version @ (2 | 3)), rest @ ..] => (*version == 3, rest),
+        [Datum::Int4(_), ..] => return Err(error("Only GML 2 and GML 3 are supported")),
+        _ => (false, args),
+    };
+    let Some(value) = argument::<Option<&Datum>>(args, 0)? else { return Ok(None) };
+    let (mut g, mut options) = (operand(ctx, value)?, argument::<Option<i32>>(args, 2)?.unwrap_or(0));
+    if options & refused != 0 {
+        return Err(error(format!(
+            "Options {options} passed to ST_AsGML(geography) but are only applicable to ST_AsGML(geometry)"
+        )));
+    }
+    if refused != 0 && options & LONG_CRS != 0 {
+        options |= LATITUDE_FIRST;
+    }
+    if is_3 && options & LATITUDE_FIRST != 0 {
+        g.shape.edit_coords(|at| (at.x, at.y) = (at.y, at.x));
+    }
+    let prefix = argument::<Option<&str>>(args, 3)?.unwrap_or("gml");
+    let id = argument::<Option<&str>>(args, 4)?.filter(|id| is_3 && !id.is_empty());
+    let style = Style {
+        is_3,
+        options,
+        dims: g.dims,
+        decimals: argument::<Option<i32>>(args, 1)?.unwrap_or(DECIMALS),
+        id: id
+            .map(|id| format!(" {prefix}{}id=\"{}\"", if prefix.is_empty() { "" } else { ":" }, escape(id)))
+            .unwrap_or_default(),
+    };
+    let system = system_name(ctx.env, g.srid, options & LONG_CRS != 0)?
+        .map(|name| format!(" srsName=\"{}\"", escape(name)))
+        .unwrap_or_default();
+    let mut xml = Writer::new(prefix);
+    if options & BOX_ONLY != 0 {
+        style.envelope(&mut xml, &g.shape, &system)?;
+    } else if g.is_empty() {
+        return Ok(None);
+    } else {
+        if !is_3 {
+            check_kinds(&g.shape, "lwgeom_to_gml2", &[])?;
+        }
+        style.shape(&mut xml, &g.shape, None, &system)?;
+    }
+    Ok(Some(xml.out))
+}
+
+struct Style {
+    is_3: bool,
+    options: i32,
+    dims: Dims,
+    decimals: i32,
+    /// The attribute, or nothing.
+    id: String,
+}
+
+impl Style {
+    /// The elements around a shape, and the one around each member.
+    fn names(&self, kind: Kind, parent: Option<Kind>) -> (&'static [&'static str], Option<&'static str>) {
+        match kind {
+            Kind::Point => (&["Point"], None),
+            Kind::LineString if !self.is_3 || self.options & PLAIN_LINES != 0 => (&["LineString"], None),
+            Kind::LineString | Kind::CircularString | Kind::CompoundCurve => (&["Curve", "segments"], None),
+            Kind::Polygon if parent == Some(Kind::PolyhedralSurface) => (&["PolygonPatch"], None),
+            Kind::Polygon | Kind::CurvePolygon => (&["Polygon"], None),
+            Kind::Triangle => (&["Triangle"], None),
+            Kind::MultiPoint => (&["MultiPoint"], Some("pointMember")),
+            Kind::MultiLineString if !self.is_3 => (&["MultiLineString"], Some("lineStringMember")),
+            Kind::MultiLineString | Kind::MultiCurve => (&["MultiCurve"], Some("curveMember")),
+            Kind::MultiPolygon if !self.is_3 => (&["MultiPolygon"], Some("polygonMember")),
+            Kind::MultiPolygon => (&["MultiSurface"], Some("surfaceMember")),
+            Kind::MultiSurface => (&["MultiSurface"], None),
+            Kind::GeometryCollection => (&["MultiGeometry"], Some("geometryMember")),
+            Kind::PolyhedralSurface => (&["PolyhedralSurface", "polygonPatches"], None),
+            Kind::Tin => (&["Tin", "trianglePatches"], None),
+        }
+    }
+
+    fn shape(&self, xml: &mut Writer, shape: &Shape, parent: Option<Kind>, system: &str) -> PgResult<()> {
+        let ((names, around), attributes) = (self.names(shape.kind(), parent), [system, &self.id].concat());
+        if *shape == Shape::empty(shape.kind()) {
+            xml.empty(names[0], &attributes);
+            return Ok(());
+        }
+        let sides = if self.is_3 { ["exterior", "interior"] } else { ["outerBoundaryIs", "innerBoundaryIs"] };
+        let ring = |xml: &mut Writer, at: usize, path: &[Coord]| {
+            xml.nest(&[sides[at.min(1)], "LinearRing"], "", |xml| self.path(xml, "posList", path))
+        };
+        xml.nest(names, &attributes, |xml| match shape {
+            _ if names[0] == "Curve" => shape.leaves().zip(shape.paths()).try_for_each(|(section, path)| {
+                let name = if section.has_arc() { "ArcString" } else { "LineStringSegment" };
+                xml.nest(&[name], "", |xml| self.path(xml, "posList", path))
+            }),
+            Shape::Point(point) => self.path(xml, "pos", point.as_slice()),
+            Shape::LineString(path) => self.path(xml, "posList", path),
+            Shape::Collection(Kind::CurvePolygon, rings) => {
+                rings.iter().enumerate().try_for_each(|(at, curve)| match curve {
+                    Shape::LineString(path) => ring(xml, at, path),
+                    _ => xml.nest(&[sides[at.min(1)], "Ring", "curveMember"], "", |xml| {
+                        self.shape(xml, curve, None, system)
+                    }),
+                })
+            }
+            Shape::Collection(kind, members) => members.iter().try_for_each(|member| {
+                let system = if matches!(kind, Kind::MultiCurve | Kind::MultiSurface) { system } else { "" };
+                xml.nest(around.as_slice(), "", |xml| self.shape(xml, member, Some(*kind), system))
+            }),
+            _ => shape.paths().enumerate().try_for_each(|(at, path)| ring(xml, at, path)),
+        })
+    }
+
+    fn envelope(&self, xml: &mut Writer, shape: &Shape, system: &str) -> PgResult<()> {
+        let name = if self.is_3 { "Envelope" } else { "Box" };
+        let Some(bounds) = shape.bounds() else {
+            xml.empty(name, system);
+            return Ok(());
+        };
+        xml.nest(&[name], &[system, self.dimension()].concat(), |xml| {
+            if !self.is_3 {
+                return self.path(xml, "", &[bounds.min, bounds.max]);
+            }
+            xml.nest(&["lowerCorner"], "", |xml| xml.positions([bounds.min], self.dims, " ", self.decimals))?;
+            xml.nest(&["upperCorner"], "", |xml| xml.positions([bounds.max], self.dims, " ", self.decimals))
+        })
+    }
+
+    fn path(&self, xml: &mut Writer, name_in_3: &str, path: &[Coord]) -> PgResult<()> {
+        let (name, separator) = if self.is_3 { (name_in_3, " ") } else { ("coordinates", ",") };
+        xml.nest(&[name], self.dimension(), |xml| {
+            xml.positions(path.iter().copied(), self.dims, separator, self.decimals)
+        })
+    }
+
+    fn dimension(&self) -> &'static str {
+        match (self.is_3 && self.options & NO_DIMENSION == 0, self.dims.z) {
+            (false, _) => "",
+            (true, false) => " srsDimension=\"2\"",
+            (true, true) => " srsDimension=\"3\"",
+        }
+    }
+}

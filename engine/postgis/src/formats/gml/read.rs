@@ -1,0 +1,245 @@
+//! Reading GML's simple features. Links may lead only to elements of the same text.
+
+use crate::calls::error;
+use crate::formats::is_closed;
+use crate::formats::xml::{Element, position, tuples};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use crate::systems;
+use crate::types::valid_srid;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Env, interrupts, memory};
+use std::collections::HashMap;
+
+/// Links may make a text this many times as long.
+const MAX_GROWTH: usize = 16;
+
+pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
+    memory::claim(16 * text.len())?;
+    let root = Element::read(text, "http://www.opengis.net/gml").ok_or_else(invalid)?;
+    let mut reader = Reader {
+        env,
+        srid: valid_srid(srid, env),
+        dims: Dims::XYZ,
+        targets: HashMap::new(),
+        budget: MAX_GROWTH * text.len(),
+    };
+    let mut pending = vec![&root];
+    while let Some(element) = pending.pop() {
+        if let Some(id) = element.attribute("id") {
+            reader
+                .targets
+                .entry((&element.name, id))
+                .and_modify(|twice| *twice = None)
+                .or_insert(Some(element));
+        }
+        pending.extend(&element.children);
+    }
+    let shape = reader.shape(&root, Scope::default())?;
+    Ok(Geometry { srid: reader.srid, dims: if shape.is_empty() { Dims::XY } else { reader.dims }, shape })
+}
+
+/// What an element inherits.
+#[derive(Clone, Copy, Default)]
+struct Scope {
+    srid: i32,
+    is_latitude_first: bool,
+    depth: usize,
+}
+
+struct Reader<'a> {
+    env: &'a dyn Env,
+    /// That of the result: the first that is named.
+    srid: i32,
+    dims: Dims,
+    /// By name and identifier; none where that is ambiguous.
+    targets: HashMap<(&'a str, &'a str), Option<&'a Element>>,
+    budget: usize,
+}
+
+impl<'a> Reader<'a> {
+    /// Follows an element's link and notes its reference system.
+    fn enter(&mut self, element: &'a Element, mut scope: Scope) -> PgResult<(&'a Element, Scope)> {
+        interrupts::check()?;
+        scope.depth = deeper(scope.depth).map_err(|_| invalid())?;
+        self.budget = self
+            .budget
+            .checked_sub(1 + element.children.iter().map(|child| 1 + child.text.len()).sum::<usize>())
+            .ok_or_else(invalid)?;
+        if let Some(name) = element.attribute("srsName") {
+            let is_urn = ["urn:ogc:def:crs:EPSG:", "urn:x-ogc:def:crs:EPSG:", "urn:EPSG:geographicCRS:"]
+                .iter()
+                .any(|start| name.starts_with(start));
+            let is_known = is_urn
+                || name.starts_with("EPSG:")
+                || name.starts_with("http://www.opengis.net/gml/srs/epsg.xml#");
+            scope.srid = name.rsplit([':', '#']).next().and_then(|code| code.parse().ok()).unwrap_or(0);
+            if !is_known || systems::authority(self.env, scope.srid)?.is_none() {
+                return Err(error("unknown spatial reference system"));
+            }
+            scope.is_latitude_first = is_urn && systems::is_geographic(self.env, scope.srid)?;
+            if self.srid == 0 {
+                self.srid = scope.srid;
+            }
+        }
+        if element
+            .attribute("interpolation")
+            .is_some_and(|how| how != if element.name == "LineStringSegment" { "linear" } else { "planar" })
+        {
+            return Err(invalid());
+        }
+        let Some(link) = element.attribute("href") else { return Ok((element, scope)) };
+        let target = link
+            .strip_prefix('#')
+            .filter(|_| element.attribute("type") == Some("simple"))
+            .and_then(|id| *self.targets.get(&(&*element.name, id))?);
+        self.enter(target.ok_or_else(invalid)?, scope)
+    }
+
+    fn shape(&mut self, element: &'a Element, scope: Scope) -> PgResult<Shape> {
+        let (element, scope) = self.enter(element, scope)?;
+        let (kind, holders): (Kind, &[&str]) = match &*element.name {
+            "Point" => (Kind::Point, &[]),
+            "LineString" | "LineStringSegment" => (Kind::LineString, &[]),
+            "Curve" => (Kind::LineString, &["segments"]),
+            "Polygon" | "PolygonPatch" | "LinearRing" => (Kind::Polygon, &[]),
+            "Surface" => (Kind::Polygon, &["patches"]),
+            "Triangle" => (Kind::Triangle, &[]),
+            "MultiPoint" => (Kind::MultiPoint, &["pointMember", "pointMembers"]),
+            "MultiLineString" => (Kind::MultiLineString, &["lineStringMember"]),
+            "MultiCurve" => (Kind::MultiLineString, &["curveMember", "curveMembers"]),
+            "MultiPolygon" => (Kind::MultiPolygon, &["polygonMember"]),
+            "MultiSurface" => (Kind::MultiPolygon, &["surfaceMember", "surfaceMembers"]),
+            "PolyhedralSurface" => (Kind::PolyhedralSurface, &["polygonPatches"]),
+            "Tin" | "TriangulatedSurface" => (Kind::Tin, &["trianglePatches", "patches"]),
+            "MultiGeometry" => (
+                Kind::GeometryCollection,
+                &["pointMember", "lineStringMember", "polygonMember", "geometryMember", "geometryMembers"],
+            ),
+            _ => return Err(invalid()),
+        };
+        let mut members = self.members(element, holders, scope)?;
+        let shape = match (&*element.name, kind) {
+            ("Curve", _) => joined(members),
+            ("Surface", _) => members.pop().filter(|patch| members.is_empty() && patch.kind() == kind),
+            ("LinearRing", _) => {
+                let ring = self.path(element, scope)?;
+                let is_ring =
+                    ring.len() > 3 && is_closed(&ring) && (!self.dims.z || ring.first() == ring.last());
+                is_ring.then(|| Shape::Polygon(vec![ring]))
+            }
+            (name, _) if name != "PolygonPatch" && element.children.is_empty() && element.text.is_empty() => {
+                Some(Shape::empty(kind))
+            }
+            (_, Kind::Point) => {
+                self.path(element, scope)?.try_into().ok().map(|[at]: [Coord; 1]| Shape::Point(Some(at)))
+            }
+            (_, Kind::LineString) => {
+                Some(self.path(element, scope)?).filter(|path| path.len() > 1).map(Shape::LineString)
+            }
+            (_, Kind::Polygon | Kind::Triangle) => {
+                let shells = self.members(element, &["exterior", "outerBoundaryIs"], scope)?;
+                let holes = self.members(element, &["interior", "innerBoundaryIs"], scope)?;
+                let rings =
+                    Vec::from_iter(shells.iter().chain(&holes).flat_map(Shape::paths).map(<[_]>::to_vec));
+                if shells.len() != 1 || shells.iter().chain(&holes).any(|ring| ring.kind() != Kind::Polygon) {
+                    None
+                } else if kind == Kind::Polygon {
+                    Some(Shape::Polygon(rings))
+                } else {
+                    Some(rings.concat()).filter(|ring| ring.len() == 4).map(Shape::Triangle)
+                }
+            }
+            _ => Some(Shape::Collection(kind, members)),
+        };
+        shape.ok_or_else(invalid)
+    }
+
+    fn members(&mut self, element: &'a Element, holders: &[&str], scope: Scope) -> PgResult<Vec<Shape>> {
+        let members = element.children_named(holders).into_iter().flat_map(|holder| &holder.children);
+        members.filter(|member| !member.name.is_empty()).map(|member| self.shape(member, scope)).collect()
+    }
+
+    fn path(&mut self, element: &'a Element, scope: Scope) -> PgResult<Vec<Coord>> {
+        let mut path = Vec::new();
+        for child in &element.children {
+            if matches!(&*child.name, "pointProperty" | "pointRep") {
+                let point = child.children_named(&["Point"]).pop().ok_or_else(invalid)?;
+                path.push(self.shape(point, scope)?.coords().next().ok_or_else(invalid)?);
+                continue;
+            }
+            let mut part = Vec::new();
+            for (at, dims) in positions(child).ok_or_else(invalid)? {
+                self.dims.z &= dims.z;
+                part.push(if scope.is_latitude_first { Coord { x: at.y, y: at.x, ..at } } else { at });
+            }
+            let part = Geometry { srid: scope.srid, dims: Dims::XYZ, shape: Shape::LineString(part) };
+            let part = if scope.srid == 0 || scope.srid == self.srid {
+                part
+            } else {
+                systems::transform(self.env, part, self.srid)?
+            };
+            path.extend(part.shape.coords());
+        }
+        Ok(path)
+    }
+}
+
+fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
+    match &*element.name {
+        "pos" | "posList" => {
+            let count = element
+                .attribute("srsDimension")
+                .or(element.attribute("dimension"))
+                .unwrap_or("2")
+                .parse()
+                .ok()
+                .filter(|count| (2..=3).contains(count))?;
+            let words = Vec::from_iter(element.text.split_whitespace());
+            if words.len() % count != 0 || element.name == "pos" && words.len() != count {
+                return None;
+            }
+            words.chunks(count).map(|words| position(words.iter().copied())).collect()
+        }
+        "coord" => {
+            let [x, y, z] = ["X", "Y", "Z"].map(|axis| element.children_named(&[axis]));
+            if x.len() != 1 || y.len() != 1 {
+                return None;
+            }
+            Some(vec![position([x, y, z].concat().iter().map(|axis| &*axis.text))?])
+        }
+        "coordinates" => {
+            let mark = |name, usual| {
+                element.attribute(name).map_or(Some(usual), |text| {
+                    text.parse().ok().filter(|mark: &char| !mark.is_ascii_digit())
+                })
+            };
+            let marks @ [a, b, c] = [mark("ts", ' ')?, mark("cs", ',')?, mark("decimal", '.')?];
+            if a == b || b == c || a == c {
+                return None;
+            }
+            let usual = |letter| {
+                marks.iter().position(|mark| *mark == letter).map_or(letter, |at| [' ', ',', '.'][at])
+            };
+            tuples(&String::from_iter(element.text.trim().chars().map(usual)))
+        }
+        _ => Some(Vec::new()),
+    }
+}
+
+/// One line of segments that each begin where the one before ends.
+fn joined(segments: Vec<Shape>) -> Option<Shape> {
+    let mut path: Vec<Coord> = Vec::new();
+    for segment in segments {
+        let Shape::LineString(next) = segment else { return None };
+        let first = *next.first()?;
+        if path.pop().is_some_and(|last| last != first) {
+            return None;
+        }
+        path.extend(next);
+    }
+    (!path.is_empty()).then_some(Shape::LineString(path))
+}
+
+fn invalid() -> PgError {
+    error("invalid GML representation")
+}

@@ -1,0 +1,134 @@
+//! The geometries of KML 2.2.
+
+use super::number::DECIMALS;
+use super::xml::{Element, Writer, tuples};
+use super::{check_kinds, operand};
+use crate::calls::{error, notice};
+use crate::edit::collections::homogenized;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
+use crate::{scalar, systems};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::{Datum, Env, memory};
+
+pub(super) fn define(x: &mut Definition) {
+    const OPTIONS: &str = "maxdecimaldigits int4 = 15, nprefix text = ''";
+    for arguments in [&format!("geom geometry, {OPTIONS}"), &format!("geog geography, {OPTIONS}"), "text"] {
+        x.function(
+            &format!("st_askml({arguments}) text"),
+            scalar!(ctx, |g: &Datum, decimals: Option<i32>, prefix: Option<&str>| {
+                write(operand(ctx, g)?, decimals.unwrap_or(DECIMALS), prefix.unwrap_or_default(), ctx.env)
+            }),
+        );
+    }
+    x.function("st_geomfromkml(text) geometry", scalar!(ctx, |text: &str| read(text, ctx.env)));
+}
+
+fn write(g: Geometry, decimals: i32, prefix: &str, env: &dyn Env) -> PgResult<Option<String>> {
+    let g = match g.srid {
+        0 => return Err(error("ST_AsKML: Input geometry has unknown (0) SRID")),
+        WGS84 => g,
+        _ => systems::transform(env, g, WGS84)?,
+    };
+    if g.is_empty() {
+        return Ok(None);
+    }
+    check_kinds(&g.shape, "lwgeom_to_kml2", &[Kind::Triangle, Kind::Tin])?;
+    let mut xml = Writer::new(prefix);
+    write_shape(&mut xml, &g.shape, g.dims, decimals).map(|()| Some(xml.out))
+}
+
+fn write_shape(xml: &mut Writer, shape: &Shape, dims: Dims, decimals: i32) -> PgResult<()> {
+    match shape {
+        Shape::Collection(_, members) => xml.nest(&["MultiGeometry"], "", |xml| {
+            members.iter().try_for_each(|member| write_shape(xml, member, dims, decimals))
+        }),
+        Shape::Polygon(_) | Shape::Triangle(_) => xml.nest(&["Polygon"], "", |xml| {
+            shape.paths().enumerate().try_for_each(|(at, ring)| {
+                let side = if at == 0 { "outerBoundaryIs" } else { "innerBoundaryIs" };
+                xml.nest(&[side, "LinearRing", "coordinates"], "", |xml| {
+                    xml.positions(ring.iter().copied(), dims, ",", decimals)
+                })
+            })
+        }),
+        _ => xml.nest(&[shape.kind().name(), "coordinates"], "", |xml| {
+            xml.positions(shape.coords(), dims, ",", decimals)
+        }),
+    }
+}
+
+fn read(text: &str, env: &dyn Env) -> PgResult<Geometry> {
+    memory::claim(16 * text.len())?;
+    let mut reader = Reader { env, dims: Dims::XYZ };
+    let shape = reader.shape(&Element::read(text, "http://www.opengis.net/kml/").ok_or_else(invalid)?)?;
+    Ok(Geometry { srid: WGS84, dims: reader.dims, shape: homogenized(shape) })
+}
+
+struct Reader<'a> {
+    env: &'a dyn Env,
+    dims: Dims,
+}
+
+impl Reader<'_> {
+    fn shape(&mut self, element: &Element) -> PgResult<Shape> {
+        Ok(match &*element.name {
+            "Point" => match self.path(element, 1)?[..] {
+                [at] => Shape::Point(Some(at)),
+                _ => return Err(invalid()),
+            },
+            "LineString" => Shape::LineString(self.path(element, 2)?),
+            "Polygon" => {
+                let [shells, holes] = ["outerBoundaryIs", "innerBoundaryIs"].map(|side| {
+                    Vec::from_iter(
+                        element
+                            .children_named(&[side])
+                            .into_iter()
+                            .flat_map(|side| side.children_named(&["LinearRing"])),
+                    )
+                });
+                if shells.len() != 1 {
+                    return Err(invalid());
+                }
+                Shape::Polygon(
+                    shells.iter().chain(&holes).map(|ring| self.ring(ring)).collect::<PgResult<_>>()?,
+                )
+            }
+            "MultiGeometry" => {
+                let members = element.children_named(&["Point", "LineString", "Polygon", "MultiGeometry"]);
+                let members = members
+                    .iter()
+                    .filter(|member| !member.children.is_empty())
+                    .map(|member| self.shape(member));
+                Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?)
+            }
+            _ => return Err(invalid()),
+        })
+    }
+
+    fn ring(&mut self, element: &Element) -> PgResult<Vec<Coord>> {
+        let mut ring = self.path(element, 4)?;
+        if ring.first() != ring.last() {
+            notice(self.env, "forced closure on an un-closed KML polygon");
+            ring.push(ring[0]);
+        }
+        Ok(ring)
+    }
+
+    fn path(&mut self, element: &Element, least: usize) -> PgResult<Vec<Coord>> {
+        let path = element
+            .children_named(&["coordinates"])
+            .first()
+            .and_then(|list| tuples(&list.text))
+            .filter(|path| path.len() >= least)
+            .ok_or_else(invalid)?;
+        if path.iter().any(|(_, dims)| *dims != path[0].1) {
+            return Err(error("invalid KML representation: mixed coordinates dimension"));
+        }
+        self.dims.z &= path[0].1.z;
+        Ok(path.into_iter().map(|(at, _)| at).collect())
+    }
+}
+
+fn invalid() -> PgError {
+    error("invalid KML representation")
+}

@@ -1,0 +1,73 @@
+//! Google's encoded polylines: steps in latitude and longitude, five bits to a letter.
+
+use super::twkb::{unzigzag, zigzag};
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
+use crate::scalar;
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::memory;
+
+/// The first letter, and the bit which says that another follows.
+const FIRST: u8 = b'?';
+const MORE: u8 = 32;
+
+pub(super) fn define(x: &mut Definition) {
+    x.function(
+        "st_asencodedpolyline(geom geometry, nprecision int4 = 5) text",
+        scalar!(|g: Geometry, decimals: i32| encode(&g, scale(decimals))),
+    );
+    x.function(
+        "st_linefromencodedpolyline(txtin text, nprecision int4 = 5) geometry",
+        scalar!(|text: &str, decimals: i32| decode(text, scale(decimals))),
+    );
+}
+
+fn scale(decimals: i32) -> f64 {
+    10f64.powi(if decimals < 0 { 5 } else { decimals })
+}
+
+fn encode(g: &Geometry, scale: f64) -> PgResult<String> {
+    if g.srid != WGS84 {
+        return Err(error("Only SRID 4326 is supported."));
+    }
+    if !matches!(g.kind(), Kind::LineString | Kind::MultiPoint) {
+        return Err(error(format!(
+            "lwgeom_to_encoded_polyline: '{}' geometry type not supported",
+            g.kind().name()
+        )));
+    }
+    let (mut out, mut pen) = (String::new(), [0; 2]);
+    for (axis, value) in g.shape.coords().flat_map(|at| [(0, at.y), (1, at.x)]) {
+        let to = (value * scale).round() as i64;
+        let mut step = zigzag(to.wrapping_sub(std::mem::replace(&mut pen[axis], to)));
+        while step > 31 {
+            out.push(char::from(FIRST + MORE + (step & 31) as u8));
+            step >>= 5;
+        }
+        out.push(char::from(FIRST + step as u8));
+    }
+    Ok(out)
+}
+
+fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
+    memory::claim(24 * text.len())?;
+    let step = |letters: &[u8]| {
+        unzigzag(letters.iter().rfold(0, |sum, letter| sum << 5 | u64::from(letter.wrapping_sub(FIRST) & 31)))
+            as f64
+    };
+    let steps = Vec::from_iter(text.as_bytes().split_inclusive(|letter| *letter < FIRST + MORE).map(step));
+    if steps.len() % 2 != 0
+        || text.bytes().any(|letter| !(FIRST..=b'~').contains(&letter))
+        || text.bytes().next_back() >= Some(FIRST + MORE)
+    {
+        return Err(error("invalid encoded polyline"));
+    }
+    let (mut x, mut y) = (0.0, 0.0);
+    let mut path = Vec::from_iter(steps.chunks(2).map(|step| {
+        (x, y) = (x + step[1], y + step[0]);
+        Coord::xy(x / scale, y / scale)
+    }));
+    path.dedup();
+    Ok(Geometry { srid: WGS84, dims: Dims::XY, shape: Shape::LineString(path) })
+}

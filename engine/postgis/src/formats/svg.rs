@@ -1,0 +1,75 @@
+//! SVG's path data. Its Y axis points down.
+
+use super::number::{DECIMALS, push, push_all, separated};
+use super::{check_kinds, operand};
+use crate::model::{Coord, Kind, Shape};
+use crate::scalar;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Datum;
+
+pub(super) fn define(x: &mut Definition) {
+    const OPTIONS: &str = "rel int4 = 0, maxdecimaldigits int4 = 15";
+    for arguments in [&format!("geom geometry, {OPTIONS}"), &format!("geog geography, {OPTIONS}"), "text"] {
+        x.function(
+            &format!("st_assvg({arguments}) text"),
+            scalar!(ctx, |g: &Datum, relative: Option<i32>, decimals: Option<i32>| {
+                let (mut out, shape) = (String::new(), operand(ctx, g)?.shape);
+                check_kinds(&shape, "lwgeom_to_svg", &[])?;
+                Writer { is_relative: relative.unwrap_or(0) != 0, decimals: decimals.unwrap_or(DECIMALS) }
+                    .shape(&mut out, &shape);
+                out
+            }),
+        );
+    }
+}
+
+struct Writer {
+    is_relative: bool,
+    decimals: i32,
+}
+
+impl Writer {
+    fn shape(&self, out: &mut String, shape: &Shape) {
+        match shape {
+            _ if shape.is_empty() => {}
+            Shape::Point(Some(at)) => {
+                separated(out, [("x=\"", at.x), ("y=\"", -at.y)], " ", |out, (name, value)| {
+                    out.extend([if self.is_relative { "" } else { "c" }, name]);
+                    push(out, value, self.decimals);
+                    out.push('"');
+                })
+            }
+            Shape::LineString(path) => self.path(out, path),
+            Shape::Collection(kind, members) => {
+                let separator = match kind {
+                    Kind::MultiPoint => ",",
+                    Kind::GeometryCollection => ";",
+                    _ => " ",
+                };
+                separated(out, members, separator, |out, member| self.shape(out, member));
+            }
+            _ => separated(out, shape.paths().filter_map(<[_]>::split_last), " ", |out, (_, open)| {
+                self.path(out, open);
+                out.push_str(if self.is_relative { " z" } else { " Z" });
+            }),
+        }
+    }
+
+    fn path(&self, out: &mut String, path: &[Coord]) {
+        let (scale, mut pen) = (10f64.powi(self.decimals.clamp(0, 100)), Coord::default());
+        for (number, &(mut at)) in path.iter().enumerate() {
+            out.push_str(match number {
+                0 => "M ",
+                1 if self.is_relative => " l ",
+                1 => " L ",
+                _ => " ",
+            });
+            if self.is_relative {
+                // Steps lead between rounded positions, so that errors do not add up.
+                at = at.zip(pen, |to, from| (to * scale).round() / scale - from);
+                pen = pen.zip(at, |from, step| from + step);
+            }
+            push_all(out, [at.x, -at.y], " ", self.decimals);
+        }
+    }
+}

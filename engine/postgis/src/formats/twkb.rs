@@ -1,0 +1,279 @@
+//! Tiny well-known binary (version 0.23): steps between rounded positions, as integers of variable length.
+
+use super::{check_kinds, is_closed};
+use crate::calls::{Geometries, argument, error, guard};
+use crate::edit::collections::collect;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use crate::{scalar, systems};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+use redoubt_functions::{CallContext, Datum, memory};
+
+const HAS_BOX: u8 = 1;
+const HAS_SIZE: u8 = 2;
+const HAS_IDS: u8 = 4;
+const HAS_DIMS: u8 = 8;
+const IS_EMPTY: u8 = 16;
+
+pub(super) fn define(x: &mut Definition) {
+    const OPTIONS: &str = "prec int4 = NULL, prec_z int4 = NULL, prec_m int4 = NULL, with_sizes bool = NULL, with_boxes bool = NULL";
+    for first in ["geom geometry", "geom geometry[], ids int8[]"] {
+        x.function(&format!("st_astwkb({first}, {OPTIONS}) bytea"), |ctx, args| {
+            guard(|| write(ctx, args).into_datum())
+        })
+        .called_on_null();
+    }
+    x.function(
+        "st_geomfromtwkb(bytea) geometry",
+        scalar!(|bytes: &[u8]| {
+            memory::claim(24 * bytes.len())?;
+            Reader { rest: bytes, ..Reader::default() }.geometry(0)
+        }),
+    );
+}
+
+pub(super) fn zigzag(value: i64) -> u64 {
+    (value << 1 ^ value >> 63) as u64
+}
+
+pub(super) fn unzigzag(value: u64) -> i64 {
+    (value >> 1) as i64 ^ -((value & 1) as i64)
+}
+
+fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
+    let (g, ids, options) = match args {
+        [Datum::Array(shapes), Datum::Array(ids), options @ ..] => {
+            if shapes.elems.len() != ids.elems.len() {
+                return Err(error("size of geometry[] and integer[] arrays must match"));
+            }
+            let pairs =
+                shapes.elems.iter().zip(ids.elems.iter()).filter(|(g, id)| !g.is_null() && !id.is_null());
+            let (shapes, ids) = pairs
+                .map(|(g, id)| Ok((Geometry::from_datum(g)?, i64::from_datum(id)?)))
+                .collect::<PgResult<(Vec<_>, Vec<_>)>>()?;
+            (collect(Geometries(shapes), "ST_AsTWKB")?, ids, options)
+        }
+        [g @ Datum::Extension { .. }, options @ ..] => (Some(Geometry::from_datum(g)?), Vec::new(), options),
+        _ => return Ok(None),
+    };
+    let Some(g) = g else { return Ok(None) };
+    check_kinds(&g.shape, "ST_AsTWKB", &[Kind::Triangle, Kind::Tin])?;
+    let plane = match argument(options, 0)? {
+        Some(decimals) => decimals,
+        None if g.srid != 0 && systems::is_geographic(ctx.env, g.srid)? => 5,
+        None => 0,
+    };
+    let decimals = [
+        plane,
+        argument::<Option<i32>>(options, 1)?.unwrap_or(0),
+        argument::<Option<i32>>(options, 2)?.unwrap_or(0),
+    ];
+    if !(-7..=7).contains(&plane) {
+        return Err(error("X/Y precision cannot be greater than 7 or less than -7"));
+    }
+    if g.dims != Dims::XY && decimals[1..].iter().any(|decimals| !(0..=7).contains(decimals)) {
+        return Err(error("Z and M precision cannot be negative or greater than 7"));
+    }
+    let flag = |at, flag| {
+        argument::<Option<bool>>(options, at).map(|is_set| if is_set == Some(true) { flag } else { 0 })
+    };
+    let flags = flag(3, HAS_SIZE)? | flag(4, HAS_BOX)? | if g.dims == Dims::XY { 0 } else { HAS_DIMS };
+    let mut out = Vec::new();
+    Writer { dims: g.dims, decimals, flags, pen: [0; 4] }.geometry(&mut out, &g.shape, &ids);
+    Ok(Some(out))
+}
+
+fn scales([plane, z, m]: [i32; 3]) -> Coord {
+    Coord::from_ordinates(Dims::XYZM, [plane, plane, z, m].map(|decimals| 10f64.powi(decimals)))
+}
+
+fn put(out: &mut Vec<u8>, mut value: u64) {
+    while value > 127 {
+        out.push(value as u8 | 128);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+struct Writer {
+    dims: Dims,
+    decimals: [i32; 3],
+    flags: u8,
+    pen: [i64; 4],
+}
+
+impl Writer {
+    fn geometry(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
+        let kind = match shape.kind() {
+            Kind::Triangle => Kind::Polygon,
+            Kind::Tin => Kind::GeometryCollection,
+            kind => kind,
+        };
+        let ([plane, z, m], mut body) = (self.decimals, Vec::new());
+        out.push(kind as u8 | (zigzag(plane.into()) as u8) << 4);
+        out.push(if shape.is_empty() {
+            self.flags & !HAS_BOX | IS_EMPTY
+        } else if ids.is_empty() {
+            self.flags
+        } else {
+            self.flags | HAS_IDS
+        });
+        if self.flags & HAS_DIMS != 0 {
+            out.push(u8::from(self.dims.z) | u8::from(self.dims.m) << 1 | (z << 2 | m << 5) as u8);
+        }
+        if let Some(bounds) = shape.bounds() {
+            if self.flags & HAS_BOX != 0 {
+                for (min, max) in
+                    self.rounded(bounds.min).into_iter().zip(self.rounded(bounds.max)).take(self.dims.count())
+                {
+                    put(&mut body, zigzag(min));
+                    put(&mut body, zigzag(max.wrapping_sub(min)));
+                }
+            }
+            self.pen = [0; 4];
+            self.shape(&mut body, shape, ids);
+        }
+        if self.flags & HAS_SIZE != 0 {
+            put(out, body.len() as u64);
+        }
+        out.extend(body);
+    }
+
+    fn shape(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
+        match shape {
+            Shape::Point(point) => point.iter().for_each(|at| self.step(out, self.rounded(*at))),
+            Shape::LineString(path) => self.path(out, path, 2),
+            Shape::Collection(kind, members) => {
+                let is_written = |member: &Shape| *kind != Kind::MultiPoint || !member.is_empty();
+                put(out, members.iter().filter(|member| is_written(member)).count() as u64);
+                members
+                    .iter()
+                    .zip(ids)
+                    .filter(|(member, _)| is_written(member))
+                    .for_each(|(_, id)| put(out, zigzag(*id)));
+                for member in members {
+                    if *kind < Kind::GeometryCollection {
+                        self.shape(out, member, &[])
+                    } else {
+                        self.geometry(out, member, &[])
+                    }
+                }
+            }
+            _ => {
+                put(out, shape.paths().count() as u64);
+                shape.paths().for_each(|ring| self.path(out, ring, 4));
+            }
+        }
+    }
+
+    /// Positions that rounding has made equal are left out, down to the `least` that a path needs.
+    fn path(&mut self, out: &mut Vec<u8>, path: &[Coord], least: usize) {
+        let (mut rounded, mut spare) =
+            (Vec::from_iter(path.iter().map(|at| self.rounded(*at))), least..path.len());
+        rounded.dedup_by(|a, b| a == b && spare.next().is_some());
+        put(out, rounded.len() as u64);
+        rounded.into_iter().for_each(|to| self.step(out, to));
+    }
+
+    fn step(&mut self, out: &mut Vec<u8>, to: [i64; 4]) {
+        (0..self.dims.count()).for_each(|axis| put(out, zigzag(to[axis].wrapping_sub(self.pen[axis]))));
+        self.pen = to;
+    }
+
+    fn rounded(&self, at: Coord) -> [i64; 4] {
+        let mut ordinates =
+            at.zip(scales(self.decimals), |value, scale| (value * scale).round()).ordinates(self.dims);
+        [(); 4].map(|()| ordinates.next().unwrap_or(0.0) as i64)
+    }
+}
+
+#[derive(Default)]
+struct Reader<'a> {
+    rest: &'a [u8],
+    dims: Dims,
+    scales: Coord,
+    pen: [i64; 4],
+}
+
+impl Reader<'_> {
+    fn geometry(&mut self, depth: usize) -> PgResult<Geometry> {
+        let (first, flags) = (self.byte()?, self.byte()?);
+        let kind = Kind::from_number(first & 15)
+            .filter(|kind| *kind <= Kind::GeometryCollection)
+            .ok_or_else(|| error("Unknown WKB type"))?;
+        let more = if flags & HAS_DIMS == 0 { 0 } else { i32::from(self.byte()?) };
+        let dims = Dims { z: more & 1 != 0, m: more & 2 != 0 };
+        if depth > 0 && dims != self.dims {
+            return Err(error("Dimensions mismatch in lwcollection"));
+        }
+        (self.dims, self.pen) = (dims, [0; 4]);
+        self.scales = scales([unzigzag((first >> 4).into()) as i32, more >> 2 & 7, more >> 5]);
+        self.skip(u64::from(flags & HAS_SIZE != 0) + u64::from(flags & HAS_BOX) * 2 * dims.count() as u64)?;
+        let shape = if flags & IS_EMPTY == 0 { self.shape(kind, flags, depth)? } else { Shape::empty(kind) };
+        Ok(Geometry { srid: 0, dims, shape })
+    }
+
+    fn shape(&mut self, kind: Kind, flags: u8, depth: usize) -> PgResult<Shape> {
+        if kind == Kind::Point {
+            return Ok(Shape::Point(Some(self.coord()?)));
+        }
+        let count = self.number()?;
+        Ok(match kind {
+            Kind::LineString if count == 1 => return Err(error("LineString must have at least two points")),
+            Kind::LineString => Shape::LineString((0..count).map(|_| self.coord()).collect::<PgResult<_>>()?),
+            Kind::Polygon => Shape::Polygon((0..count).map(|_| self.ring()).collect::<PgResult<_>>()?),
+            _ => {
+                self.skip(if flags & HAS_IDS == 0 { 0 } else { count })?;
+                let member = |_| match kind.plain_member() {
+                    Some(member) => self.shape(member, 0, depth),
+                    None => Ok(self.geometry(deeper(depth)?)?.shape),
+                };
+                Shape::Collection(kind, (0..count).map(member).collect::<PgResult<_>>()?)
+            }
+        })
+    }
+
+    fn ring(&mut self) -> PgResult<Vec<Coord>> {
+        let mut ring: Vec<Coord> = (0..self.number()?).map(|_| self.coord()).collect::<PgResult<_>>()?;
+        if !is_closed(&ring) {
+            ring.extend(ring.first().copied());
+        }
+        if ring.len() < 4 {
+            Err(error("Polygon must have at least four points in each ring"))
+        } else {
+            Ok(ring)
+        }
+    }
+
+    fn coord(&mut self) -> PgResult<Coord> {
+        for axis in 0..self.dims.count() {
+            self.pen[axis] = self.pen[axis].wrapping_add(unzigzag(self.number()?));
+        }
+        Ok(Coord::from_ordinates(self.dims, self.pen.map(|value| value as f64))
+            .zip(self.scales, |value, scale| value / scale))
+    }
+
+    fn skip(&mut self, numbers: u64) -> PgResult<()> {
+        (0..numbers).try_for_each(|_| self.number().map(drop))
+    }
+
+    fn number(&mut self) -> PgResult<u64> {
+        let bytes = self
+            .rest
+            .iter()
+            .take(10)
+            .position(|byte| *byte < 128)
+            .and_then(|last| self.rest.split_off(..=last))
+            .ok_or_else(too_short)?;
+        Ok(bytes.iter().rfold(0, |sum, byte| sum << 7 | u64::from(byte & 127)))
+    }
+
+    fn byte(&mut self) -> PgResult<u8> {
+        self.rest.split_off_first().copied().ok_or_else(too_short)
+    }
+}
+
+fn too_short() -> PgError {
+    error("TWKB structure does not match expected size!")
+}

@@ -1,0 +1,224 @@
+//! Well-known binary, as ISO 13249 has it and as PostGIS extends it.
+
+use super::{Dialect, is_closed};
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::memory;
+
+const HAS_Z: u32 = 1 << 31;
+const HAS_M: u32 = 1 << 30;
+const HAS_SRID: u32 = 1 << 29;
+/// Each ordinate of an empty point.
+const NOWHERE: f64 = f64::from_bits(0x7FF8 << 48);
+
+/// Little-endian, unless `order` is `XDR`.
+pub(crate) fn write(g: &Geometry, dialect: Dialect, order: Option<&str>) -> Vec<u8> {
+    let mut writer = Writer {
+        out: Vec::with_capacity(48),
+        dialect,
+        dims: g.dims,
+        is_big_endian: matches!(order, Some("xdr" | "XDR")),
+    };
+    writer.shape(&g.shape, if dialect == Dialect::Extended { g.srid } else { 0 });
+    writer.out
+}
+
+pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> String {
+    let bytes = write(g, Dialect::Extended, order);
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .map(|digit| char::from(b"0123456789ABCDEF"[usize::from(digit)]))
+        .collect()
+}
+
+/// Reads either dialect, and refuses open rings and too short lines. The SRID is as written.
+pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
+    let g = read_unchecked(bytes)?;
+    let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), flaw(leaf)?)));
+    flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("{} must have {lack}", kind.name()))))
+}
+
+/// Takes whatever can be stored, since dumps are in this form.
+pub(crate) fn read_hex(text: &str) -> PgResult<Geometry> {
+    let (pairs, []) = text.as_bytes().as_chunks() else {
+        return Err(error(format!(
+            "Invalid hex string, length ({}) has to be a multiple of two!",
+            text.len()
+        )));
+    };
+    let digit = |byte: u8| {
+        char::from(byte)
+            .to_digit(16)
+            .ok_or_else(|| error(format!("Invalid hex character ({}) encountered", char::from(byte))))
+    };
+    read_unchecked(
+        &pairs
+            .iter()
+            .map(|&[high, low]| Ok((digit(high)? << 4 | digit(low)?) as u8))
+            .collect::<PgResult<Vec<u8>>>()?,
+    )
+}
+
+fn read_unchecked(bytes: &[u8]) -> PgResult<Geometry> {
+    memory::claim(2 * bytes.len())?;
+    Reader { rest: bytes, is_big_endian: false }.geometry(0)
+}
+
+fn flaw(leaf: &Shape) -> Option<&'static str> {
+    match leaf {
+        Shape::Polygon(rings) if rings.iter().any(|ring| ring.len() < 4) => {
+            Some("at least four points in each ring")
+        }
+        _ if leaf.is_empty() => None,
+        Shape::LineString(path) if path.len() < 2 => Some("at least two points"),
+        Shape::CircularString(path) if path.len() < 3 => Some("at least three points"),
+        Shape::CircularString(path) if path.len() % 2 == 0 => Some("an odd number of points"),
+        Shape::Triangle(ring) if ring.len() < 4 => Some("at least four points"),
+        Shape::Polygon(_) | Shape::Triangle(_) if !leaf.paths().all(is_closed) => Some("closed rings"),
+        _ => None,
+    }
+}
+
+fn type_code(kind: Kind) -> u32 {
+    match kind {
+        Kind::PolyhedralSurface => 15,
+        Kind::Tin => 16,
+        Kind::Triangle => 17,
+        _ => kind as u32,
+    }
+}
+
+struct Writer {
+    out: Vec<u8>,
+    dialect: Dialect,
+    dims: Dims,
+    is_big_endian: bool,
+}
+
+impl Writer {
+    fn shape(&mut self, shape: &Shape, srid: i32) {
+        let [z, m, has_srid] = [self.dims.z, self.dims.m, srid != 0].map(u32::from);
+        let flags = match self.dialect {
+            Dialect::Iso => 1000 * z + 2000 * m,
+            Dialect::Extended => HAS_Z * z + HAS_M * m + HAS_SRID * has_srid,
+        };
+        self.out.push(u8::from(!self.is_big_endian));
+        self.put((type_code(shape.kind()) + flags).to_le_bytes());
+        if srid != 0 {
+            self.put(srid.to_le_bytes());
+        }
+        match shape {
+            Shape::Point(point) => {
+                self.coord(point.unwrap_or(Coord::from_ordinates(self.dims, [NOWHERE; 4])))
+            }
+            Shape::Collection(_, members) if self.dialect == Dialect::Extended || !shape.is_empty() => {
+                self.count(members.len());
+                members.iter().for_each(|member| self.shape(member, 0));
+            }
+            _ if shape.is_empty() => self.count(0),
+            Shape::LineString(path) | Shape::CircularString(path) => self.path(path),
+            _ => {
+                self.count(shape.paths().count());
+                shape.paths().for_each(|ring| self.path(ring));
+            }
+        }
+    }
+
+    fn path(&mut self, path: &[Coord]) {
+        self.count(path.len());
+        path.iter().for_each(|at| self.coord(*at));
+    }
+
+    fn coord(&mut self, at: Coord) {
+        at.ordinates(self.dims).for_each(|value| self.put(value.to_le_bytes()));
+    }
+
+    fn count(&mut self, count: usize) {
+        self.put((count as u32).to_le_bytes());
+    }
+
+    fn put<const N: usize>(&mut self, mut little_endian: [u8; N]) {
+        if self.is_big_endian {
+            little_endian.reverse();
+        }
+        self.out.extend_from_slice(&little_endian);
+    }
+}
+
+struct Reader<'a> {
+    rest: &'a [u8],
+    is_big_endian: bool,
+}
+
+impl Reader<'_> {
+    fn geometry(&mut self, depth: usize) -> PgResult<Geometry> {
+        let [order @ 0..=1] = self.take()? else {
+            return Err(error("Invalid endian flag value encountered."));
+        };
+        self.is_big_endian = order == 0;
+        let full = u32::from_le_bytes(self.take()?);
+        let (code, iso) = ((full & 0x0FFF_FFFF) % 1000, (full & 0x0FFF_FFFF) / 1000);
+        let (kind, _) = Kind::ALL
+            .into_iter()
+            .find(|(kind, _)| type_code(*kind) == code && iso < 4)
+            .ok_or_else(|| error(format!("Unknown WKB type ({code})! Full WKB type number was ({full}).")))?;
+        let dims = Dims { z: full & HAS_Z != 0 || iso & 1 != 0, m: full & HAS_M != 0 || iso & 2 != 0 };
+        let srid = if full & HAS_SRID == 0 { 0 } else { i32::from_le_bytes(self.take()?) };
+        let path = |reader: &mut Self| reader.list(|reader| reader.coord(dims));
+        let shape = match kind {
+            Kind::Point => {
+                Shape::Point(Some(self.coord(dims)?).filter(|at| !(at.x.is_nan() && at.y.is_nan())))
+            }
+            Kind::LineString => Shape::LineString(path(self)?),
+            Kind::CircularString => Shape::CircularString(path(self)?),
+            Kind::Polygon => Shape::Polygon(self.list(path)?),
+            Kind::Triangle => match self.list(path)? {
+                rings if rings.len() > 1 => {
+                    return Err(error(format!("Triangle has wrong number of rings: {}", rings.len())));
+                }
+                rings => Shape::Triangle(rings.concat()),
+            },
+            _ => Shape::Collection(
+                kind,
+                self.list(|reader| {
+                    let member = reader.geometry(deeper(depth)?)?;
+                    if member.dims == dims {
+                        Ok(member.shape)
+                    } else {
+                        Err(error("Dimensions mismatch in lwcollection"))
+                    }
+                })?,
+            ),
+        };
+        Ok(Geometry { srid, dims, shape })
+    }
+
+    /// Nothing is reserved for the count, which may be false.
+    fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+        (0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
+    }
+
+    fn coord(&mut self, dims: Dims) -> PgResult<Coord> {
+        let bytes = self.rest.split_off(..8 * dims.count()).ok_or_else(too_short)?;
+        let number = |bytes: &[u8; 8]| {
+            if self.is_big_endian { f64::from_be_bytes(*bytes) } else { f64::from_le_bytes(*bytes) }
+        };
+        Ok(Coord::from_ordinates(dims, bytes.as_chunks().0.iter().map(number)))
+    }
+
+    /// In little-endian order.
+    fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
+        let (&(mut bytes), rest) = self.rest.split_first_chunk::<N>().ok_or_else(too_short)?;
+        self.rest = rest;
+        if self.is_big_endian {
+            bytes.reverse();
+        }
+        Ok(bytes)
+    }
+}
+
+fn too_short() -> PgError {
+    error("WKB structure does not match expected size!")
+}

@@ -1,0 +1,231 @@
+//! Well-known text, as ISO 13249 has it and as PostGIS extends it.
+
+use super::Dialect;
+use super::number::{push_all, separated};
+use crate::calls::error;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::memory;
+
+const INVALID: &str = "parse error - invalid geometry";
+const MIXED: &str = "can not mix dimensionality in a geometry";
+const TOO_FEW: &str = "geometry requires more points";
+const OPEN: &str = "geometry contains non-closed rings";
+
+pub(crate) fn write(g: &Geometry, dialect: Dialect, decimals: i32) -> String {
+    let mut out =
+        if dialect == Dialect::Extended && g.srid != 0 { format!("SRID={};", g.srid) } else { String::new() };
+    Writer { dialect, dims: g.dims, decimals }.shape(&mut out, &g.shape, None);
+    out
+}
+
+/// Reads either dialect. The SRID is as written.
+pub(crate) fn read(text: &str) -> PgResult<Geometry> {
+    if text.is_empty() {
+        return Err(error(INVALID));
+    }
+    memory::claim(text.len() * size_of::<Coord>() / "0 0,".len())?;
+    let (srid, rest) = split_srid(text).unwrap_or((0, text));
+    let mut parser = Parser { text, rest, dims: None };
+    let shape = parser.shape(None, 0)?;
+    if !parser.rest.trim_ascii().is_empty() {
+        return Err(parser.unexpected());
+    }
+    Ok(Geometry { srid, dims: parser.dims.unwrap_or_default(), shape })
+}
+
+/// The number in a leading `SRID=n;`, and what follows.
+pub(crate) fn split_srid(text: &str) -> Option<(i32, &str)> {
+    let (number, rest) = after_word(text, "SRID=")?.split_once(';')?;
+    Some((number.trim_ascii_end().parse().ok()?, rest))
+}
+
+/// What follows a word in any case.
+pub(crate) fn after_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
+    let (first, rest) = text.trim_ascii_start().split_at_checked(word.len())?;
+    first.eq_ignore_ascii_case(word).then_some(rest)
+}
+
+struct Writer {
+    dialect: Dialect,
+    dims: Dims,
+    decimals: i32,
+}
+
+impl Writer {
+    fn shape(&self, out: &mut String, shape: &Shape, parent: Option<Kind>) {
+        if parent.and_then(Kind::plain_member) != Some(shape.kind()) {
+            out.extend(shape.kind().name().chars().map(|letter| letter.to_ascii_uppercase()));
+            match self.dialect {
+                Dialect::Iso if self.dims != Dims::XY => out.extend([" ", self.dims.suffix(), " "]),
+                Dialect::Extended if self.dims == Dims::XYM => out.push('M'),
+                _ => {}
+            }
+        }
+        match shape {
+            Shape::Collection(kind, members) if !members.is_empty() => {
+                list(out, members, |out, member| self.shape(out, member, Some(*kind)))
+            }
+            _ if shape.is_empty() => {
+                out.push_str(if out.ends_with([' ', ',', '(']) { "EMPTY" } else { " EMPTY" })
+            }
+            Shape::Point(Some(at))
+                if parent == Some(Kind::MultiPoint) && self.dialect == Dialect::Extended =>
+            {
+                self.coord(out, *at)
+            }
+            Shape::Polygon(_) | Shape::Triangle(_) => {
+                list(out, shape.paths(), |out, ring| list(out, ring, |out, at| self.coord(out, *at)))
+            }
+            _ => list(out, shape.coords(), |out, at| self.coord(out, at)),
+        }
+    }
+
+    fn coord(&self, out: &mut String, at: Coord) {
+        push_all(out, at.ordinates(self.dims), " ", self.decimals);
+    }
+}
+
+fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnMut(&mut String, T)) {
+    out.push('(');
+    separated(out, items, ",", write);
+    out.push(')');
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    rest: &'a str,
+    /// Known from the first tag or position.
+    dims: Option<Dims>,
+}
+
+impl Parser<'_> {
+    fn shape(&mut self, parent: Option<Kind>, depth: usize) -> PgResult<Shape> {
+        let plain = parent.and_then(Kind::plain_member);
+        let kind = match Kind::ALL.into_iter().find(|(_, name)| self.eat(name)) {
+            Some((kind, _))
+                if parent.is_none_or(|parent| {
+                    parent.admits(kind) && (plain != Some(kind) || kind.multi() != parent)
+                }) =>
+            {
+                let tag = [Dims::XYZM, Dims::XYZ, Dims::XYM].into_iter().find(|dims| self.eat(dims.suffix()));
+                if tag.is_some_and(|tag| *self.dims.get_or_insert(tag) != tag) {
+                    return Err(self.fault(MIXED));
+                }
+                kind
+            }
+            Some(_) => return Err(self.unexpected()),
+            None => plain.ok_or_else(|| self.unexpected())?,
+        };
+        if self.eat("EMPTY") {
+            return Ok(Shape::empty(kind));
+        }
+        let shape = match kind {
+            Kind::Point if plain.is_some() && after_word(self.rest, "(").is_none() => {
+                Shape::Point(Some(self.coord()?))
+            }
+            Kind::Point => match self.path()?[..] {
+                [at] => Shape::Point(Some(at)),
+                _ => return Err(self.fault("geometry has too many points")),
+            },
+            Kind::LineString => Shape::LineString(self.path()?),
+            Kind::CircularString => Shape::CircularString(self.path()?),
+            Kind::Triangle => match <[_; 1]>::try_from(self.list(Self::path)?) {
+                Ok([ring]) => Shape::Triangle(ring),
+                Err(_) => return Err(self.fault(INVALID)),
+            },
+            Kind::Polygon => Shape::Polygon(self.list(Self::path)?),
+            _ => Shape::Collection(kind, self.list(|parser| parser.shape(Some(kind), deeper(depth)?))?),
+        };
+        flaw(&shape).map_or(Ok(shape), |message| Err(self.fault(message)))
+    }
+
+    fn path(&mut self) -> PgResult<Vec<Coord>> {
+        self.list(Self::coord)
+    }
+
+    fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+        let mut items = Vec::new();
+        while self.eat(if items.is_empty() { "(" } else { "," }) {
+            items.push(item(self)?);
+        }
+        if !items.is_empty() && self.eat(")") { Ok(items) } else { Err(self.unexpected()) }
+    }
+
+    fn coord(&mut self) -> PgResult<Coord> {
+        let ordinates = [(); 4].map(|()| self.number());
+        let written = match ordinates {
+            [_, None, ..] => return Err(self.unexpected()),
+            [.., None, _] => Dims::XY,
+            [.., None] => Dims::XYZ,
+            _ => Dims::XYZM,
+        };
+        let dims = *self.dims.get_or_insert(written);
+        if dims.count() != written.count() {
+            return Err(self.fault(MIXED));
+        }
+        Ok(Coord::from_ordinates(dims, ordinates.into_iter().flatten()))
+    }
+
+    fn number(&mut self) -> Option<f64> {
+        let text = self.rest.trim_ascii_start();
+        let (word, rest) =
+            text.split_at(text.bytes().position(|byte| byte.is_ascii_whitespace() || b",)".contains(&byte))?);
+        let value =
+            word.parse().ok().filter(|_| !word.starts_with('+') && !word.ends_with(['f', 'F', 'y', 'Y']))?;
+        self.rest = rest;
+        Some(value)
+    }
+
+    fn eat(&mut self, word: &str) -> bool {
+        after_word(self.rest, word).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn unexpected(&mut self) -> PgError {
+        self.rest = &self.rest[self.rest.ceil_char_boundary(2)..];
+        self.fault(INVALID)
+    }
+
+    fn fault(&self, message: &str) -> PgError {
+        let end = self.text.len() - self.rest.len();
+        let (dots, start) = if end > 40 { ("...", self.text.ceil_char_boundary(end - 37)) } else { ("", 0) };
+        let near = &self.text[start..end];
+        error(message).hint(format!("\"{dots}{near}\" <-- parse error at position {end} within geometry"))
+    }
+}
+
+/// What is wrong with a shape whose members are right.
+fn flaw(shape: &Shape) -> Option<&'static str> {
+    match shape {
+        Shape::LineString(path) if path.len() < 2 => Some(TOO_FEW),
+        Shape::CircularString(path) if path.len() < 3 => Some(TOO_FEW),
+        Shape::CircularString(path) if path.len() % 2 == 0 => {
+            Some("geometry must have an odd number of points")
+        }
+        Shape::Triangle(ring) if ring.len() != 4 => Some("triangle must have exactly 4 points"),
+        Shape::Triangle(_) | Shape::Collection(Kind::PolyhedralSurface, _) => {
+            shape.paths().any(|ring| !crate::accessors::ends_meet(ring.iter().copied())).then_some(OPEN)
+        }
+        Shape::Polygon(rings) => rings.iter().find_map(|ring| {
+            if ring.len() < 4 { Some(TOO_FEW) } else { (!super::is_closed(ring)).then_some(OPEN) }
+        }),
+        Shape::Collection(Kind::CurvePolygon, rings) => rings.iter().find_map(|ring| {
+            if ring.coords().count() < 3 + usize::from(!ring.has_arc()) {
+                Some(TOO_FEW)
+            } else {
+                (!crate::accessors::ends_meet(ring.coords())).then_some(OPEN)
+            }
+        }),
+        Shape::Collection(Kind::CompoundCurve, sections) => {
+            let joins = |pair: &[Shape]| {
+                pair[0]
+                    .coords()
+                    .last()
+                    .zip(pair[1].coords().next())
+                    .is_some_and(|(a, b)| (a.x - b.x).hypot(a.y - b.y) <= 1e-12)
+            };
+            (shape.is_empty() || !sections.windows(2).all(joins)).then_some("incontinuous compound curve")
+        }
+        _ => None,
+    }
+}

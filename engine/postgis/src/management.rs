@@ -1,0 +1,39 @@
+//! Versions, and the views and functions that describe and change spatial columns.
+
+use crate::{EXTENSION, scalar};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Datum;
+use redoubt_version::PostgresVersion;
+
+/// Clients choose features by these. They name the libraries of the PostGIS whose answers are the reference.
+const GEOS: &str = "3.11.1-CAPI-1.17.1";
+const PROJ: &str = "9.1.1";
+
+pub(crate) fn define(x: &mut Definition) {
+    for name in ["lib_version", "liblwgeom_version", "scripts_installed", "scripts_released"] {
+        x.function(&format!("postgis_{name}() text"), scalar!(|| EXTENSION.version));
+    }
+    for name in [
+        "lib_revision",
+        "svn_version",
+        "lib_build_date",
+        "scripts_build_date",
+        "libjson_version",
+        "libprotobuf_version",
+        "libxml_version",
+        "wagyu_version",
+    ] {
+        x.function(&format!("postgis_{name}() text"), scalar!(|| Datum::Null));
+    }
+    x.function("postgis_version() text", scalar!(|| "3.3 USE_GEOS=1 USE_PROJ=1 USE_STATS=1"));
+    x.function("postgis_geos_version() text", scalar!(|| GEOS));
+    x.function("postgis_proj_version() text", scalar!(|| PROJ));
+    x.function(
+        "postgis_full_version() text",
+        scalar!(|| {
+            let (version, major) = (EXTENSION.version, PostgresVersion::current().major());
+            format!(r#"POSTGIS="{version} Redoubt" [EXTENSION] PGSQL="{major}0" GEOS="{GEOS}" PROJ="{PROJ}""#)
+        }),
+    );
+    x.scripts.push(include_str!("../scripts/columns.sql"));
+}

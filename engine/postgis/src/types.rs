@@ -1,0 +1,189 @@
+//! The types `geometry` and `geography`: input and output, order, and casts.
+
+pub(crate) mod boxes;
+mod modifier;
+
+use crate::calls::{error, guard, notice};
+use crate::formats::{Dialect, geojson, is_closed, wkb, wkt};
+use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84};
+use crate::stored::{Stored, sort_position};
+use crate::{scalar, systems};
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::invalid_parameter;
+use redoubt_extensions::definition::{COMPARISONS, Definition};
+use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
+use redoubt_functions::{Datum, Env, Geometry as Native, Point};
+
+static GEOMETRY: ExtensionType = ExtensionType {
+    name: "geometry",
+    io: TypeIo {
+        input: |text, typmod, env| guard(|| modifier::enforce(parse(text, env).into_datum()?, typmod)),
+        recv: |bytes, typmod, env| {
+            guard(|| modifier::enforce(with_valid_srid(wkb::read(bytes)?, env).into_datum()?, typmod))
+        },
+        output,
+        send,
+    },
+    subscript: None,
+    to_json: Some(geojson::to_json),
+};
+
+static GEOGRAPHY: ExtensionType = ExtensionType {
+    name: "geography",
+    io: TypeIo {
+        input: |text, typmod, env| {
+            guard(|| modifier::enforce(geography(parse(text, env)?, env).into_datum()?, typmod))
+        },
+        recv: |bytes, typmod, env| {
+            guard(|| modifier::enforce(geography(wkb::read(bytes)?, env).into_datum()?, typmod))
+        },
+        output,
+        send,
+    },
+    subscript: None,
+    to_json: None,
+};
+
+pub(crate) fn define(x: &mut Definition) {
+    for code @ ExtensionType { name, .. } in [&GEOMETRY, &GEOGRAPHY] {
+        x.base_type(code).delimiter = ':';
+        x.equality(name);
+        x.btree_class(&format!("btree_{name}_ops"), name, name, COMPARISONS);
+        x.hash_class(&format!("hash_{name}_ops"), name, &format!("{name}_hash"));
+    }
+    modifier::define(x);
+    boxes::define(x);
+    x.composite("geometry_dump".into(), "path int4[], geom geometry");
+    x.function("geography(geometry) geography", scalar!(ctx, |g: Geometry| geography(g, ctx.env)))
+        .implicit_cast();
+    x.function("geometry(geography) geometry", scalar!(|g: &Datum| g.clone())).explicit_cast();
+    for name in ["point", "path", "polygon"] {
+        x.function(&format!("geometry({name}) geometry"), scalar!(|value: &Datum| from_native(value)))
+            .explicit_cast();
+    }
+    x.function("point(geometry) point", scalar!(|g: Geometry| to_native(&g, Kind::Point, "point")))
+        .explicit_cast();
+    x.function("path(geometry) path", scalar!(|g: Geometry| to_native(&g, Kind::LineString, "path")))
+        .explicit_cast();
+    x.function("polygon(geometry) polygon", scalar!(|g: Geometry| to_native(&g, Kind::Polygon, "polygon")))
+        .explicit_cast();
+    x.function(
+        "_st_sortablehash(geom geometry) int8",
+        scalar!(|g: Stored| g.bounds().map(|bounds| sort_position(bounds, g.srid) as i64)),
+    );
+}
+
+/// A literal: hexadecimal WKB, GeoJSON or WKT.
+pub(crate) fn parse(text: &str, env: &dyn Env) -> PgResult<Geometry> {
+    let g = match wkt::split_srid(text) {
+        Some((srid, hex)) if hex.starts_with('0') => Geometry { srid, ..wkb::read_hex(hex)? },
+        _ if text.starts_with('0') => wkb::read_hex(text)?,
+        _ if text.starts_with('{') => geojson::read(text, 0, env)?,
+        _ => wkt::read(text)?,
+    };
+    Ok(with_valid_srid(g, env))
+}
+
+/// Brings a user's SRID into range, with a notice.
+pub(crate) fn valid_srid(srid: i32, env: &dyn Env) -> i32 {
+    match srid {
+        0..=MAX_SRID => srid,
+        ..0 => {
+            notice(env, format!("SRID value {srid} converted to the officially unknown SRID value 0"));
+            0
+        }
+        _ => {
+            let reserved = 999_000 + srid % 999;
+            notice(env, format!("SRID value {srid} > SRID_MAXIMUM converted to {reserved}"));
+            reserved
+        }
+    }
+}
+
+pub(crate) fn with_valid_srid(g: Geometry, env: &dyn Env) -> Geometry {
+    Geometry { srid: valid_srid(g.srid, env), ..g }
+}
+
+/// Makes a `geography`: without curves, in a system of longitudes and latitudes, and within their ranges.
+pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
+    if let Some(kind) = g.shape.kind_outside(&[]) {
+        return Err(invalid_parameter(format!("Geography type does not support {}", kind.name())));
+    }
+    g.srid = geographic_srid(g.srid, env)?;
+    let mut has_wrapped = false;
+    // What rounding has pushed over the edge is put back silently.
+    let mut limited = |value: f64, most: f64, wrap: fn(f64) -> f64| {
+        if value.abs() - most > 1e-10 {
+            has_wrapped = true;
+            wrap(value)
+        } else {
+            value.clamp(-most, most)
+        }
+    };
+    g.shape.edit_coords(|at| (at.x, at.y) = (limited(at.x, 180.0, longitude), limited(at.y, 90.0, latitude)));
+    if has_wrapped {
+        notice(env, "Coordinate values were coerced into range [-180 -90, 180 90] for GEOGRAPHY");
+    }
+    Ok(g)
+}
+
+/// An angle from -180 to 180 degrees.
+pub(crate) fn longitude(degrees: f64) -> f64 {
+    match degrees % 360.0 {
+        turn if turn > 180.0 => turn - 360.0,
+        turn if turn <= -180.0 && degrees < -180.0 => turn + 360.0,
+        turn => turn + 0.0,
+    }
+}
+
+/// The latitude that is reached along a meridian, perhaps across a pole.
+pub(crate) fn latitude(degrees: f64) -> f64 {
+    let turn = longitude(degrees);
+    if turn.abs() > 90.0 { 180f64.copysign(turn) - turn } else { turn }
+}
+
+fn geographic_srid(srid: i32, env: &dyn Env) -> PgResult<i32> {
+    match valid_srid(srid, env) {
+        0 | WGS84 => Ok(WGS84),
+        srid if systems::is_geographic(env, srid)? => Ok(srid),
+        _ => Err(invalid_parameter("Only lon/lat coordinate systems are supported in geography.")),
+    }
+}
+
+fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    Geometry::from_datum(value).map(|g| out.extend_from_slice(wkb::write_hex(&g, None).as_bytes()))
+}
+
+fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    Geometry::from_datum(value).map(|g| out.extend(wkb::write(&g, Dialect::Extended, None)))
+}
+
+fn from_native(value: &Datum) -> PgResult<Geometry> {
+    let Datum::Geometry(native) = value else { return Err(value.mismatch("geometry")) };
+    let mut path = Vec::from_iter(native.numbers().1.as_chunks().0.iter().map(|&[x, y]| Coord::xy(x, y)));
+    let shape = match **native {
+        Native::Point(_) => Shape::Point(path.pop()),
+        Native::Polygon(_) => {
+            if !is_closed(&path) {
+                path.extend(path.first().copied());
+            }
+            Shape::Polygon(vec![path])
+        }
+        _ => Shape::LineString(path),
+    };
+    Ok(Geometry { srid: 0, dims: Dims::XY, shape })
+}
+
+fn to_native(g: &Geometry, kind: Kind, name: &str) -> PgResult<Datum> {
+    if g.kind() != kind {
+        return Err(error(format!("geometry_to_{name} only accepts {}s", kind.name())));
+    }
+    let points = Vec::from_iter(g.shape.paths().take(1).flatten().map(|at| Point { x: at.x, y: at.y }));
+    let native = match kind {
+        _ if points.is_empty() => return Ok(Datum::Null),
+        Kind::Point => Native::Point(points[0]),
+        Kind::LineString => Native::Path { closed: false, points },
+        _ => Native::Polygon(points),
+    };
+    Ok(Datum::Geometry(native.into()))
+}

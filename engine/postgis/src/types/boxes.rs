@@ -1,0 +1,259 @@
+//! The types `box2d` and `box3d`, and the functions of bounding boxes.
+
+use crate::boxes::{Bounds, BoxValue};
+use crate::calls::{aggregate, argument, error};
+use crate::formats::number::{DECIMALS, push_all, separated};
+use crate::formats::wkt::after_word;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
+use crate::scalar;
+use crate::stored::Stored;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
+use redoubt_functions::{AggState, CallContext, Datum, Geometry as Native, InternalState, Point, ScalarFn};
+
+static BOX2D: ExtensionType = ExtensionType {
+    name: "box2d",
+    io: TypeIo {
+        input: |text, _, _| parse(text, "BOX(", Dims::XY).ok_or_else(|| error(BAD_2D)).into_datum(),
+        output: |value, _, out| print(value, "BOX(", Dims::XY, out),
+        recv: |_, _, _| Err(no_binary("input", "box2d")),
+        send: |_, _, _| Err(no_binary("output", "box2d")),
+    },
+    subscript: None,
+    to_json: None,
+};
+
+static BOX3D: ExtensionType = ExtensionType {
+    name: "box3d",
+    io: TypeIo {
+        input: |text, _, _| {
+            if !text.starts_with("BOX3D(") {
+                return Err(error("BOX3D parser - doesn't start with BOX3D("));
+            }
+            [Dims::XYZ, Dims::XY]
+                .into_iter()
+                .find_map(|dims| parse(text, "BOX3D(", dims))
+                .ok_or_else(|| error(BAD_3D))
+                .into_datum()
+        },
+        output: |value, _, out| print(value, "BOX3D(", Dims::XYZ, out),
+        recv: |_, _, _| Err(no_binary("input", "box3d")),
+        send: |_, _, _| Err(no_binary("output", "box3d")),
+    },
+    subscript: None,
+    to_json: None,
+};
+
+const BAD_2D: &str = "box2d parser - couldn't parse.  It should look like: BOX(xmin ymin,xmax ymax)";
+const BAD_3D: &str = "BOX3D parser - couldn't parse.  It should look like: BOX3D(xmin ymin zmin,xmax ymax zmax) \
+                      or BOX3D(xmin ymin,xmax ymax)";
+
+pub(super) fn define(x: &mut Definition) {
+    x.text_only_type(&BOX2D);
+    x.text_only_type(&BOX3D);
+    x.function("box2d(geometry) box2d", scalar!(|g: Stored| g.bounds().map(BoxValue::flat))).implicit_cast();
+    x.function("box3d(geometry) box3d", scalar!(|g: Stored| box3d(g))).implicit_cast();
+    x.function("box(geometry) box", scalar!(|g: Stored| g.bounds().map(native))).assignment_cast();
+    x.function("box2d(box3d) box2d", scalar!(|b: BoxValue| BoxValue::flat(b.bounds))).implicit_cast();
+    x.function("box3d(box2d) box3d", scalar!(|b: BoxValue| b)).implicit_cast();
+    x.function("box(box3d) box", scalar!(|b: BoxValue| native(b.bounds))).implicit_cast();
+    x.function("box3dtobox(box3d) box", scalar!(|b: BoxValue| native(b.bounds)));
+    x.function(
+        "geometry(box2d) geometry",
+        scalar!(|b: BoxValue| Geometry { srid: 0, dims: Dims::XY, shape: shape_of(b.bounds) }),
+    )
+    .implicit_cast();
+    x.function(
+        "geometry(box3d) geometry",
+        scalar!(|b: BoxValue| Geometry { srid: b.srid, dims: Dims::XYZ, shape: shape_of(b.bounds) }),
+    )
+    .implicit_cast();
+    x.function("st_xmin(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).min.x));
+    x.function("st_ymin(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).min.y));
+    x.function("st_zmin(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).min.z));
+    x.function("st_xmax(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).max.x));
+    x.function("st_ymax(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).max.y));
+    x.function("st_zmax(box3d) float8", scalar!(|b: BoxValue| ordered(b.bounds).max.z));
+    x.function(
+        "st_makebox2d(geom1 geometry, geom2 geometry) box2d",
+        scalar!(|a: Stored, b: Stored| BoxValue::flat(ordered(between(a, b, "BOX2D_construct")?))),
+    );
+    x.function(
+        "st_3dmakebox(geom1 geometry, geom2 geometry) box3d",
+        scalar!(|a: Stored, b: Stored| BoxValue { bounds: between(a, b, "BOX3D_construct")?, srid: a.srid }),
+    );
+    x.function(
+        "postgis_getbbox(geometry) box2d",
+        scalar!(|g: Stored| g.bounds().map(Bounds::rounded).map(BoxValue::flat)),
+    );
+    x.function(
+        "st_envelope(geometry) geometry",
+        scalar!(|g: Stored| match g.bounds() {
+            Some(bounds) => Geometry { srid: g.srid, dims: Dims::XY, shape: shape_of(bounds) },
+            None => g.decode()?,
+        }),
+    );
+    x.function(
+        "st_boundingdiagonal(geom geometry, fits bool = false) geometry",
+        scalar!(|g: Geometry, fits: bool| {
+            let bounds = g.shape.bounds().map(|exact| if fits { exact } else { exact.rounded() });
+            g.with(Shape::LineString(bounds.iter().flat_map(|bounds| [bounds.min, bounds.max]).collect()))
+        }),
+    );
+    define_growth(x);
+}
+
+fn define_growth(x: &mut Definition) {
+    for arguments in ["box2d, float8", "box box2d, dx float8, dy float8"] {
+        x.function(&format!("st_expand({arguments}) box2d"), |_, args| {
+            BoxValue::flat(argument::<BoxValue>(args, 0)?.bounds.expanded(margins(args)?)).into_datum()
+        });
+    }
+    for arguments in ["box3d, float8", "box box3d, dx float8, dy float8, dz float8 = 0"] {
+        x.function(&format!("st_expand({arguments}) box3d"), |_, args| {
+            let BoxValue { bounds, srid } = argument(args, 0)?;
+            BoxValue { bounds: bounds.expanded(margins(args)?), srid }.into_datum()
+        });
+    }
+    for arguments in ["geometry, float8", "geom geometry, dx float8, dy float8, dz float8 = 0, dm float8 = 0"]
+    {
+        x.function(&format!("st_expand({arguments}) geometry"), |_, args| {
+            let (g, by) = (argument::<Geometry>(args, 0)?, margins(args)?);
+            g.shape.bounds().map(|bounds| g.with(bounds.expanded(by).polygon())).unwrap_or(g).into_datum()
+        });
+    }
+    let combinations: [(&str, ScalarFn); 3] = [
+        (
+            "(box2d, geometry) box2d",
+            scalar!(|a: Option<BoxValue>, g: Option<Stored>| {
+                combined(a, g.and_then(|g| g.bounds()).map(BoxValue::flat))
+            }),
+        ),
+        (
+            "(box3d, geometry) box3d",
+            scalar!(|a: Option<BoxValue>, g: Option<Stored>| combined(a, g.map_or(Ok(None), box3d)?)),
+        ),
+        ("(box3d, box3d) box3d", scalar!(|a: Option<BoxValue>, b: Option<BoxValue>| combined(a, b))),
+    ];
+    for (signature, code) in combinations {
+        x.function(&format!("st_combinebbox{signature}"), code).called_on_null();
+    }
+    aggregate(
+        x,
+        "st_extent(geometry) box2d",
+        ("pgis_extent_transfn", extend),
+        ("pgis_extent_finalfn", |_, state, _| extent(state).map(|b| BoxValue::flat(b.bounds)).into_datum()),
+    );
+    aggregate(
+        x,
+        "st_3dextent(geometry) box3d",
+        ("pgis_3dextent_transfn", extend),
+        ("pgis_3dextent_finalfn", |_, state, _| extent(state).into_datum()),
+    );
+}
+
+/// A point, a line, a rectangle or the six faces, by the number of axes along which a box extends.
+pub(crate) fn shape_of(Bounds { min, max }: Bounds) -> Shape {
+    // The bits of a corner's number choose the upper X, Y and Z.
+    let corner = |number: usize| Coord {
+        x: [min.x, max.x][number & 1],
+        y: [min.y, max.y][number >> 1 & 1],
+        z: [min.z, max.z][number >> 2],
+        m: 0.0,
+    };
+    let face = |[a, b, c, d]: [usize; 4]| Shape::Polygon(vec![[a, b, c, d, a].map(corner).into()]);
+    match (min.x != max.x, min.y != max.y, min.z != max.z) {
+        (false, false, false) => Shape::Point(Some(min)),
+        (true, true, false) => face([0, 2, 3, 1]),
+        (true, false, true) => face([0, 1, 5, 4]),
+        (false, true, true) => face([0, 2, 6, 4]),
+        (true, true, true) => Shape::Collection(
+            Kind::PolyhedralSurface,
+            [[0, 2, 3, 1], [4, 5, 7, 6], [0, 4, 6, 2], [1, 3, 7, 5], [0, 1, 5, 4], [2, 6, 7, 3]]
+                .map(face)
+                .into(),
+        ),
+        _ => Shape::LineString(vec![min, max]),
+    }
+}
+
+struct Extent(Option<BoxValue>);
+
+impl InternalState for Extent {
+    fn copy(&self) -> Box<dyn InternalState> {
+        Box::new(Extent(self.0))
+    }
+}
+
+fn extend(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let Extent(so_far) = state.get_or_make(|_| Ok(Extent(None)))?;
+    *so_far = combined(*so_far, argument::<Option<Stored>>(args, 0)?.map_or(Ok(None), box3d)?);
+    Ok(())
+}
+
+fn extent(state: &AggState) -> Option<BoxValue> {
+    state.get::<Extent>()?.0
+}
+
+fn combined(a: Option<BoxValue>, b: Option<BoxValue>) -> Option<BoxValue> {
+    a.into_iter().chain(b).reduce(|a, b| BoxValue { bounds: a.bounds.union(b.bounds), srid: b.srid })
+}
+
+fn box3d(g: Stored<'_>) -> PgResult<Option<BoxValue>> {
+    let bounds = if g.dims.z { g.decode()?.shape.bounds() } else { g.bounds() };
+    Ok(bounds.map(|bounds| BoxValue { bounds, srid: g.srid }))
+}
+
+/// The arguments after the first. Those that are missing equal the one for X.
+fn margins(args: &[Datum]) -> PgResult<Coord> {
+    let x = argument(args, 1)?;
+    let other = |at| argument::<Option<f64>>(args, at).map(|margin| margin.unwrap_or(x));
+    Ok(Coord { x, y: other(2)?, z: other(3)?, m: other(4)? })
+}
+
+fn ordered(Bounds { min, max }: Bounds) -> Bounds {
+    Bounds::at(min).union(Bounds::at(max))
+}
+
+fn between(a: Stored<'_>, b: Stored<'_>, function: &str) -> PgResult<Bounds> {
+    a.check_same_srid(&b, function)?;
+    if a.kind != Kind::Point || b.kind != Kind::Point {
+        return Err(error(format!("{function}: arguments must be points")));
+    }
+    a.point()
+        .zip(b.point())
+        .map(|(min, max)| Bounds { min, max })
+        .ok_or_else(|| error(format!("{function}: args can not be empty points")))
+}
+
+fn native(bounds: Bounds) -> Datum {
+    let Bounds { min, max } = ordered(bounds);
+    Datum::Geometry(Native::Box([max, min].map(|at| Point { x: at.x, y: at.y })).into())
+}
+
+fn parse(text: &str, opening: &str, dims: Dims) -> Option<BoxValue> {
+    let (first, second) = after_word(text, opening)?.split(')').next()?.split_once(',')?;
+    let corner = |text: &str| {
+        let numbers: Vec<f64> =
+            text.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        (numbers.len() == dims.count()).then(|| Coord::from_ordinates(dims, numbers))
+    };
+    Some(BoxValue { bounds: ordered(Bounds { min: corner(first)?, max: corner(second)? }), srid: 0 })
+}
+
+fn print(value: &Datum, opening: &str, dims: Dims, out: &mut Vec<u8>) -> PgResult<()> {
+    let (Bounds { min, max }, mut text) = (BoxValue::from_datum(value)?.bounds, opening.to_owned());
+    separated(&mut text, [min, max], ",", |text, corner| {
+        push_all(text, corner.ordinates(dims), " ", DECIMALS)
+    });
+    out.extend((text + ")").bytes());
+    Ok(())
+}
+
+fn no_binary(direction: &str, name: &str) -> PgError {
+    PgError::new(
+        code::UNDEFINED_FUNCTION,
+        format!("no binary {direction} function available for type {name}"),
+    )
+}

@@ -1,0 +1,134 @@
+//! Type modifiers, as in `geometry(PointZ, 4326)`. Clients decode the number: the SRID from bit 8, the kind from bit 2, Z, M.
+
+use super::{geographic_srid, valid_srid};
+use crate::formats::wkt::after_word;
+use crate::model::{Dims, Geometry, Kind, Shape};
+use crate::scalar;
+use crate::stored::Stored;
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::invalid_parameter;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+use redoubt_functions::{ArrayValue, Datum, Env, io, types};
+
+pub(super) fn define(x: &mut Definition) {
+    x.function(
+        "geometry_typmod_in(cstring[]) int4",
+        scalar!(ctx, |words: &ArrayValue| parse(words, ctx.env, |srid, env| Ok(valid_srid(srid, env)))),
+    );
+    x.function(
+        "geography_typmod_in(cstring[]) int4",
+        scalar!(ctx, |words: &ArrayValue| parse(words, ctx.env, geographic_srid)),
+    );
+    for name in ["geometry", "geography"] {
+        x.function(&format!("{name}_typmod_out(int4) cstring"), scalar!(|typmod: i32| print(typmod)));
+        x.function(
+            &format!("{name}({name}, int4, bool) {name}"),
+            scalar!(|g: &Datum, typmod: i32| enforce(g.clone(), typmod)),
+        )
+        .implicit_cast();
+    }
+    x.function(
+        "postgis_typmod_dims(int4) int4",
+        scalar!(|typmod: i32| (typmod >= 0).then(|| Modifier::of(typmod).dims.count() as i32)),
+    );
+    x.function("postgis_typmod_srid(int4) int4", scalar!(|typmod: i32| Modifier::of(typmod).srid));
+    x.function("postgis_typmod_type(int4) text", scalar!(|typmod: i32| Modifier::of(typmod).name()));
+    x.function(
+        "postgis_type_name(geomname varchar, coord_dimension int4, use_new_name bool = true) varchar",
+        scalar!(|name: &str, count: i32, is_new: bool| type_name(name, count, is_new)),
+    );
+}
+
+/// Checks a value against its column. One without an SRID takes the column's.
+pub(super) fn enforce(value: Datum, typmod: i32) -> PgResult<Datum> {
+    if typmod < 0 {
+        return Ok(value);
+    }
+    let (column, g) = (Modifier::of(typmod), Stored::from_datum(&value)?);
+    if column.srid != 0 && g.srid == 0 {
+        return enforce(Geometry { srid: column.srid, ..g.decode()? }.into_datum()?, typmod);
+    }
+    // Older writers of WKB have no other form of an empty point.
+    if column.kind == Some(Kind::Point) && g.kind == Kind::MultiPoint && g.is_empty() {
+        return enforce(g.decode()?.with(Shape::Point(None)).into_datum()?, typmod);
+    }
+    if column.srid != 0 && g.srid != column.srid {
+        return Err(invalid_parameter(format!(
+            "Geometry SRID ({}) does not match column SRID ({})",
+            g.srid, column.srid
+        )));
+    }
+    if let Some(kind) = column.kind.filter(|kind| *kind != g.kind) {
+        return Err(invalid_parameter(format!(
+            "Geometry type ({}) does not match column type ({})",
+            g.kind.name(),
+            kind.name()
+        )));
+    }
+    for (letter, in_column, in_value) in [('Z', column.dims.z, g.dims.z), ('M', column.dims.m, g.dims.m)] {
+        if in_column != in_value {
+            let (has, lacks) = if in_column { ("Column", "geometry") } else { ("Geometry", "column") };
+            return Err(invalid_parameter(format!("{has} has {letter} dimension but {lacks} does not")));
+        }
+    }
+    Ok(value)
+}
+
+struct Modifier {
+    srid: i32,
+    kind: Option<Kind>,
+    dims: Dims,
+}
+
+impl Modifier {
+    fn of(typmod: i32) -> Modifier {
+        let typmod = typmod.max(0);
+        Modifier {
+            srid: typmod >> 8,
+            kind: Kind::from_number(typmod as u8 >> 2),
+            dims: Dims::from_flags(typmod as u8),
+        }
+    }
+
+    fn named(word: &str) -> Option<Modifier> {
+        let mut kinds =
+            Kind::ALL.into_iter().map(|(kind, name)| (Some(kind), name)).chain([(None, "Geometry")]);
+        let (kind, suffix) =
+            kinds.find_map(|(kind, name)| Some((kind, after_word(word, name)?.trim_end())))?;
+        let dims = (0..4).map(Dims::from_flags).find(|dims| dims.suffix().eq_ignore_ascii_case(suffix))?;
+        Some(Modifier { srid: 0, kind, dims })
+    }
+
+    fn name(&self) -> String {
+        [self.kind.map_or("Geometry", Kind::name), self.dims.suffix()].concat()
+    }
+}
+
+fn parse(words: &ArrayValue, env: &dyn Env, checked: fn(i32, &dyn Env) -> PgResult<i32>) -> PgResult<i32> {
+    let word = |at: usize, default| words.elems.get(at).map_or(Ok(default), Datum::as_str);
+    let name = word(0, "")?;
+    let Modifier { kind, dims, .. } = Modifier::named(name)
+        .ok_or_else(|| invalid_parameter(format!("Invalid geometry type modifier: {name}")))?;
+    let srid = checked(io::input(types::INT4, -1, word(1, "0")?, env)?.as_int4()?, env)?;
+    Ok(srid << 8 | kind.map_or(0, |kind| kind as i32) << 2 | i32::from(dims.flags()))
+}
+
+fn print(typmod: i32) -> String {
+    match Modifier::of(typmod) {
+        _ if typmod <= 0 => String::new(),
+        plain @ Modifier { srid: 0, .. } => format!("({})", plain.name()),
+        full => format!("({},{})", full.name(), full.srid),
+    }
+}
+
+/// A modifier's name for so many ordinates; or the old name, which is in capitals and shows only a lone M.
+fn type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
+    let mut named = Modifier::named(name)?;
+    if named.dims == Dims::XY {
+        named.dims = Dims { z: count > 2, m: count > 3 };
+    }
+    (named.dims.count() as i32 == count).then(|| {
+        if is_new { named.name() } else { named.name().to_uppercase().replace("ZM", "").replace('Z', "") }
+    })
+}
