@@ -14,11 +14,11 @@ pub mod model;
 mod planar;
 mod spatial;
 pub mod stored;
-mod systems;
 mod types;
 
 use redoubt_extensions::Extension;
 use redoubt_extensions::definition::Definition;
+use spatial as systems;
 
 /// The extension, under the version of PostGIS whose answers it gives.
 pub const EXTENSION: Extension = Extension {
@@ -38,7 +38,7 @@ fn define(x: &mut Definition) {
     dump::define(x);
     curves::define(x);
     grids::define(x);
-    spatial::define(x);
     planar::define(x);
+    spatial::define(x);
     management::define(x);
 }

@@ -1,0 +1,177 @@
+//! The operator classes: R-trees over [`Extent`]s, which SP-GiST and BRIN use too.
+//!
+//! A key is the least and the greatest value on each axis, as little-endian `real`s.
+
+use super::extent::{Extent, greatest_axis, halve};
+use super::operators::{BOX_OPERATORS, OVERLAPS, holds, may_hold_inside};
+use super::spheroid::Spheroid;
+use crate::stored::{Stored, hilbert};
+use redoubt_catalog::{BRIN, GIST, SPGIST};
+use redoubt_error::PgResult;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{Code, FromDatum};
+use redoubt_functions::{Curve, Datum, Env, GistClass, Oid, Penalty};
+
+const DISTANCE: i16 = 13;
+const BOX_DISTANCE: i16 = 14;
+const TRAJECTORY_DISTANCE: i16 = 20;
+/// Keeps a lower bound below an exact distance that was rounded another way.
+const SLACK: f64 = 1.0 - 1e-9;
+
+#[derive(Debug)]
+struct Boxes<const N: usize> {
+    extent: fn(&Datum) -> PgResult<Extent<N>>,
+    is_geography: bool,
+    /// Strategy, operator, function.
+    distances: &'static [(i16, &'static str, &'static str)],
+}
+
+static XY: Boxes<2> = Boxes {
+    extent: Extent::of_geometry,
+    is_geography: false,
+    distances: &[
+        (DISTANCE, "<->", "geometry_distance_centroid"),
+        (BOX_DISTANCE, "<#>", "geometry_distance_box"),
+    ],
+};
+static XYZ: Boxes<3> = Boxes { extent: Extent::of_geometry, is_geography: false, distances: &[] };
+static XYZM: Boxes<4> = Boxes {
+    extent: Extent::of_geometry,
+    is_geography: false,
+    distances: &[
+        (DISTANCE, "<<->>", "geometry_distance_centroid_nd"),
+        (TRAJECTORY_DISTANCE, "|=|", "geometry_distance_cpa"),
+    ],
+};
+static GLOBE: Boxes<3> = Boxes {
+    extent: Extent::of_geography,
+    is_geography: true,
+    distances: &[(DISTANCE, "<->", "geography_distance_knn")],
+};
+
+pub fn define(x: &mut Definition) {
+    XY.define(x, GIST, "gist_geometry_ops_2d");
+    XY.define(x, SPGIST, "spgist_geometry_ops_2d");
+    XY.define(x, BRIN, "brin_geometry_inclusion_ops_2d");
+    XYZ.define(x, SPGIST, "spgist_geometry_ops_3d");
+    XYZM.define(x, GIST, "gist_geometry_ops_nd");
+    XYZM.define(x, SPGIST, "spgist_geometry_ops_nd");
+    XYZM.define(x, BRIN, "brin_geometry_inclusion_ops_3d");
+    XYZM.define(x, BRIN, "brin_geometry_inclusion_ops_4d");
+    GLOBE.define(x, GIST, "gist_geography_ops");
+    GLOBE.define(x, SPGIST, "spgist_geography_ops_nd");
+    GLOBE.define(x, BRIN, "brin_geography_inclusion_ops");
+}
+
+impl<const N: usize> Boxes<N> {
+    fn define(&'static self, x: &mut Definition, method: Oid, name: &str) {
+        let (support, type_name) =
+            (format!("{name}_consistent"), if self.is_geography { "geography" } else { "geometry" });
+        x.declare(&format!("{support}(internal) bool"), Some(Code::Gist(self)));
+        let class = x.class(name, method, type_name, vec![(1, support)]);
+        class.is_default = N == 2 || self.is_geography;
+        if self.is_geography {
+            class.operators.push((OVERLAPS, "&&", type_name));
+        } else {
+            let own = BOX_OPERATORS.iter().filter(|operator| operator.axes == N);
+            class.operators.extend(own.map(|operator| (operator.strategy, operator.name, type_name)));
+        }
+        if method != BRIN {
+            class
+                .operators
+                .extend(self.distances.iter().map(|&(strategy, name, _)| (strategy, name, type_name)));
+        }
+    }
+}
+
+impl<const N: usize> GistClass for Boxes<N> {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        (self.extent)(value).map(|extent| extent.write(out))
+    }
+
+    /// For a distance, the key is followed by the sphere's radius or by the number of axes that count.
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        self.compress(value, out)?;
+        match strategy {
+            DISTANCE if self.is_geography => {
+                out.extend(Spheroid::of(env, Stored::from_datum(value)?.srid)?.radius().to_le_bytes())
+            }
+            DISTANCE | BOX_DISTANCE => out.push(N as u8),
+            TRAJECTORY_DISTANCE => out.push(2),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
+        let (key, query) = (Extent::<N>::read(key), Extent::read(query));
+        if is_leaf { holds(key, strategy, query) } else { may_hold_inside(key, strategy, query) }
+    }
+
+    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let both = Extent::<N>::read(key).union(Extent::read(other));
+        key.clear();
+        both.write(key);
+    }
+
+    /// By the lengths of the sides, since a volume is 0 if one of them is. Empty values are kept among themselves.
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        let (key, added) = (Extent::<N>::read(key), Extent::read(added));
+        let [before, after] =
+            [key, key.union(added)].map(|extent| extent.lengths().iter().sum::<f64>().powi(2));
+        (if key.is_empty() == added.is_empty() { (after - before).abs() } else { f64::MAX }, before)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        let mut centers = Vec::from_iter(keys.iter().map(|key| Extent::<N>::read(key).center()).enumerate());
+        let (half, mut is_second) = (halve(&mut centers, |(_, center)| *center), vec![false; keys.len()]);
+        centers[half..].iter().for_each(|(at, _)| is_second[*at] = true);
+        is_second
+    }
+
+    fn distance_strategy(&self, function: &str) -> Option<i16> {
+        self.distances.iter().find(|(.., own)| *own == function).map(|(strategy, ..)| *strategy)
+    }
+
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let over = |axes| Extent::<N>::read(key).distance(Extent::read(query), axes);
+        SLACK
+            * match query.last_chunk::<8>() {
+                Some(radius) if self.is_geography => {
+                    2.0 * (over(N) / 2.0).min(1.0).asin() * f64::from_le_bytes(*radius)
+                }
+                Some([.., axes]) => over(usize::from(*axes)),
+                None => 0.0,
+            }
+    }
+
+    fn curve(&self) -> Option<Curve> {
+        Some(if self.is_geography { position_on_globe } else { position_in_plane })
+    }
+}
+
+/// The extent of the data is not known yet. So the plane is cut into nested squares, each 16 times as wide as the last,
+/// with a curve in each. A curve through the numbers' own bits would make long, thin nodes near the axes.
+fn position_in_plane(key: &[u8]) -> u64 {
+    let extent = Extent::<2>::read(key);
+    let [x, y] = extent.center();
+    let square = (x.abs().max(y.abs()) as f32).to_bits() >> 25;
+    let half_width = 2_f64.powi(4 * square as i32 - 123);
+    if extent.is_empty() { u64::MAX } else { position(square, [x / half_width, y / half_width]) }
+}
+
+/// A curve on each face of the cube around the sphere.
+fn position_on_globe(key: &[u8]) -> u64 {
+    let center = Extent::<3>::read(key).center();
+    let axis = greatest_axis(center);
+    position(
+        axis as u32 + 3 * u32::from(center[axis] < 0.0),
+        [1, 2].map(|next| center[(axis + next) % 3] / center[axis]),
+    )
+}
+
+/// Of ordinates between -1 and 1 in one of 64 squares.
+fn position(square: u32, at: [f64; 2]) -> u64 {
+    let [x, y] = at.map(|ordinate| ((ordinate + 1.0) * f64::from(1_u32 << 31)) as u32);
+    u64::from(square) << 58 | hilbert(x, y) >> 6
+}

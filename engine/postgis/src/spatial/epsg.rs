@@ -1,0 +1,127 @@
+//! The reference systems and datum shifts of EPSG and Esri. `tools/make-reference-systems` writes and describes the files.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// The name that heights above the ellipsoid have in the files.
+pub const ELLIPSOIDAL: &str = "Ellipsoid (metre)";
+/// The code that Web Mercator had before it became EPSG's.
+pub const OLD_WEB_MERCATOR: i32 = 900_913;
+const WEB_MERCATOR: i32 = 3857;
+
+/// A reference system. Its WKT is too large to be kept in memory.
+pub struct Entry {
+    pub authority: String,
+    pub datum: u32,
+    pub proj: String,
+    pub is_in_grads: bool,
+    /// What its heights are measured from, if it has any.
+    pub vertical: Option<String>,
+}
+
+/// One way from a datum to WGS 84.
+#[derive(Clone, PartialEq)]
+pub struct Shift {
+    /// West, south, east and north, in degrees.
+    pub area: [f64; 4],
+    pub accuracy_meters: f64,
+    /// A PROJ parameter; empty if coordinates stay as they are.
+    pub parameter: String,
+}
+
+pub static SYSTEMS: LazyLock<BTreeMap<i32, Entry>> = LazyLock::new(|| {
+    let entry = |[code, authority, datum, proj, wkt]: [&str; 5]| {
+        let vertical = wkt.split_once("VERT_CS[\"").and_then(|(_, rest)| rest.split('"').next());
+        let vertical = vertical.or(wkt.starts_with("GEOCCS").then_some(ELLIPSOIDAL)).map(String::from);
+        let is_in_grads = wkt.contains("UNIT[\"grad\"");
+        Some((
+            code.parse().ok()?,
+            Entry {
+                authority: authority.into(),
+                datum: datum.parse().ok()?,
+                proj: proj.into(),
+                is_in_grads,
+                vertical,
+            },
+        ))
+    };
+    systems_file().lines().map(fields).filter_map(entry).collect()
+});
+
+static SHIFTS: LazyLock<BTreeMap<u32, Vec<Shift>>> = LazyLock::new(|| {
+    let mut shifts = BTreeMap::<_, Vec<_>>::new();
+    for [numbers @ .., parameter] in
+        unpacked(include_bytes!("../../data/shifts.tsv.zst")).lines().map(fields::<7>)
+    {
+        let [datum, area @ .., accuracy_meters] =
+            numbers.map(|number| number.parse::<f64>().expect("the file has numbers"));
+        shifts.entry(datum as u32).or_default().push(Shift {
+            area,
+            accuracy_meters,
+            parameter: parameter.into(),
+        });
+    }
+    shifts
+});
+
+pub fn find(authority: &str, code: i32) -> Option<&'static Entry> {
+    SYSTEMS.get(&code).filter(|entry| entry.authority.eq_ignore_ascii_case(authority))
+}
+
+/// The rows of `spatial_ref_sys`: SRID, authority, its code, WKT, PROJ string.
+pub fn rows() -> Vec<(i32, &'static str, i32, String, String)> {
+    let mut rows = Vec::new();
+    for ([.., wkt], (&code, entry)) in systems_file().lines().map(fields::<5>).zip(&*SYSTEMS) {
+        // Clients that project by themselves know the datum only from this string.
+        let usual = entry.shifts().iter().find(|shift| shift.grid().is_none());
+        let proj = match usual.filter(|shift| !shift.parameter.is_empty() && !entry.proj.contains("+datum="))
+        {
+            Some(shift) => entry.proj.replace("+no_defs", &format!("{} +no_defs", shift.parameter)),
+            None => entry.proj.clone(),
+        };
+        if code == WEB_MERCATOR {
+            rows.push((
+                OLD_WEB_MERCATOR,
+                "spatialreferencing.org",
+                OLD_WEB_MERCATOR,
+                wkt.into(),
+                proj.clone(),
+            ));
+        }
+        rows.push((code, &*entry.authority, code, wkt.into(), proj));
+    }
+    rows
+}
+
+impl Entry {
+    /// Of its datum, the preferred ones first.
+    pub fn shifts(&self) -> &'static [Shift] {
+        SHIFTS.get(&self.datum).map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Shift {
+    /// The file that it needs.
+    pub fn grid(&self) -> Option<&str> {
+        self.parameter.strip_prefix("+nadgrids=")
+    }
+
+    pub fn covers(&self, longitude: f64, latitude: f64) -> bool {
+        let [west, south, east, north] = self.area;
+        let width = if west <= east { east - west } else { east - west + 360.0 };
+        (south..=north).contains(&latitude) && (longitude - west).rem_euclid(360.0) <= width
+    }
+}
+
+fn systems_file() -> String {
+    unpacked(include_bytes!("../../data/systems.tsv.zst"))
+}
+
+fn unpacked(file: &[u8]) -> String {
+    zstd::Decoder::new(file).and_then(std::io::read_to_string).expect("the file is compiled in")
+}
+
+fn fields<const N: usize>(line: &str) -> [&str; N] {
+    let mut fields = line.split('\t');
+    std::array::from_fn(|_| fields.next().unwrap_or_default())
+}

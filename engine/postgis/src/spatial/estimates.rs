@@ -1,0 +1,195 @@
+//! What ANALYZE keeps of a spatial column, and the estimates that follow from it.
+//!
+//! The sample is halved again and again, so cells are small where values are dense. A summary is the box around the
+//! sample, six numbers, and then each [`Cell`], ten numbers. Z and M of geometries are left out.
+
+use super::extent::{Extent, greatest_axis, halve, spans};
+use super::spheroid::Spheroid;
+use crate::boxes::{Bounds, BoxValue};
+use crate::model::Coord;
+use crate::scalar;
+use redoubt_catalog::names::quote_identifier;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{Code, Operand, SelectivityFn};
+use redoubt_functions::{Datum, Env, RegKind, ScalarFn, interrupts};
+use std::array::from_fn;
+
+/// Low enough for an index to be chosen.
+const DEFAULT_SHARE: f64 = 1e-4;
+/// A sample cannot show that there is nothing.
+const LEAST_SHARE: f64 = 1e-7;
+/// A join's estimate looks at each pair of cells.
+const MAX_CELLS: usize = 512;
+const HEADER_NUMBERS: usize = 6;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Space {
+    Plane,
+    Globe,
+}
+
+/// Values whose centers are taken to be spread evenly over a box.
+struct Cell {
+    share: f64,
+    /// On each axis: the least center, the greatest center, and half of the values' mean length.
+    axes: [[f64; 3]; 3],
+}
+
+pub fn define(x: &mut Definition) {
+    x.declare(
+        "geometry_analyze(internal) bool",
+        Some(Code::Analyze(|values, target| Space::Plane.summary(values, target))),
+    );
+    x.declare(
+        "geography_analyze(internal) bool",
+        Some(Code::Analyze(|values, target| Space::Globe.summary(values, target))),
+    );
+    let in_plane: SelectivityFn = |operands, distance| Space::Plane.share(operands, distance);
+    let on_globe: SelectivityFn =
+        |operands, meters| Space::Globe.share(operands, meters / Spheroid::WGS84.radius());
+    for (name, code) in [("geometry", in_plane), ("geography", on_globe)] {
+        x.declare(
+            &format!("{name}_sel(internal, oid, internal, int4) float8"),
+            Some(Code::Selectivity(code)),
+        );
+        x.declare(
+            &format!("{name}_joinsel(internal, oid, internal, int2) float8"),
+            Some(Code::Selectivity(code)),
+        );
+    }
+    let in_schema: ScalarFn =
+        scalar!(ctx, |schema: &str, table: &str, column: &str, parent_only: Option<bool>| {
+            estimated_extent(ctx.env, &[schema, table], column, parent_only != Some(true))
+        });
+    x.function("st_estimatedextent(text, text, text, bool) box2d", in_schema).stable();
+    x.function("st_estimatedextent(text, text, text) box2d", in_schema).stable();
+    x.function(
+        "st_estimatedextent(text, text) box2d",
+        scalar!(ctx, |table: &str, column: &str| estimated_extent(ctx.env, &[table], column, true)),
+    )
+    .stable();
+}
+
+impl Space {
+    fn extent(self, value: &Datum) -> PgResult<Option<Extent<3>>> {
+        let extent = match self {
+            Space::Plane => Extent::of_geometry(value).map(|Extent([x, y])| Extent([x, y, [0.0; 2]]))?,
+            Space::Globe => Extent::of_geography(value)?,
+        };
+        Ok((!extent.is_empty()).then_some(extent))
+    }
+
+    fn summary(self, values: &[&Datum], target: usize) -> PgResult<Vec<f32>> {
+        let (mut extents, mut around) = (Vec::new(), Extent::EMPTY);
+        for value in values {
+            interrupts::check()?;
+            extents.extend(self.extent(value)?);
+            around = around.union(Space::Plane.extent(value)?.unwrap_or(Extent::EMPTY));
+        }
+        let (mut numbers, most) =
+            (around.0.as_flattened().to_vec(), extents.len().div_ceil(target.clamp(1, MAX_CELLS)));
+        let mut parts = vec![&mut extents[..]];
+        while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
+            if part.len() > most {
+                let half = halve(part, |extent| extent.center());
+                parts.extend(<[_; 2]>::from(part.split_at_mut(half)));
+            } else {
+                let cell = Cell::of(part, values.len());
+                numbers
+                    .extend([cell.share].iter().chain(cell.axes.as_flattened()).map(|number| *number as f32));
+            }
+        }
+        Ok(numbers)
+    }
+
+    fn cells(self, operand: Operand<'_>) -> PgResult<Option<Vec<Cell>>> {
+        Ok(match operand {
+            Operand::Value(value) => {
+                Some(Vec::from_iter(self.extent(value)?.map(|extent| Cell::of(&[extent], 1))))
+            }
+            Operand::Summary(numbers) => numbers
+                .get(HEADER_NUMBERS..)
+                .map(|cells| cells.as_chunks().0.iter().map(Cell::read).collect()),
+            Operand::Unknown => None,
+        })
+    }
+
+    /// Of the pairs whose boxes come within a distance.
+    fn share(self, [a, b]: [Operand<'_>; 2], distance: f64) -> PgResult<f64> {
+        let Some((left, right)) = self.cells(a)?.zip(self.cells(b)?) else { return Ok(DEFAULT_SHARE) };
+        let mut sum = 0.0;
+        for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
+            let on_axis = |axis: usize| chance(a.axes[axis], b.axes[axis], distance);
+            if (0..3).all(|axis| on_axis(axis) > 0.0) {
+                // On a surface, two ordinates settle the third.
+                let upward = if self == Space::Globe {
+                    greatest_axis(a.axes.map(|[low, high, _]| low + high))
+                } else {
+                    2
+                };
+                sum += a.share * b.share * on_axis((upward + 1) % 3) * on_axis((upward + 2) % 3);
+            }
+        }
+        Ok(sum.max(LEAST_SHARE))
+    }
+}
+
+impl Cell {
+    fn of(extents: &[Extent<3>], sampled: usize) -> Cell {
+        let (centers, count) = (spans(extents.iter().map(|extent| extent.center())), extents.len() as f64);
+        let half_length =
+            |axis: usize| extents.iter().map(|extent| extent.lengths()[axis]).sum::<f64>() / count / 2.0;
+        Cell {
+            share: count / sampled as f64,
+            axes: from_fn(|axis| [centers[axis][0], centers[axis][1], half_length(axis)]),
+        }
+    }
+
+    fn read([share, axes @ ..]: &[f32; 10]) -> Cell {
+        Cell { share: f64::from(*share), axes: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())) }
+    }
+}
+
+/// That values of two cells come within a distance on one axis.
+fn chance(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
+    let reach = a[2] + b[2] + distance;
+    if a[0] - b[1] > reach || b[0] - a[1] > reach {
+        return 0.0;
+    }
+    let (wide, narrow) = if a[1] - a[0] < b[1] - b[0] { (b, a) } else { (a, b) };
+    if wide[1] == wide[0] {
+        return 1.0;
+    }
+    let around =
+        |at: f64| ((at + reach).min(wide[1]) - (at - reach).max(wide[0])).max(0.0) / (wide[1] - wide[0]);
+    [0.125, 0.375, 0.625, 0.875]
+        .iter()
+        .map(|part| around(narrow[0] + part * (narrow[1] - narrow[0])) / 4.0)
+        .sum()
+}
+
+/// The sample's box, with half a percent on each side for the rows that it has missed.
+fn estimated_extent(
+    env: &dyn Env,
+    names: &[&str],
+    column: &str,
+    inherited: bool,
+) -> PgResult<Option<BoxValue>> {
+    let name = Vec::from_iter(names.iter().map(|name| quote_identifier(name))).join(".");
+    let table =
+        env.reg_lookup(RegKind::Class, &name)?.ok_or_else(|| env.reg_missing(RegKind::Class, &name))?;
+    match env.column_summary(table, column, inherited)?.as_deref() {
+        Some(&[left, right, bottom, top, ..]) if left <= right => {
+            let (min, max) = (Coord::xy(left.into(), bottom.into()), Coord::xy(right.into(), top.into()));
+            Ok(Some(BoxValue::flat(
+                Bounds { min, max }.expanded(max.zip(min, |high, low| (high - low) * 0.005)),
+            )))
+        }
+        _ => {
+            let message = format!("stats for \"{}.{column}\" do not exist", names[names.len() - 1]);
+            env.notice(PgError::new(code::WARNING, message).with_severity(Severity::Warning));
+            Ok(None)
+        }
+    }
+}

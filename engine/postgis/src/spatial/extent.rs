@@ -1,0 +1,142 @@
+//! Boxes in single precision, rounded outwards. Operators compare them, and indexes have them for keys.
+
+use super::sphere::{TOLERANCE, Vector};
+use super::surface::Surface;
+use crate::model::Dims;
+use crate::stored::Stored;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::FromDatum;
+use std::array::from_fn;
+
+/// The least and the greatest value on each axis.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Extent<const N: usize>(pub [[f32; 2]; N]);
+
+/// The side for an ordinate that a geometry lacks. Other sides are finite.
+const ANY: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
+
+impl<const N: usize> Extent<N> {
+    /// Of an empty value, or one without numbers for X or Y. It adds nothing to a union.
+    pub const EMPTY: Self = Extent([[f32::INFINITY, f32::NEG_INFINITY]; N]);
+
+    /// Of a geometry's first `N` ordinates.
+    pub fn of_geometry(value: &Datum) -> PgResult<Self> {
+        let stored = Stored::from_datum(value)?;
+        let bounds =
+            if N == 2 || stored.dims == Dims::XY { stored.bounds() } else { stored.decode()?.shape.bounds() };
+        let Some(bounds) = bounds else { return Ok(Self::EMPTY) };
+        let [low, high] = [bounds.min, bounds.max].map(|at| [at.x, at.y, at.z, at.m]);
+        let has = |axis: usize| [true, true, stored.dims.z, stored.dims.m][axis] && low[axis] <= high[axis];
+        let side = |axis| if has(axis) { rounded(low[axis], high[axis]) } else { ANY };
+        Ok(if has(0) && has(1) { Extent(from_fn(side)) } else { Self::EMPTY })
+    }
+
+    /// The beginning of a key. A damaged one fits everything.
+    pub fn read(key: &[u8]) -> Self {
+        let Some(sides) = key.as_chunks::<4>().0.as_chunks::<2>().0.first_chunk::<N>() else {
+            return Extent([ANY; N]);
+        };
+        Extent(sides.map(|side| side.map(f32::from_le_bytes)))
+    }
+
+    pub fn write(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.0.map(|side| side.map(f32::to_le_bytes)).as_flattened().as_flattened());
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.0[0][0] > self.0[0][1]
+    }
+
+    pub fn union(self, other: Self) -> Self {
+        Extent(from_fn(|axis| [self.0[axis][0].min(other.0[axis][0]), self.0[axis][1].max(other.0[axis][1])]))
+    }
+
+    pub fn overlaps(self, other: Self) -> bool {
+        self.0.iter().zip(other.0).all(|(a, b)| a[0] <= b[1] && b[0] <= a[1])
+    }
+
+    /// On the axes that both have.
+    pub fn contains(self, other: Self) -> bool {
+        !other.is_empty() && self.0.iter().zip(other.0).all(|(a, b)| b == ANY || a[0] <= b[0] && b[1] <= a[1])
+    }
+
+    pub fn is_same(self, other: Self) -> bool {
+        self == other || self.contains(other) && other.contains(self)
+    }
+
+    /// The distance over the first axes; the greatest `real` if either is empty.
+    pub fn distance(self, other: Self, axes: usize) -> f64 {
+        let gaps =
+            self.0.iter().zip(other.0).take(axes).map(|(a, b)| gap(a.map(f64::from), b.map(f64::from)));
+        gaps.map(|gap| gap * gap).sum::<f64>().sqrt().min(f32::MAX.into())
+    }
+
+    /// 0 on an axis that it lacks.
+    pub fn center(self) -> [f64; N] {
+        self.0.map(|[low, high]| if low.is_finite() { f64::from(low).midpoint(high.into()) } else { 0.0 })
+    }
+
+    /// 0 on an axis that it lacks.
+    pub fn lengths(self) -> [f64; N] {
+        self.0.map(|[low, high]| if low.is_finite() { f64::from(high) - f64::from(low) } else { 0.0 })
+    }
+}
+
+impl Extent<3> {
+    /// Of a geography on the unit sphere. In space, the poles and the date line are places like any other.
+    pub fn of_geography(value: &Datum) -> PgResult<Self> {
+        let stored = Stored::from_datum(value)?;
+        let sides = match stored.point().map(Vector::of) {
+            Some(at) => at.0.map(|ordinate| [ordinate; 2]),
+            None => Surface::new(&stored.decode()?.shape).sides(),
+        };
+        let margin = margin_of(value)? + 2.0 * TOLERANCE;
+        let is_somewhere = sides.iter().all(|[low, high]| low <= high);
+        Ok(if is_somewhere {
+            Extent(sides.map(|[low, high]| rounded(low - margin, high + margin)))
+        } else {
+            Self::EMPTY
+        })
+    }
+}
+
+/// The same geography with a box that is wider by an angle. The angle follows the value's key.
+pub fn with_margin(value: &Datum, radians: f64) -> PgResult<Datum> {
+    Datum::extension(value.as_extension()?.0, &(margin_of(value)? + radians.max(0.0)).to_le_bytes())
+}
+
+fn margin_of(value: &Datum) -> PgResult<f64> {
+    Ok(value.as_extension()?.1.first_chunk().copied().map_or(0.0, f64::from_le_bytes))
+}
+
+/// The distance between two intervals.
+pub fn gap(a: [f64; 2], b: [f64; 2]) -> f64 {
+    (a[0] - b[1]).max(b[0] - a[1]).max(0.0)
+}
+
+/// Moves the lower half of the items to the front, along the axis on which they lie widest apart, and counts it.
+pub fn halve<T, const N: usize>(items: &mut [T], center: impl Fn(&T) -> [f64; N]) -> usize {
+    let spreads = spans(items.iter().map(&center)).map(|[low, high]| high - low);
+    let (axis, half) = (greatest_axis(spreads), items.len() / 2);
+    items.select_nth_unstable_by(half, |a, b| center(a)[axis].total_cmp(&center(b)[axis]));
+    half
+}
+
+/// The least and the greatest ordinate on each axis.
+pub fn spans<const N: usize>(points: impl Iterator<Item = [f64; N]>) -> [[f64; 2]; N] {
+    points.fold([[f64::INFINITY, f64::NEG_INFINITY]; N], |all, at| {
+        from_fn(|axis| [all[axis][0].min(at[axis]), all[axis][1].max(at[axis])])
+    })
+}
+
+/// By absolute value.
+pub fn greatest_axis<const N: usize>(values: [f64; N]) -> usize {
+    (0..N).max_by(|a, b| values[*a].abs().total_cmp(&values[*b].abs())).unwrap_or(0)
+}
+
+fn rounded(low: f64, high: f64) -> [f32; 2] {
+    let down =
+        |value: f64| if f64::from(value as f32) > value { (value as f32).next_down() } else { value as f32 };
+    [down(low), -down(-high)].map(|end| end.clamp(f32::MIN, f32::MAX))
+}

@@ -1,0 +1,309 @@
+//! The functions of `geography`, and those that measure a `geometry` on a spheroid.
+//!
+//! Edges are arcs of great circles. The nearest points of two shapes are found on the sphere, and then measured on the spheroid.
+
+use super::extent::{Extent, spans};
+use super::sphere::{Edge, TOLERANCE, Vector};
+use super::spheroid::Spheroid;
+use super::surface::Surface;
+use super::system::System;
+use super::{COST, measures};
+use crate::model::{Geometry, Kind};
+use crate::scalar;
+use crate::stored::Stored;
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::call;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{FromDatum, IntoDatum, cached};
+use redoubt_functions::{CallContext, Datum, Env, ScalarFn};
+use std::cell::RefCell;
+
+const PAIR: &str = "geog1 geography, geog2 geography";
+const USE_SPHEROID: &str = "use_spheroid bool = true";
+
+/// A literal would fit both types. These overloads make it a geometry.
+const OF_TEXT: [(&str, &str); 12] = [
+    ("st_area(text) float8", "@postgis.st_area($1::@postgis.geometry)"),
+    ("st_length(text) float8", "@postgis.st_length($1::@postgis.geometry)"),
+    ("st_centroid(text) geometry", "@postgis.st_centroid($1::@postgis.geometry)"),
+    ("st_buffer(text, float8) geometry", "@postgis.st_buffer($1::@postgis.geometry, $2, ''::text)"),
+    ("st_buffer(text, float8, int4) geometry", "@postgis.st_buffer($1::@postgis.geometry, $2, $3)"),
+    ("st_buffer(text, float8, text) geometry", "@postgis.st_buffer($1::@postgis.geometry, $2, $3)"),
+    ("st_covers(text, text) bool", "@postgis.st_covers($1::@postgis.geometry, $2::@postgis.geometry)"),
+    ("st_coveredby(text, text) bool", "@postgis.st_coveredby($1::@postgis.geometry, $2::@postgis.geometry)"),
+    (
+        "st_intersects(text, text) bool",
+        "@postgis.st_intersects($1::@postgis.geometry, $2::@postgis.geometry)",
+    ),
+    ("st_distance(text, text) float8", "@postgis.st_distance($1::@postgis.geometry, $2::@postgis.geometry)"),
+    (
+        "st_dwithin(text, text, float8) bool",
+        "@postgis.st_dwithin($1::@postgis.geometry, $2::@postgis.geometry, $3)",
+    ),
+    (
+        "st_intersection(text, text) geometry",
+        "@postgis.st_intersection($1::@postgis.geometry, $2::@postgis.geometry, -1::float8)",
+    ),
+];
+
+pub fn define(x: &mut Definition) {
+    let first = x.functions.len();
+    define_distances(x);
+    define_predicates(x);
+    define_measures(x);
+    define_constructors(x);
+    x.functions[first..].iter_mut().for_each(|function| function.cost = Some(COST));
+    x.function(
+        "geography_overlaps(geography, geography) bool",
+        scalar!(ctx, |a: &Datum, b: &Datum| extent(ctx.env, 0, a)?.overlaps(extent(ctx.env, 1, b)?)),
+    )
+    .cost(10.0)
+    .comparison("&&", "&&", "", "geography_");
+    for (signature, body) in OF_TEXT {
+        x.sql_function(signature, body);
+    }
+}
+
+fn define_distances(x: &mut Definition) {
+    x.function(
+        &format!("st_distance({PAIR}, {USE_SPHEROID}) float8"),
+        scalar!(ctx, |a: Stored, b: Stored, exact: bool| distance(
+            ctx.env,
+            a,
+            b,
+            earth(ctx, a.srid, exact)?
+        )?
+        .map(rounded)),
+    );
+    x.function(
+        "geography_distance_knn(geography, geography) float8",
+        scalar!(ctx, |a: Stored, b: Stored| distance(ctx.env, a, b, earth(ctx, a.srid, false)?)),
+    )
+    .commuting("<->", "<->");
+    x.function(
+        "st_distancesphere(geom1 geometry, geom2 geometry) float8",
+        scalar!(ctx, |a: Stored, b: Stored| distance(
+            ctx.env,
+            or_wgs84(a),
+            or_wgs84(b),
+            earth(ctx, a.srid, false)?
+        )?
+        .map(rounded)),
+    );
+    x.function(
+        "st_distancesphere(geom1 geometry, geom2 geometry, radius float8) float8",
+        scalar!(ctx, |a: Stored, b: Stored, radius: f64| distance(ctx.env, a, b, Spheroid::sphere(radius))),
+    );
+    x.function(
+        "st_distancespheroid(geom1 geometry, geom2 geometry, spheroid) float8",
+        scalar!(ctx, |a: Stored, b: Stored, earth: Spheroid| distance(ctx.env, a, b, earth)),
+    );
+}
+
+fn define_predicates(x: &mut Definition) {
+    x.function(
+        &format!("st_intersects({PAIR}) bool"),
+        scalar!(ctx, |a: Stored, b: Stored| is_within(ctx.env, a, b, 0.0, Spheroid::WGS84)),
+    );
+    // With an underscore they use no index.
+    for prefix in ["st", "_st"] {
+        x.function(
+            &format!("{prefix}_dwithin({PAIR}, tolerance float8, {USE_SPHEROID}) bool"),
+            scalar!(ctx, |a: Stored, b: Stored, meters: f64, exact: bool| is_within(
+                ctx.env,
+                a,
+                b,
+                meters,
+                earth(ctx, a.srid, exact)?
+            )),
+        );
+        x.function(
+            &format!("{prefix}_covers({PAIR}) bool"),
+            scalar!(ctx, |a: Stored, b: Stored| covers(ctx.env, a, b)),
+        );
+        x.function(
+            &format!("{prefix}_coveredby({PAIR}) bool"),
+            scalar!(ctx, |a: Stored, b: Stored| covers(ctx.env, b, a)),
+        );
+    }
+}
+
+fn define_measures(x: &mut Definition) {
+    x.function(
+        &format!("st_area(geog geography, {USE_SPHEROID}) float8"),
+        scalar!(ctx, |g: Geometry, exact: bool| measures::area(&g.shape, earth(ctx, g.srid, exact)?)),
+    );
+    x.function(
+        &format!("st_length(geog geography, {USE_SPHEROID}) float8"),
+        scalar!(ctx, |g: Geometry, exact: bool| match g.kind() {
+            Kind::Polygon | Kind::MultiPolygon => 0.0,
+            _ => measures::length(&g.shape, earth(ctx, g.srid, exact)?)?,
+        }),
+    );
+    x.function(
+        &format!("st_perimeter(geog geography, {USE_SPHEROID}) float8"),
+        scalar!(ctx, |g: Geometry, exact: bool| match g.kind() {
+            Kind::LineString | Kind::MultiLineString => 0.0,
+            _ => measures::length(&g.shape, earth(ctx, g.srid, exact)?)?,
+        }),
+    );
+    // PostGIS counts Z in both.
+    for name in ["st_lengthspheroid", "st_length2dspheroid"] {
+        x.function(
+            &format!("{name}(geometry, spheroid) float8"),
+            scalar!(|g: Geometry, earth: Spheroid| measures::length(&g.shape, earth)),
+        );
+    }
+    x.function(
+        &format!("st_azimuth({PAIR}) float8"),
+        scalar!(ctx, |a: Geometry, b: Geometry| measures::azimuth(
+            &a.shape,
+            &b.shape,
+            earth(ctx, a.srid, true)?
+        )),
+    );
+}
+
+fn define_constructors(x: &mut Definition) {
+    x.function(
+        &format!("st_centroid(geography, {USE_SPHEROID}) geography"),
+        scalar!(ctx, |g: Stored, exact: bool| measures::centroid(g.decode()?, earth(ctx, g.srid, exact)?)),
+    );
+    x.function(
+        "st_project(geog geography, distance float8, azimuth float8) geography",
+        scalar!(ctx, |g: Option<Geometry>, meters: Option<f64>, azimuth: Option<f64>| {
+            g.zip(meters).map(|(g, meters)| {
+                measures::project(earth(ctx, g.srid, true)?, g, meters, azimuth.unwrap_or(0.0))
+            })
+        }),
+    )
+    .called_on_null();
+    x.function(
+        "st_segmentize(geog geography, max_segment_length float8) geography",
+        scalar!(ctx, |g: Geometry, meters: f64| measures::segmentize(
+            meters / earth(ctx, g.srid, true)?.radius(),
+            g
+        )),
+    );
+    let buffer: ScalarFn = scalar!(ctx, |g: Geometry, meters: f64, style: &Datum| {
+        let style = match style {
+            Datum::Null => Datum::text(""),
+            Datum::Int4(segments) => Datum::text(format!("quad_segs={segments}")),
+            text => text.clone(),
+        };
+        in_plane(ctx, "postgis:st_buffer(geometry,float8,text)", vec![g], &[Datum::Float8(meters), style])
+    });
+    for style in ["", ", int4", ", text"] {
+        x.function(&format!("st_buffer(geography, float8{style}) geography"), buffer);
+    }
+    x.function(
+        "st_intersection(geography, geography) geography",
+        scalar!(ctx, |a: Geometry, b: Geometry| {
+            in_plane(
+                ctx,
+                "postgis:st_intersection(geometry,geometry,float8)",
+                vec![a, b],
+                &[Datum::Float8(-1.0)],
+            )
+        }),
+    );
+}
+
+fn earth(ctx: &CallContext<'_>, srid: i32, use_spheroid: bool) -> PgResult<Spheroid> {
+    Spheroid::of(ctx.env, srid)
+        .map(|earth| if use_spheroid { earth } else { Spheroid::sphere(earth.radius()) })
+}
+
+fn or_wgs84(mut value: Stored<'_>) -> Stored<'_> {
+    if value.srid == 0 {
+        value.srid = crate::model::WGS84;
+    }
+    value
+}
+
+/// To 10 nm, below which there is only noise.
+fn rounded(meters: f64) -> f64 {
+    (meters * 1e8).round() / 1e8
+}
+
+/// The last box of each operand of `&&`.
+#[derive(Default)]
+struct RecentExtents([RefCell<Option<(Datum, Extent<3>)>>; 2]);
+
+fn extent(env: &dyn Env, position: usize, value: &Datum) -> PgResult<Extent<3>> {
+    let recent = cached::<RecentExtents>(env);
+    let mut recent = recent.0[position].borrow_mut();
+    match &*recent {
+        Some((known, extent)) if known.as_extension()? == value.as_extension()? => Ok(*extent),
+        _ => Ok(recent.insert((value.clone(), Extent::of_geography(value)?)).1),
+    }
+}
+
+fn way(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, limit_radians: f64) -> PgResult<Option<Edge>> {
+    match a.point().zip(b.point()) {
+        Some((a, b)) => Ok(Some(Edge(Vector::of(a), Vector::of(b)))),
+        None => Surface::of_argument(env, 0, a)?.way_to(&*Surface::of_argument(env, 1, b)?, limit_radians),
+    }
+}
+
+fn distance(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, earth: Spheroid) -> PgResult<Option<f64>> {
+    a.check_same_srid(&b, "geography_distance")?;
+    let ends = match a.point().zip(b.point()) {
+        None => way(env, a, b, f64::MAX)?.map(|way| (way.0.coord(), way.1.coord())),
+        points => points,
+    };
+    Ok(ends.map(|(from, to)| earth.meters_between(from, to)))
+}
+
+/// The sphere settles all but the cases near the limit.
+fn is_within(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, meters: f64, earth: Spheroid) -> PgResult<bool> {
+    a.check_same_srid(&b, "geography_dwithin")?;
+    let (surely, at_most) = (meters / earth.greatest_radius(), meters / earth.least_radius());
+    Ok(
+        match way(env, a, b, at_most)?
+            .map(Edge::radians)
+            .filter(|radians| meters >= 0.0 && *radians <= at_most + TOLERANCE)
+        {
+            Some(radians) if radians <= surely.max(TOLERANCE) => true,
+            Some(_) => distance(env, a, b, earth)?.is_some_and(|exact| exact.min(rounded(exact)) <= meters),
+            None => false,
+        },
+    )
+}
+
+fn covers(env: &dyn Env, a: Stored<'_>, b: Stored<'_>) -> PgResult<bool> {
+    a.check_same_srid(&b, "geography_covers")?;
+    Surface::of_argument(env, 0, a)?.covers(&*Surface::of_argument(env, 1, b)?)
+}
+
+/// Calls a planar function in a projection that suits the shapes.
+fn in_plane(
+    ctx: &CallContext<'_>,
+    symbol: &str,
+    shapes: Vec<Geometry>,
+    more: &[Datum],
+) -> PgResult<Geometry> {
+    let Spheroid { major_meters, flattening } = earth(ctx, shapes[0].srid, true)?;
+    let system = |projection: &str| {
+        System::parse(&format!("{projection} +a={major_meters} +b={}", major_meters * (1.0 - flattening)))
+    };
+    let (globe, plane) = (system("+proj=longlat")?, system(&projection_for(&shapes))?);
+    let projected = shapes.into_iter().map(|shape| globe.transform(ctx.env, shape, &plane).into_datum());
+    let args = projected.chain(more.iter().cloned().map(Ok)).collect::<PgResult<Vec<_>>>()?;
+    plane.transform(ctx.env, Geometry::from_datum(&call(ctx, symbol, &args)?)?, &globe)
+}
+
+/// A zone of UTM if they are as narrow as one; else Lambert's azimuthal projection around a pole or around their middle.
+fn projection_for(shapes: &[Geometry]) -> String {
+    let coords = || shapes.iter().flat_map(|geography| geography.shape.coords());
+    let sides = spans(coords().map(|at| Vector::of(at).0));
+    let middle = Vector(sides.map(|[low, high]| if low <= high { low + high } else { 0.0 })).coord();
+    let [[west, east]] = spans(coords().map(|at| [(at.x - middle.x + 180.0).rem_euclid(360.0)]));
+    if middle.y.abs() > 70.0 {
+        format!("+proj=laea +lat_0={} +lon_0=0", 90_f64.copysign(middle.y))
+    } else if east - west < 6.0 {
+        format!("+proj=tmerc +k=0.9996 +lon_0={}", (middle.x / 6.0).floor().min(29.0) * 6.0 + 3.0)
+    } else {
+        format!("+proj=laea +lat_0={} +lon_0={}", middle.y, middle.x)
+    }
+}

@@ -1,0 +1,138 @@
+//! Lengths, areas, centroids and courses on a spheroid.
+
+use super::sphere::{Edge, Vector};
+use super::spheroid::Spheroid;
+use super::surface::check_path;
+use crate::calls::error;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use geographiclib_rs::{DirectGeodesic, InverseGeodesic, PolygonArea, Winding};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{interrupts, memory};
+use std::f64::consts::{PI, TAU};
+
+/// The most positions that ST_Segmentize makes.
+const MAX_POSITIONS: f64 = 16e6;
+
+/// Of all lines and rings, with their climbs.
+pub fn length(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
+    if shape.has_arc() {
+        return Err(PgError::unsupported("the length of a curve on a spheroid"));
+    }
+    shape.paths().flat_map(|path| path.windows(2)).try_fold(0.0, |sum, ends| {
+        interrupts::check()
+            .map(|()| sum + earth.meters_between(ends[0], ends[1]).hypot(ends[1].z - ends[0].z))
+    })
+}
+
+pub fn area(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
+    rings(shape).try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
+}
+
+/// The mean direction of the points, of the ends of the edges by length, or of a fan of triangles by area.
+pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
+    let total = |path: &[Coord]| path.iter().fold(Vector::default(), |sum, at| sum + Vector::of(*at));
+    let mut sum = Vector::default();
+    match of.kind() {
+        _ if of.is_empty() => return Ok(of.with(Shape::empty(Kind::GeometryCollection))),
+        Kind::Point => return Ok(of),
+        Kind::MultiPoint | Kind::LineString | Kind::MultiLineString => {
+            for ends in of.shape.paths().flat_map(|path| path.windows(2)) {
+                interrupts::check()?;
+                sum = sum + total(ends) * earth.meters_between(ends[0], ends[1]);
+            }
+        }
+        Kind::Polygon | Kind::MultiPolygon => {
+            for (sign, ring) in rings(&of.shape) {
+                let sign = sign * signed_area(ring, earth)?.signum();
+                for triangle in ring.windows(2).map(|ends| [ring[0], ends[0], ends[1]]) {
+                    sum = sum + total(&triangle).unit() * (sign * signed_area(&triangle, earth)?);
+                }
+            }
+        }
+        _ => return Err(error("ST_Centroid(geography) unhandled geography type")),
+    }
+    let at = if sum.length() > 0.0 { sum } else { total(&Vec::from_iter(of.shape.coords())) }.coord();
+    Ok(Geometry::point(of.srid, at.x, at.y))
+}
+
+/// Clockwise from north, in radians.
+pub fn azimuth(from: &Shape, to: &Shape, earth: Spheroid) -> PgResult<Option<f64>> {
+    match (from, to) {
+        (Shape::Point(Some(from)), Shape::Point(Some(to))) => {
+            let (degrees, _, _) = earth.geodesic().inverse(from.y, from.x, to.y, to.x);
+            Ok((!from.same_xy(*to)).then(|| f64::to_radians(degrees).rem_euclid(TAU)))
+        }
+        (Shape::Point(_), Shape::Point(_)) => {
+            Err(error("ST_Azimuth(geography, geography) cannot work with empty points"))
+        }
+        _ => Err(error("ST_Azimuth(geography, geography) is only valid for point inputs")),
+    }
+}
+
+pub fn project(earth: Spheroid, start: Geometry, meters: f64, azimuth: f64) -> PgResult<Geometry> {
+    match start.shape {
+        Shape::Point(None) => Err(error("ST_Project(geography) cannot project from an empty start point")),
+        Shape::Point(_) if meters == 0.0 => Ok(start),
+        Shape::Point(_) if meters.abs() > PI * earth.radius() => {
+            Err(error(format!("Distance must not be greater than {:.0}", PI * earth.radius())))
+        }
+        Shape::Point(Some(from)) => {
+            let (y, x) = earth.geodesic().direct(from.y, from.x, azimuth.to_degrees(), meters);
+            Ok(Geometry::point(start.srid, x, y))
+        }
+        _ => Err(error("ST_Project(geography) is only valid for point inputs")),
+    }
+}
+
+/// Halves each edge until its parts span no more than an angle.
+pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geometry> {
+    if most_radians <= 0.0 || most_radians.is_nan() {
+        return Err(error("ST_Segmentize: maximum segment length must be positive"));
+    }
+    geography.shape.paths().try_for_each(check_path)?;
+    let edge = |ends: &[Coord]| Edge(Vector::of(ends[0]), Vector::of(ends[1]));
+    let parts = |ends: &[Coord]| (edge(ends).radians() / most_radians).log2().ceil().exp2().max(1.0);
+    let positions: f64 = geography.shape.paths().flat_map(|path| path.windows(2)).map(parts).sum();
+    if positions > MAX_POSITIONS {
+        return Err(PgError::new(
+            code::PROGRAM_LIMIT_EXCEEDED,
+            format!("ST_Segmentize would make more than {MAX_POSITIONS} points"),
+        ));
+    }
+    memory::claim(2 * size_of::<Coord>() * positions as usize)?;
+    let divide = |path: &mut Vec<Coord>| {
+        let mut divided = Vec::from_iter(path.first().copied());
+        for ends in path.windows(2) {
+            let (edge, parts) = (edge(ends), parts(ends));
+            let radians = edge.radians();
+            divided.extend((1..parts as u32).map(|step| f64::from(step) / parts).map(|share| {
+                let Coord { x, y, .. } =
+                    (edge.0 * ((1.0 - share) * radians).sin() + edge.1 * (share * radians).sin()).coord();
+                Coord { x, y, ..ends[0].zip(ends[1], |from, to| from + (to - from) * share) }
+            }));
+            divided.push(ends[1]);
+        }
+        *path = divided;
+    };
+    geography.shape.edit_leaves(&mut |leaf| match leaf {
+        Shape::LineString(path) => divide(path),
+        Shape::Polygon(rings) => rings.iter_mut().for_each(divide),
+        _ => {}
+    });
+    Ok(geography)
+}
+
+/// Shells with 1, and holes with -1.
+fn rings(shape: &Shape) -> impl Iterator<Item = (f64, &[Coord])> {
+    let polygons = shape.leaves().filter(|leaf| leaf.kind() == Kind::Polygon);
+    polygons
+        .flat_map(|polygon| polygon.paths().enumerate())
+        .map(|(at, ring)| (if at == 0 { 1.0 } else { -1.0 }, ring))
+}
+
+fn signed_area(ring: &[Coord], earth: Spheroid) -> PgResult<f64> {
+    let geodesic = earth.geodesic();
+    let mut polygon = PolygonArea::new(&geodesic, Winding::CounterClockwise);
+    ring.iter().try_for_each(|at| interrupts::check().map(|()| polygon.add_point(at.y, at.x)))?;
+    Ok(polygon.compute(true).1)
+}

@@ -1,0 +1,143 @@
+//! The operators on boxes, and those of distances.
+
+use super::COST;
+use super::extent::{Extent, gap};
+use crate::model::Geometry;
+use crate::scalar;
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::call;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{FromDatum, arg};
+use redoubt_functions::{CallContext, Datum, ScalarFn};
+
+pub const LEFT: i16 = 1;
+pub const OVER_LEFT: i16 = 2;
+pub const OVERLAPS: i16 = 3;
+pub const OVER_RIGHT: i16 = 4;
+pub const RIGHT: i16 = 5;
+pub const SAME: i16 = 6;
+pub const CONTAINS: i16 = 7;
+pub const WITHIN: i16 = 8;
+pub const OVER_BELOW: i16 = 9;
+pub const BELOW: i16 = 10;
+pub const ABOVE: i16 = 11;
+pub const OVER_ABOVE: i16 = 12;
+
+/// An operator that compares the boxes of two geometries.
+pub struct BoxOperator {
+    pub axes: usize,
+    pub strategy: i16,
+    pub name: &'static str,
+    commutator: &'static str,
+    function: &'static str,
+    code: ScalarFn,
+}
+
+pub const BOX_OPERATORS: [BoxOperator; 20] = [
+    operator::<2, LEFT>("left", "<<", ">>"),
+    operator::<2, OVER_LEFT>("overleft", "&<", ""),
+    operator::<2, OVERLAPS>("overlaps", "&&", "&&"),
+    operator::<2, OVER_RIGHT>("overright", "&>", ""),
+    operator::<2, RIGHT>("right", ">>", "<<"),
+    operator::<2, SAME>("same", "~=", "~="),
+    operator::<2, CONTAINS>("contains", "~", "@"),
+    operator::<2, WITHIN>("within", "@", "~"),
+    operator::<2, OVER_BELOW>("overbelow", "&<|", ""),
+    operator::<2, BELOW>("below", "<<|", "|>>"),
+    operator::<2, ABOVE>("above", "|>>", "<<|"),
+    operator::<2, OVER_ABOVE>("overabove", "|&>", ""),
+    operator::<3, OVERLAPS>("overlaps_3d", "&/&", "&/&"),
+    operator::<3, SAME>("same_3d", "~==", "~=="),
+    operator::<3, CONTAINS>("contains_3d", "@>>", "<<@"),
+    operator::<3, WITHIN>("contained_3d", "<<@", "@>>"),
+    operator::<4, OVERLAPS>("overlaps_nd", "&&&", "&&&"),
+    operator::<4, SAME>("same_nd", "~~=", "~~="),
+    operator::<4, CONTAINS>("contains_nd", "~~", "@@"),
+    operator::<4, WITHIN>("within_nd", "@@", "~~"),
+];
+
+const PLANAR_DISTANCE: &str = "postgis:st_distance(geometry,geometry)";
+
+pub fn define(x: &mut Definition) {
+    for BoxOperator { strategy, name, commutator, function, code, .. } in BOX_OPERATORS {
+        let estimator = if matches!(strategy, OVERLAPS | SAME..=WITHIN) { "geometry_" } else { "position" };
+        x.function(&format!("geometry_{function}(geom1 geometry, geom2 geometry) bool"), code)
+            .comparison(name, commutator, "", estimator);
+    }
+    let mut distance = |function: &str, name, cost, code| {
+        let signature = format!("geometry_distance_{function}(geom1 geometry, geom2 geometry) float8");
+        x.function(&signature, code).cost(cost).commuting(name, name);
+    };
+    distance("centroid", "<->", COST, |ctx, args| call(ctx, PLANAR_DISTANCE, args));
+    distance(
+        "box",
+        "<#>",
+        1.0,
+        scalar!(|a: &Datum, b: &Datum| Extent::<2>::of_geometry(a)?.distance(Extent::of_geometry(b)?, 2)),
+    );
+    distance("centroid_nd", "<<->>", COST, distance_nd);
+    distance("cpa", "|=|", COST, |ctx, args| call(ctx, "postgis:st_distancecpa(geometry,geometry)", args));
+}
+
+/// Whether `a operator b`.
+pub fn holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
+    let axis = usize::from(strategy >= OVER_BELOW);
+    let ([low, high], [other_low, other_high]) = (a.0[axis], b.0[axis]);
+    match strategy {
+        SAME => a.is_same(b),
+        _ if a.is_empty() || b.is_empty() => false,
+        LEFT | BELOW => high < other_low,
+        OVER_LEFT | OVER_BELOW => high <= other_high,
+        OVER_RIGHT | OVER_ABOVE => low >= other_low,
+        RIGHT | ABOVE => low > other_high,
+        CONTAINS => a.contains(b),
+        WITHIN => b.contains(a),
+        _ => a.overlaps(b),
+    }
+}
+
+/// Whether [`holds`] may be true of a box inside `around`.
+pub fn may_hold_inside<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
+    let opposite = match strategy {
+        LEFT => OVER_RIGHT,
+        OVER_LEFT => RIGHT,
+        OVER_RIGHT => LEFT,
+        RIGHT => OVER_LEFT,
+        BELOW => OVER_ABOVE,
+        OVER_BELOW => ABOVE,
+        OVER_ABOVE => BELOW,
+        ABOVE => OVER_BELOW,
+        SAME if b.is_empty() => return true,
+        SAME | CONTAINS => return around.contains(b),
+        _ => return around.overlaps(b),
+    };
+    !holds(around, opposite, b)
+}
+
+const fn operator<const N: usize, const STRATEGY: i16>(
+    function: &'static str,
+    name: &'static str,
+    commutator: &'static str,
+) -> BoxOperator {
+    let code: ScalarFn = scalar!(|a: &Datum, b: &Datum| holds(
+        Extent::<N>::of_geometry(a)?,
+        STRATEGY,
+        Extent::of_geometry(b)?
+    ));
+    BoxOperator { axes: N, strategy: STRATEGY, name, commutator, function, code }
+}
+
+/// Over the ordinates that both have. M counts by the gap between its ranges.
+fn distance_nd(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (a, b): (Geometry, Geometry) = (arg(args, 0)?, arg(args, 1)?);
+    let Some((first, second)) = a.shape.bounds().zip(b.shape.bounds()) else { return Ok(Datum::Null) };
+    let symbol =
+        if a.dims.z && b.dims.z { "postgis:st_3ddistance(geometry,geometry)" } else { PLANAR_DISTANCE };
+    let in_m = if a.dims.m && b.dims.m {
+        gap([first.min.m, first.max.m], [second.min.m, second.max.m])
+    } else {
+        0.0
+    };
+    Ok(Option::<f64>::from_datum(&call(ctx, symbol, args)?)?
+        .map_or(Datum::Null, |in_space| Datum::Float8(in_space.hypot(in_m))))
+}

@@ -1,0 +1,203 @@
+//! `spatial_ref_sys` and ST_Transform. A statement reads each row once.
+
+use super::COST;
+use super::epsg::{self, OLD_WEB_MERCATOR};
+use super::system::System;
+use crate::calls::{error, guard, result_row};
+use crate::model::{Geometry, WGS84};
+use crate::scalar;
+use redoubt_error::PgResult;
+use redoubt_extensions::calls::rows;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{arg, cached};
+use redoubt_functions::{CallContext, Datum, Env, RegKind, Rows, ScalarFn};
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// Each row of a query may bring a PROJ string of its own.
+const MAX_KEPT_TEXTS: usize = 64;
+
+struct Row {
+    authority: Option<(String, i32)>,
+    proj: Option<String>,
+    wkt: Option<String>,
+    system: OnceCell<PgResult<Rc<System>>>,
+}
+
+#[derive(Default)]
+struct Known {
+    rows: RefCell<BTreeMap<i32, Rc<Row>>>,
+    texts: RefCell<BTreeMap<String, Rc<System>>>,
+}
+
+pub fn define(x: &mut Definition) {
+    x.function(
+        "st_transform(geometry, int4) geometry",
+        scalar!(ctx, |g: Geometry, srid: i32| transform(ctx.env, g, srid)),
+    )
+    .cost(COST);
+    x.function(
+        "st_transform(geom geometry, to_proj text) geometry",
+        scalar!(ctx, |g: Geometry, to: &str| between(
+            ctx.env,
+            [source(ctx.env, &g)?, parsed(ctx.env, to)?],
+            g,
+            0
+        )),
+    )
+    .cost(COST);
+    x.function(
+        "st_transform(geom geometry, from_proj text, to_srid int4) geometry",
+        scalar!(ctx, |g: Geometry, from: &str, srid: i32| between(
+            ctx.env,
+            [parsed(ctx.env, from)?, system(ctx.env, srid)?],
+            g,
+            srid
+        )),
+    )
+    .cost(COST);
+    let by_texts: ScalarFn = scalar!(ctx, |g: Geometry, from: &str, to: &str, srid: Option<i32>| {
+        between(ctx.env, [parsed(ctx.env, from)?, parsed(ctx.env, to)?], g, srid.unwrap_or(0))
+    });
+    x.function("st_transform(geom geometry, from_proj text, to_proj text) geometry", by_texts).cost(COST);
+    x.function("postgis_transform_geometry(geom geometry, text, text, int4) geometry", by_texts).cost(COST);
+    x.function(
+        "get_proj4_from_srid(int4) text",
+        scalar!(ctx, |srid: i32| row(ctx.env, srid)?.and_then(|row| row.proj.clone())),
+    );
+    x.set_function(
+        "_postgis_built_in_systems(out srid int4, out auth_name text, out auth_srid int4, out srtext text, out proj4text text) setof record",
+        built_in_systems,
+    );
+    x.function(
+        "_postgis_is_built_in(text, int4) bool",
+        scalar!(|authority: &str, code: i32| epsg::find(authority, code).is_some()),
+    );
+    x.function("_postgis_dump_condition() text", scalar!(|| dump_condition()));
+    x.scripts.insert(0, include_str!("spatial_ref_sys.sql"));
+}
+
+/// Whether a system has longitudes and latitudes.
+pub fn is_geographic(env: &dyn Env, srid: i32) -> PgResult<bool> {
+    Ok(srid == WGS84 || system(env, srid)?.is_geographic())
+}
+
+/// Who has defined a system, and under which code.
+pub fn authority(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
+    Ok(row(env, srid)?.and_then(|row| row.authority.clone()))
+}
+
+/// The inverse of [`authority`].
+pub fn srid_of(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
+    if authority(env, code)? == Some((name.into(), code)) {
+        return Ok(Some(code));
+    }
+    let rows = select(env, "auth_srid", code)?;
+    rows.iter().find(|row| row[0].as_str().is_ok_and(|own| own == name)).map(|row| arg(row, 4)).transpose()
+}
+
+/// ST_Transform.
+pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geometry> {
+    match srid {
+        0 => Err(error("ST_Transform: 0 is an invalid target SRID")),
+        _ if srid == geometry.srid => Ok(geometry),
+        _ => between(env, [source(env, &geometry)?, system(env, srid)?], geometry, srid),
+    }
+}
+
+/// By its authority's code if that is known, else by its text.
+pub fn system(env: &dyn Env, srid: i32) -> PgResult<Rc<System>> {
+    let row =
+        row(env, srid)?.ok_or_else(|| error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
+    let make = || match row.authority.as_ref().and_then(|(authority, code)| epsg::find(authority, *code)) {
+        Some(entry) => System::of(entry),
+        None => System::parse(
+            row.proj.iter().chain(&row.wkt).find(|text| !text.trim().is_empty()).map_or("", String::as_str),
+        ),
+    };
+    row.system.get_or_init(|| guard(make).map(Rc::new)).clone()
+}
+
+fn source(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<System>> {
+    if geometry.srid == 0 {
+        Err(error("ST_Transform: Input geometry has unknown (0) SRID"))
+    } else {
+        system(env, geometry.srid)
+    }
+}
+
+fn between(env: &dyn Env, [from, to]: [Rc<System>; 2], geometry: Geometry, srid: i32) -> PgResult<Geometry> {
+    from.transform(env, Geometry { srid, ..geometry }, &to)
+}
+
+fn parsed(env: &dyn Env, text: &str) -> PgResult<Rc<System>> {
+    let known = cached::<Known>(env);
+    let mut texts = known.texts.borrow_mut();
+    if !texts.contains_key(text) {
+        if texts.len() == MAX_KEPT_TEXTS {
+            texts.clear();
+        }
+        texts.insert(text.into(), System::parse(text)?.into());
+    }
+    Ok(texts[text].clone())
+}
+
+fn row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<Row>>> {
+    let known = cached::<Known>(env);
+    if let Some(row) = known.rows.borrow().get(&srid) {
+        return Ok(Some(row.clone()));
+    }
+    let Some(values) = select(env, "srid", srid)?.pop() else { return Ok(None) };
+    let text = |at| arg::<Option<&str>>(&values, at).map(|text| text.map(String::from));
+    let row = Rc::new(Row {
+        authority: text(0)?.zip(arg(&values, 1)?),
+        proj: text(2)?,
+        wkt: text(3)?,
+        system: OnceCell::new(),
+    });
+    known.rows.borrow_mut().insert(srid, row.clone());
+    Ok(Some(row))
+}
+
+fn select(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> {
+    let schema = env
+        .extension_schema(crate::EXTENSION.name)?
+        .ok_or_else(|| error("spatial_ref_sys cannot be read here"))?;
+    // A query runs on behalf of a function, and the input of a type has none.
+    let function =
+        env.reg_lookup(RegKind::Procedure, &format!("{schema}.get_proj4_from_srid(integer)"))?.unwrap_or(0);
+    let query = format!(
+        "SELECT auth_name, auth_srid, proj4text, srtext, srid FROM {schema}.spatial_ref_sys \
+         WHERE {column} OPERATOR(pg_catalog.=) '{value}'"
+    );
+    Ok(env.select(&CallContext { function, ..CallContext::new(env) }, &query)?.1)
+}
+
+/// Selects the rows that are not built in. It calls nothing of ours, since the way back of an import runs it on PostGIS.
+fn dump_condition() -> String {
+    let codes = Vec::from_iter(epsg::SYSTEMS.keys().copied());
+    let bounds = Vec::from_iter(
+        codes.chunk_by(|a, b| a + 1 == *b).map(|run| format!("{},{}", run[0], run[run.len() - 1] + 1)),
+    )
+    .join(",");
+    format!(
+        "WHERE srid <> {OLD_WEB_MERCATOR} AND (auth_name IN ('EPSG', 'ESRI') AND auth_srid = srid \
+         AND width_bucket(srid, '{{{bounds}}}'::integer[]) % 2 = 1) IS NOT TRUE"
+    )
+}
+
+fn built_in_systems(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    rows(epsg::rows().into_iter().map(|(srid, authority, code, wkt, proj)| {
+        result_row(
+            ctx,
+            vec![
+                Datum::Int4(srid),
+                Datum::text(authority),
+                Datum::Int4(code),
+                Datum::text(wkt),
+                Datum::text(proj),
+            ],
+        )
+    }))
+}

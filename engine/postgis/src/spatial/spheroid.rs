@@ -1,0 +1,117 @@
+//! The figure of the Earth, and the type `spheroid`: the equator's radius and the inverse flattening, little-endian, then a name.
+
+use super::sphere::{Edge, Vector};
+use crate::calls::error;
+use crate::model::{Coord, WGS84};
+use geographiclib_rs::{Geodesic, InverseGeodesic};
+use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::calls::{damaged, stored_text};
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
+use redoubt_functions::{Datum, Env};
+
+#[derive(Clone, Copy, PartialEq)]
+pub struct Spheroid {
+    pub major_meters: f64,
+    pub flattening: f64,
+}
+
+static SPHEROID: ExtensionType = ExtensionType {
+    name: "spheroid",
+    io: TypeIo {
+        input,
+        output,
+        recv: |_, _, _| Err(PgError::unsupported("binary input of spheroid")),
+        send: |_, _, _| Err(PgError::unsupported("binary output of spheroid")),
+    },
+    subscript: None,
+    to_json: None,
+};
+
+pub fn define(x: &mut Definition) {
+    x.text_only_type(&SPHEROID);
+}
+
+impl Spheroid {
+    pub const WGS84: Spheroid = Spheroid { major_meters: 6_378_137.0, flattening: 1.0 / 298.257_223_563 };
+
+    /// Of a system of longitudes and latitudes.
+    pub fn of(env: &dyn Env, srid: i32) -> PgResult<Spheroid> {
+        if srid == WGS84 || srid == 0 {
+            return Ok(Spheroid::WGS84);
+        }
+        let system = super::reference::system(env, srid)?;
+        system
+            .is_geographic()
+            .then(|| system.spheroid())
+            .ok_or_else(|| error("Only lon/lat coordinate systems are supported in geography."))
+    }
+
+    pub fn sphere(radius_meters: f64) -> Spheroid {
+        Spheroid { major_meters: radius_meters, flattening: 0.0 }
+    }
+
+    /// The mean radius.
+    pub fn radius(self) -> f64 {
+        self.major_meters - self.major_meters * self.flattening / 3.0
+    }
+
+    /// No radian of an arc is shorter: a little less than the radius of a meridian's curvature at the equator.
+    pub fn least_radius(self) -> f64 {
+        self.major_meters * (1.0 - self.flattening).powi(2) * (1.0 - 1e-9)
+    }
+
+    /// No radian is longer: a little more than the radius of curvature at the poles.
+    pub fn greatest_radius(self) -> f64 {
+        self.major_meters / (1.0 - self.flattening) * (1.0 + 1e-9)
+    }
+
+    pub fn geodesic(self) -> Geodesic {
+        if self == Spheroid::WGS84 {
+            Geodesic::wgs84()
+        } else {
+            Geodesic::new(self.major_meters, self.flattening)
+        }
+    }
+
+    pub fn meters_between(self, a: Coord, b: Coord) -> f64 {
+        if self.flattening == 0.0 {
+            return self.major_meters * Edge(Vector::of(a), Vector::of(b)).radians();
+        }
+        // A geometry's latitude may run over a pole.
+        let [a, b] = [a, b].map(|at| if at.y.abs() > 90.0 { Vector::of(at).coord() } else { at });
+        self.geodesic().inverse(a.y, a.x, b.y, b.x)
+    }
+}
+
+impl FromDatum<'_> for Spheroid {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        let ([major_meters, inverse], _) = parts(datum)?;
+        Ok(Spheroid { major_meters, flattening: if inverse == 0.0 { 0.0 } else { inverse.recip() } })
+    }
+}
+
+fn parts(datum: &Datum) -> PgResult<([f64; 2], &str)> {
+    let bytes = datum.as_extension()?.0;
+    let numbers = bytes.as_chunks().0.first_chunk::<2>().ok_or_else(damaged)?;
+    Ok((numbers.map(f64::from_le_bytes), stored_text(&bytes[16..])?))
+}
+
+fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
+    let rest = text
+        .strip_prefix("SPHEROID")
+        .ok_or_else(|| error("SPHEROID parser - doesn't start with SPHEROID"))?;
+    let parse = || {
+        let (name, rest) = rest.strip_prefix(['[', '('])?.strip_prefix('"')?.split_once("\",")?;
+        let mut numbers =
+            rest.split([',', ']', ')']).map(|number| number.trim().parse().ok().map(f64::to_le_bytes));
+        Some([&numbers.next()??, &numbers.next()??, name.as_bytes()].concat())
+    };
+    Datum::extension(&parse().ok_or_else(|| error("SPHEROID parser - couldnt parse the spheroid"))?, &[])
+}
+
+fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    let ([major, inverse], name) = parts(datum)?;
+    out.extend(format!("SPHEROID(\"{name}\",{major},{inverse})").bytes());
+    Ok(())
+}

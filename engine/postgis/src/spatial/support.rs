@@ -1,0 +1,73 @@
+//! Which condition on boxes each predicate implies, so that it uses an index by itself.
+
+use super::extent::with_margin;
+use super::spheroid::Spheroid;
+use crate::model::{Coord, Dims, Geometry, Shape};
+use crate::scalar;
+use crate::stored::Stored;
+use redoubt_extensions::definition::Definition;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::{Code, FromDatum, Implied};
+
+const SUPPORT: &str = "postgis_index_supportfn";
+
+const OVERLAPS: Implied = Implied { operator: "&&", widening: None };
+const NEAR: Implied = Implied { operator: "&&", widening: Some("st_expand") };
+/// `&&&` compares all ordinates that both sides have, so one side must lose those that the predicate ignores.
+const NEAR_IN_XY: Implied = Implied { operator: "&&&", widening: Some("_st_expand_xy") };
+const NEAR_IN_XYZ: Implied = Implied { operator: "&&&", widening: Some("_st_expand_xyz") };
+
+pub fn define(x: &mut Definition) {
+    x.function(
+        "_st_expand_xy(geometry, float8) geometry",
+        scalar!(|g: Geometry, by: f64| diagonal(&g, Dims::XY, by)),
+    );
+    x.function(
+        "_st_expand_xyz(geometry, float8) geometry",
+        scalar!(|g: Geometry, by: f64| diagonal(&g, Dims { m: false, ..g.dims }, by)),
+    );
+    x.function(
+        "_st_expand(geography, float8) geography",
+        scalar!(ctx, |g: &Datum, meters: f64| with_margin(
+            g,
+            meters / Spheroid::of(ctx.env, Stored::from_datum(g)?.srid)?.least_radius()
+        )),
+    );
+    x.declare(&format!("{SUPPORT}(internal) internal"), Some(Code::Support(implied)));
+    // It must be installed before the functions that name it.
+    x.functions.rotate_right(1);
+    for function in &mut x.functions {
+        if !implied(&function.symbol(&crate::EXTENSION)).is_empty() {
+            function.support(SUPPORT).cost(super::COST);
+        }
+    }
+}
+
+fn implied(symbol: &str) -> &'static [Implied] {
+    let mut words = symbol.trim_start_matches("postgis:st_").split(['(', ',']);
+    match (words.next().unwrap_or_default(), words.next().unwrap_or_default()) {
+        ("intersects" | "touches" | "crosses" | "overlaps", "geometry") => &[OVERLAPS, NEAR_IN_XY],
+        ("contains" | "containsproperly" | "covers", "geometry") => {
+            &[Implied { operator: "~", ..OVERLAPS }, NEAR_IN_XY]
+        }
+        ("within" | "coveredby", "geometry") => &[Implied { operator: "@", ..OVERLAPS }, NEAR_IN_XY],
+        ("equals" | "orderingequals", "geometry") => &[Implied { operator: "~=", ..OVERLAPS }],
+        ("dwithin" | "dfullywithin", "geometry") => &[NEAR, NEAR_IN_XY],
+        ("3dintersects" | "3ddwithin" | "3ddfullywithin", "geometry") => {
+            &[NEAR, NEAR_IN_XYZ, Implied { operator: "&/&", ..NEAR_IN_XYZ }]
+        }
+        ("intersects" | "covers" | "coveredby", "geography") => &[OVERLAPS],
+        ("dwithin", "geography") => &[Implied { widening: Some("_st_expand"), ..OVERLAPS }],
+        _ => &[],
+    }
+}
+
+/// The diagonal of a geometry's box, grown by a distance.
+fn diagonal(geometry: &Geometry, dims: Dims, by: f64) -> Geometry {
+    let bounds = geometry.shape.bounds().map(|bounds| bounds.expanded(Coord { z: by, ..Coord::xy(by, by) }));
+    Geometry {
+        srid: geometry.srid,
+        dims,
+        shape: Shape::LineString(bounds.map_or(Vec::new(), |bounds| vec![bounds.min, bounds.max])),
+    }
+}

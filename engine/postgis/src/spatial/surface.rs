@@ -1,0 +1,236 @@
+//! A geography on the unit sphere: its box, its nearest way to another, and what it covers.
+
+use super::extent::{gap, halve, spans};
+use super::sphere::{AXES, Edge, Ring, TOLERANCE, Vector, edges};
+use crate::calls::error;
+use crate::model::{Coord, Shape};
+use crate::stored::Stored;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::cached;
+use redoubt_functions::{Env, interrupts, memory};
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+
+/// How far beside an edge its two sides are tested, in radians.
+const BESIDE: f64 = 50.0 * TOLERANCE;
+const EDGES_PER_LEAF: usize = 8;
+
+type Sides = [[f64; 2]; 3];
+
+#[derive(Default)]
+pub struct Surface {
+    /// Points and lines.
+    paths: Vec<Vec<Vector>>,
+    /// Each with its box, and its shell first.
+    polygons: Vec<(Sides, Vec<Ring>)>,
+    tree: OnceCell<Node>,
+}
+
+/// A tree of boxes around edges.
+struct Node {
+    sides: Sides,
+    edges: Vec<Edge>,
+    halves: Option<Box<[Node; 2]>>,
+}
+
+/// The last value of each argument, which in a search or a join comes again.
+#[derive(Default)]
+struct Recent([RefCell<(Vec<u8>, Rc<Surface>)>; 2]);
+
+impl Surface {
+    pub fn new(shape: &Shape) -> Surface {
+        let mut surface = Surface::default();
+        for leaf in shape.leaves().filter(|leaf| !leaf.is_empty()) {
+            let paths = leaf
+                .paths()
+                .filter(|path| !path.is_empty())
+                .map(|path| path.iter().copied().map(Vector::of).collect());
+            if let Shape::Polygon(_) | Shape::Triangle(_) = leaf {
+                let rings = Vec::from_iter(paths.map(Ring::new));
+                let outline = rings.iter().flat_map(|ring| edges(&ring.points)).flat_map(Edge::extremes);
+                let enclosed = AXES.into_iter().filter(|axis| rings[0].contains(*axis));
+                surface.polygons.push((sides_of(outline.chain(enclosed)), rings));
+            } else {
+                surface.paths.extend(paths);
+            }
+        }
+        surface
+    }
+
+    /// Of a function's argument 0 or 1.
+    pub fn of_argument(env: &dyn Env, position: usize, value: Stored<'_>) -> PgResult<Rc<Surface>> {
+        let recent = cached::<Recent>(env);
+        let mut recent = recent.0[position].borrow_mut();
+        if recent.0 != value.bytes {
+            memory::claim(12 * value.bytes.len())?;
+            let shape = value.decode()?.shape;
+            if shape.has_arc() {
+                return Err(PgError::unsupported("a curve on the sphere"));
+            }
+            shape.paths().try_for_each(check_path)?;
+            *recent = (value.bytes.to_vec(), Surface::new(&shape).into());
+        }
+        Ok(recent.1.clone())
+    }
+
+    /// Its box in space.
+    pub fn sides(&self) -> Sides {
+        let of_paths = self.paths.iter().flat_map(|path| edges(path)).flat_map(Edge::extremes);
+        sides_of(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
+    }
+
+    /// The shortest arc between the two, in either direction, unless it is longer than `limit` or either is empty.
+    pub fn way_to(&self, other: &Surface, limit: f64) -> PgResult<Option<Edge>> {
+        for (outer, inner) in [(self, other), (other, self)] {
+            for path in inner.all_paths() {
+                interrupts::check()?;
+                if outer.encloses(path[0]) {
+                    return Ok(Some(Edge(path[0], path[0])));
+                }
+            }
+        }
+        let (mut best, mut reach) = (None, limit + TOLERANCE);
+        self.tree().visit_near(other.tree(), &mut reach, &mut |a, b, reach| {
+            let way = a.way_to(b);
+            if way.chord() <= TOLERANCE {
+                (best, *reach) = (Some(Edge(way.0, way.0)), 0.0);
+            } else if way.chord() < *reach {
+                (best, *reach) = (Some(way), way.chord());
+            }
+        })?;
+        Ok(best)
+    }
+
+    /// Whether no point of the other lies outside. Between two places where the outlines meet, one point speaks for all.
+    pub fn covers(&self, other: &Surface) -> PgResult<bool> {
+        for edge in other.all_paths().flat_map(edges) {
+            for piece in self.pieces(edge)? {
+                let at = piece.middle();
+                if !self.encloses(at) && self.contacts(Edge(at, at))?.is_empty() {
+                    return Ok(false);
+                }
+            }
+        }
+        // The outline is covered, but there may be a hole within it.
+        for edge in
+            other.rings().chain(self.rings()).take_while(|_| !other.polygons.is_empty()).flat_map(edges)
+        {
+            interrupts::check()?;
+            let Some(pole) = edge.pole() else { continue };
+            let beside = [BESIDE, -BESIDE].map(|by| edge.middle() + pole * by);
+            if beside.into_iter().any(|at| other.encloses(at) && !self.encloses(at)) {
+                return Ok(false);
+            }
+        }
+        Ok(other.all_paths().next().is_some())
+    }
+
+    /// An edge, cut where it meets the outline.
+    fn pieces(&self, edge: Edge) -> PgResult<Vec<Edge>> {
+        let mut cuts = self.contacts(edge)?;
+        cuts.extend([edge.0, edge.1]);
+        cuts.sort_by(|a, b| Edge(edge.0, *a).chord().total_cmp(&Edge(edge.0, *b).chord()));
+        Ok(edges(&cuts).collect())
+    }
+
+    fn contacts(&self, edge: Edge) -> PgResult<Vec<Vector>> {
+        let mut found = Vec::new();
+        self.tree().visit_near(&Node::new(&mut [edge]), &mut (2.0 * TOLERANCE), &mut |a, b, _| {
+            let ends =
+                [(a.0, b), (a.1, b), (b.0, a), (b.1, a)].map(|(end, other)| Edge(end, other.nearest_to(end)));
+            found.extend(
+                ends.iter().filter(|way| way.chord() <= TOLERANCE).map(|way| way.0).chain(a.crossing(b)),
+            );
+        })?;
+        Ok(found)
+    }
+
+    fn encloses(&self, at: Vector) -> bool {
+        self.polygons.iter().any(|(sides, rings)| {
+            distance(*sides, at.0.map(|ordinate| [ordinate; 2])) <= TOLERANCE
+                && rings[0].contains(at)
+                && !rings[1..].iter().any(|hole| hole.contains(at))
+        })
+    }
+
+    fn rings(&self) -> impl Iterator<Item = &[Vector]> {
+        self.polygons.iter().flat_map(|(_, rings)| rings).map(|ring| &ring.points[..])
+    }
+
+    fn all_paths(&self) -> impl Iterator<Item = &[Vector]> {
+        self.paths.iter().map(Vec::as_slice).chain(self.rings())
+    }
+
+    fn tree(&self) -> &Node {
+        self.tree.get_or_init(|| Node::new(&mut Vec::from_iter(self.all_paths().flat_map(edges))))
+    }
+}
+
+impl Node {
+    fn new(edges: &mut [Edge]) -> Node {
+        if edges.len() <= EDGES_PER_LEAF {
+            return Node {
+                sides: sides_of(edges.iter().flat_map(|edge| edge.extremes())),
+                edges: edges.to_vec(),
+                halves: None,
+            };
+        }
+        let half = halve(edges, |edge| (edge.0 + edge.1).0);
+        let halves = <[_; 2]>::from(edges.split_at_mut(half)).map(Node::new);
+        Node {
+            sides: sides_of(halves.iter().flat_map(|half| corners(half.sides))),
+            edges: Vec::new(),
+            halves: Some(halves.into()),
+        }
+    }
+
+    /// Visits the pairs of edges that may be nearer than a chord, which the visitor may shorten. The two trees take turns
+    /// in being halved, so a pair comes in either order.
+    fn visit_near(
+        &self,
+        other: &Node,
+        reach: &mut f64,
+        visit: &mut dyn FnMut(Edge, Edge, &mut f64),
+    ) -> PgResult<()> {
+        let apart = |node: &Node| distance(node.sides, other.sides);
+        match self.halves.as_deref() {
+            _ if apart(self) >= *reach => Ok(()),
+            Some([a, b]) => {
+                let nearer_first = if apart(a) <= apart(b) { [a, b] } else { [b, a] };
+                nearer_first.into_iter().try_for_each(|half| other.visit_near(half, reach, visit))
+            }
+            None if other.halves.is_some() => other.visit_near(self, reach, visit),
+            None => {
+                self.edges.iter().for_each(|a| other.edges.iter().for_each(|b| visit(*a, *b, reach)));
+                interrupts::check()
+            }
+        }
+    }
+}
+
+/// Refuses a path whose course is not defined.
+pub fn check_path(path: &[Coord]) -> PgResult<()> {
+    if path.iter().any(|at| !(at.x + at.y).is_finite()) {
+        return Err(error("Coordinate values are not finite"));
+    }
+    let is_antipodal = |ends: &[Coord]| {
+        (ends[0].y + ends[1].y).abs() < 1e-9 && Edge(Vector::of(ends[0]), Vector::of(ends[1])).is_antipodal()
+    };
+    if path.windows(2).any(is_antipodal) {
+        Err(error("Antipodal (180 degrees long) edge detected!"))
+    } else {
+        Ok(())
+    }
+}
+
+fn sides_of(points: impl Iterator<Item = Vector>) -> Sides {
+    spans(points.map(|at| at.0))
+}
+
+fn corners(sides: Sides) -> [Vector; 2] {
+    [0, 1].map(|end| Vector(sides.map(|side| side[end])))
+}
+
+fn distance(a: Sides, b: Sides) -> f64 {
+    Vector([0, 1, 2].map(|axis| gap(a[axis], b[axis]))).length()
+}

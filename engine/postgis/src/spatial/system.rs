@@ -1,0 +1,226 @@
+//! A reference system, and transformations between two of them.
+//!
+//! A position is unprojected, shifted to WGS 84, shifted to the other datum, and projected. Each shift is the most accurate
+//! one for that place that needs no grid.
+
+use super::epsg::{self, ELLIPSOIDAL, Entry, Shift};
+use super::spheroid::Spheroid;
+use crate::calls::{error, notice};
+use crate::model::{Coord, Geometry};
+use proj4rs::Proj;
+use proj4rs::errors::Error;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Env, interrupts};
+use std::borrow::Cow;
+use std::cell::{Cell, OnceCell};
+use std::f64::consts::{FRAC_PI_2, PI, TAU};
+use std::sync::LazyLock;
+
+/// `proj4rs` would pass over these and compute something else.
+const UNKNOWN_PARAMETERS: [&str; 6] = ["R_A", "hyperbolic", "geoidgrids", "init", "step", "z_0"];
+const NAD27: i32 = 4267;
+
+/// `proj4rs` shifts nothing to or from a system without a datum.
+static UNPROJECTED: LazyLock<Proj> =
+    LazyLock::new(|| proj("+proj=longlat +ellps=WGS84").expect("it is valid"));
+static WGS84: LazyLock<Proj> = LazyLock::new(|| proj("+proj=longlat +datum=WGS84").expect("it is valid"));
+
+type Position = (f64, f64, f64);
+
+pub struct System {
+    projection: Proj,
+    /// What its X and Y are multiplied by for `proj4rs`, which has angles in radians.
+    unit: f64,
+    /// The middle of its longitudes, in radians, if they are to be wrapped.
+    wrap: Option<f64>,
+    vertical: Option<&'static str>,
+    /// None if its datum is not known.
+    shifts: Cow<'static, [Shift]>,
+    /// For each shift: longitudes and latitudes on the datum that it defines.
+    shifted: Vec<OnceCell<PgResult<Proj>>>,
+    has_named_grid: Cell<bool>,
+}
+
+impl System {
+    pub fn of(entry: &'static Entry) -> PgResult<System> {
+        if entry.proj.is_empty() {
+            return Err(PgError::unsupported("the projection of this reference system"));
+        }
+        // Heights keep their unit, since they are never converted.
+        let flat = Vec::from_iter(entry.proj.split(' ').filter(|word| !word.starts_with("+v")));
+        let mut system = System::parse(&flat.join(" "))?.with_shifts(entry.shifts().into());
+        if entry.is_in_grads && system.is_geographic() {
+            system.unit = PI / 200.0;
+        }
+        Ok(System { vertical: entry.vertical.as_deref(), ..system })
+    }
+
+    /// From a PROJ string, or a name such as `EPSG:4326`.
+    pub fn parse(text: &str) -> PgResult<System> {
+        let name = text.trim().trim_start_matches("+init=").split_once(':');
+        if let Some(entry) = name.and_then(|(authority, code)| epsg::find(authority, code.parse().ok()?)) {
+            return System::of(entry);
+        }
+        if text.contains('[') {
+            return Err(PgError::unsupported("a reference system that is defined by WKT alone")
+                .hint("Give it a PROJ string."));
+        }
+        let everywhere = |parameter: &str| {
+            Cow::from(vec![Shift {
+                area: [-180.0, -90.0, 180.0, 90.0],
+                accuracy_meters: 0.0,
+                parameter: parameter.into(),
+            }])
+        };
+        let (mut words, mut named, mut given, mut wrap) = (Vec::new(), None, None, None);
+        for mut word in text.split_whitespace() {
+            let bare = word.trim_start_matches('+');
+            match bare.split_once('=').unwrap_or((bare, "")) {
+                ("datum", "WGS84" | "NAD83") => named = Some(everywhere("")),
+                ("datum", "NAD27") => {
+                    (named, word) = (Some(epsg::SYSTEMS[&NAD27].shifts().into()), "+ellps=clrk66")
+                }
+                ("datum", _) => named = Some(everywhere(word)),
+                ("nadgrids", "@null" | "null") => (given, word) = (Some(everywhere("")), ""),
+                ("nadgrids" | "towgs84", _) => (given, word) = (Some(everywhere(&format!("+{bare}"))), ""),
+                ("lon_wrap", degrees) => {
+                    wrap = Some(degrees.parse::<f64>().map_err(|_| error("invalid lon_wrap"))?.to_radians())
+                }
+                (key, _) if UNKNOWN_PARAMETERS.contains(&key) => {
+                    return Err(PgError::unsupported(format!("the PROJ parameter {word}")));
+                }
+                _ => {}
+            }
+            words.push(word);
+        }
+        let projection = proj(&words.join(" "))?;
+        let system = System {
+            unit: if projection.is_latlong() { PI / 180.0 } else { 1.0 },
+            wrap: wrap.filter(|_| projection.is_latlong()),
+            vertical: projection.is_geocent().then_some(ELLIPSOIDAL),
+            projection,
+            shifts: Cow::default(),
+            shifted: Vec::new(),
+            has_named_grid: Cell::new(false),
+        };
+        Ok(system.with_shifts(given.or(named).unwrap_or_default()))
+    }
+
+    fn with_shifts(self, shifts: Cow<'static, [Shift]>) -> System {
+        System { shifted: shifts.iter().map(|_| OnceCell::new()).collect(), shifts, ..self }
+    }
+
+    pub fn is_geographic(&self) -> bool {
+        self.projection.is_latlong()
+    }
+
+    pub fn spheroid(&self) -> Spheroid {
+        let (major_meters, minor) = self.projection.ellipse_parameters();
+        Spheroid { major_meters, flattening: (major_meters - minor) / major_meters }
+    }
+
+    /// The SRID stays as it is.
+    pub fn transform(&self, env: &dyn Env, mut geometry: Geometry, to: &System) -> PgResult<Geometry> {
+        if let Some((old, new)) =
+            self.vertical.zip(to.vertical).filter(|(old, new)| geometry.dims.z && old != new)
+        {
+            return Err(PgError::unsupported(format!(
+                "a transformation of heights from \"{old}\" to \"{new}\""
+            ))
+            .detail("No grids of geoids are built in."));
+        }
+        let is_same_datum = self.shifts == to.shifts && self.spheroid() == to.spheroid();
+        let (shifts, mut outcome) =
+            (!is_same_datum && !self.shifts.is_empty() && !to.shifts.is_empty(), Ok(()));
+        geometry.shape.edit_coords(|at| {
+            if outcome.is_ok() {
+                outcome = self.moved(env, *at, to, shifts).map(|moved| *at = moved);
+            }
+        });
+        outcome.map(|()| geometry)
+    }
+
+    fn moved(&self, env: &dyn Env, from: Coord, to: &System, shifts: bool) -> PgResult<Coord> {
+        interrupts::check()?;
+        let start = (from.x * self.unit, from.y * self.unit, from.z);
+        let mut at = step(&self.projection, &UNPROJECTED, start)?;
+        let height = at.2;
+        if shifts && let Some(datum) = self.datum_at(env, at)? {
+            at = step(datum, &WGS84, at)?;
+        }
+        if shifts && let Some(datum) = to.datum_at(env, at)? {
+            at = step(&WGS84, datum, at)?;
+        }
+        if [self.vertical, to.vertical] != [Some(ELLIPSOIDAL); 2] {
+            at.2 = height;
+        }
+        // Maps of the world reach the poles, which PROJ puts far away and `proj4rs` refuses.
+        if (at.1.abs() - FRAC_PI_2).abs() < 2e-10 && matches!(to.projection.projname(), "merc" | "webmerc") {
+            at.1 = (FRAC_PI_2 - 2e-10).copysign(at.1);
+        }
+        at = step(&UNPROJECTED, &to.projection, at)?;
+        if let Some(middle) = to.wrap {
+            at.0 -= TAU * ((at.0 - middle) / TAU).round_ties_even();
+        }
+        // The way through radians would change the last digit.
+        Ok(if at == start && self.unit == to.unit {
+            from
+        } else {
+            Coord { x: at.0 / to.unit, y: at.1 / to.unit, z: at.2, m: from.m }
+        })
+    }
+
+    /// None where it is the same as WGS 84.
+    fn datum_at(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<Option<&Proj>> {
+        let all = || self.shifts.iter().zip(&self.shifted);
+        let best = |with_grid: bool| {
+            let fitting = all().filter(|(shift, _)| {
+                shift.grid().is_some() == with_grid && shift.covers(x.to_degrees(), y.to_degrees())
+            });
+            fitting.min_by(|a, b| a.0.accuracy_meters.total_cmp(&b.0.accuracy_meters))
+        };
+        let chosen = best(false);
+        let accuracy_meters = chosen.map_or(f64::INFINITY, |(shift, _)| shift.accuracy_meters);
+        let lacking = best(true)
+            .filter(|(shift, _)| shift.accuracy_meters < accuracy_meters)
+            .and_then(|(shift, _)| shift.grid());
+        let chosen = chosen.or_else(|| all().find(|(shift, _)| shift.grid().is_none()));
+        let Some((shift, datum)) = chosen.filter(|_| lacking.is_none() || accuracy_meters.is_finite()) else {
+            let grid = lacking.or(self.shifts[0].grid()).unwrap_or_default();
+            return Err(PgError::unsupported(format!("a transformation with the grid \"{grid}\"")));
+        };
+        if shift.parameter.is_empty() {
+            return Ok(None);
+        }
+        if let Some(grid) = lacking.filter(|_| !self.has_named_grid.replace(true)) {
+            notice(
+                env,
+                format!(
+                    "the grid \"{grid}\" is not built in; without it the transformation is accurate to {accuracy_meters} m"
+                ),
+            );
+        }
+        let (major, minor) = self.projection.ellipse_parameters();
+        let datum =
+            datum.get_or_init(|| proj(&format!("+proj=longlat +a={major} +b={minor} {}", shift.parameter)));
+        datum.as_ref().map(Some).map_err(Clone::clone)
+    }
+}
+
+fn proj(text: &str) -> PgResult<Proj> {
+    Proj::from_proj_string(text).map_err(|cause| match cause {
+        Error::ProjectionNotFound => PgError::unsupported(format!("the projection of \"{text}\"")),
+        Error::NadGridNotAvailable => PgError::unsupported(format!("the grid of \"{text}\"")),
+        _ => error(format!("could not parse proj string '{text}'")).detail(cause.to_string()),
+    })
+}
+
+fn step(from: &Proj, to: &Proj, mut at: Position) -> PgResult<Position> {
+    match proj4rs::transform::transform(from, to, &mut at) {
+        Ok(()) if (at.0 + at.1).is_finite() => Ok(at),
+        Ok(()) | Err(Error::CoordinateOutOfRange | Error::LatitudeOutOfRange) => {
+            Err(error("transform: Invalid coordinate (2049)"))
+        }
+        Err(cause) => Err(error(format!("transform: {cause}"))),
+    }
+}
