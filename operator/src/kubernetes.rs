@@ -138,7 +138,7 @@ impl Namespace {
     }
 
     pub async fn event(&self, about: &ObjectReference, type_: EventType, reason: &str, note: &str) {
-        tracing::info!(namespace = self.name, name = about.name, reason, "{note}");
+        tracing::info!(parent: None, namespace = self.name, name = about.name, reason, "{note}");
         let event = Event {
             type_,
             reason: reason.into(),

@@ -35,6 +35,8 @@ pub struct Progress {
     pub has_roles: bool,
     /// The memberships that the operator has granted: the role, then its member.
     pub grants: BTreeSet<(String, String)>,
+    /// The owner that the spec has last named for each database. One that an import or a user has set stays until that changes.
+    pub owners: BTreeMap<String, String>,
     /// The published settings that only a start applies.
     pub start_settings: Option<BTreeMap<String, String>>,
     /// How often they have changed. It is part of the pods' revision.

@@ -1,6 +1,7 @@
 //! Scripts for psql that bring roles and databases to what a spec says. Each can be repeated.
 
 use crate::api::{ClusterSpec, Database, Role};
+use crate::record::{ImportStage, Progress};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::{digest, hmac, pbkdf2};
@@ -20,24 +21,24 @@ pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
         .collect()
 }
 
-/// `verifiers` are by role, and `granted` is what earlier scripts may have granted.
-pub fn script(
-    spec: &ClusterSpec,
-    verifiers: &BTreeMap<String, String>,
-    granted: &BTreeSet<(String, String)>,
-) -> String {
+/// `verifiers` are by role. `before` says what earlier scripts have done.
+pub fn script(spec: &ClusterSpec, verifiers: &BTreeMap<String, String>, before: &Progress) -> String {
     let mut script =
         String::from_iter(spec.all_roles().iter().map(|one| role(one, verifiers.get(&one.name))));
     let wanted = grants(spec);
-    for (of, member) in granted.difference(&wanted) {
+    // An import makes its database itself, with the source's locale.
+    let imported =
+        spec.import().filter(|_| before.import == ImportStage::Copying).map(|import| &import.database);
+    let databases = spec.databases.iter().filter(|database| Some(&database.name) != imported);
+    for (of, member) in before.grants.difference(&wanted) {
         let revoke = format!("REVOKE {} FROM {}", identifier(of), identifier(member));
         script += &only_if(&format!("{} AND {}", role_exists(of), role_exists(member)), &revoke);
     }
-    script.extend(spec.databases.iter().map(database));
+    script.extend(databases.clone().map(|one| database(one, before.owners.get(&one.name))));
     script.extend(
         wanted.iter().map(|(of, member)| format!("GRANT {} TO {};\n", identifier(of), identifier(member))),
     );
-    for database in spec.databases.iter().filter(|database| !database.extensions.is_empty()) {
+    for database in databases.filter(|database| !database.extensions.is_empty()) {
         script += &format!(
             "\\connect -reuse-previous=on postgresql:///{}\nSET search_path = public;\n",
             uri_part(&database.name)
@@ -87,12 +88,15 @@ fn role(role: &Role, verifier: Option<&String>) -> String {
         + &format!("ALTER ROLE {name}{options};\n")
 }
 
-fn database(database: &Database) -> String {
+fn database(database: &Database, former_owner: Option<&String>) -> String {
     let (name, owner) = (identifier(&database.name), identifier(&database.owner));
     let is_missing =
         format!("NOT EXISTS (SELECT FROM pg_database WHERE datname = {})", literal(&database.name));
-    only_if(&is_missing, &format!("CREATE DATABASE {name} OWNER {owner}"))
-        + &format!("ALTER DATABASE {name} OWNER TO {owner};\n")
+    let mut script = only_if(&is_missing, &format!("CREATE DATABASE {name} OWNER {owner}"));
+    if former_owner.is_some_and(|former| *former != database.owner) {
+        script += &format!("ALTER DATABASE {name} OWNER TO {owner};\n");
+    }
+    script
 }
 
 fn role_exists(name: &str) -> String {
@@ -119,7 +123,7 @@ mod tests {
     #[test]
     fn names_stay_names() {
         let spec = spec_with(r#"databases: [{name: 'a"b''\', owner: app, extensions: [uuid-ossp]}]"#);
-        let script = script(&spec, &BTreeMap::new(), &BTreeSet::new());
+        let script = script(&spec, &BTreeMap::new(), &Progress::default());
         for part in [
             r#"E'CREATE DATABASE "a""b''\\" OWNER "app"'"#,
             "postgresql:///a%22b%27%5C\n",
@@ -130,9 +134,20 @@ mod tests {
     }
 
     #[test]
+    fn an_owner_is_set_only_when_the_spec_changes_it() {
+        for (former, is_set) in [(None, false), (Some("app"), false), (Some("other"), true)] {
+            let owners = BTreeMap::from_iter(former.map(|owner| ("app".into(), owner.into())));
+            let script =
+                script(&spec_with(""), &BTreeMap::new(), &Progress { owners, ..Progress::default() });
+            assert_eq!(script.contains("OWNER TO"), is_set, "{former:?}");
+        }
+    }
+
+    #[test]
     fn only_memberships_that_left_the_spec_are_revoked() {
-        let granted = grants(&spec_with("roles: [{name: app, memberOf: [kept, left]}]"));
-        let script = script(&spec_with("roles: [{name: app, memberOf: [kept]}]"), &BTreeMap::new(), &granted);
+        let grants = grants(&spec_with("roles: [{name: app, memberOf: [kept, left]}]"));
+        let before = Progress { grants, ..Progress::default() };
+        let script = script(&spec_with("roles: [{name: app, memberOf: [kept]}]"), &BTreeMap::new(), &before);
         assert!(script.contains(r#"REVOKE "left" FROM "app""#) && !script.contains(r#"REVOKE "kept""#));
     }
 }

@@ -23,7 +23,8 @@ impl Pass<'_> {
             self.apply(vec![self.manifests().connection(&role, &password)]).await?;
             passwords.insert(role.name, password);
         }
-        let contents = digest(json!([spec.roles, spec.databases, passwords]).to_string());
+        let contents =
+            digest(json!([spec.roles, spec.databases, passwords, self.record.progress.import]).to_string());
         if self.memory.contents == contents {
             return Ok(());
         }
@@ -35,9 +36,10 @@ impl Pass<'_> {
         let verifiers = passwords
             .iter()
             .map(|(role, password)| (role.clone(), sql::verifier(password, &salt(role).as_bytes()[..16])));
-        let script = sql::script(&spec, &verifiers.collect(), &self.record.progress.grants);
+        let script = sql::script(&spec, &verifiers.collect(), &self.record.progress);
         self.namespace.psql(writer, &script).await?;
         (self.record.progress.grants, self.record.progress.has_roles) = (sql::grants(&spec), true);
+        self.record.progress.owners = spec.databases.into_iter().map(|one| (one.name, one.owner)).collect();
         self.save().await.map(|()| self.memory.contents = contents)
     }
 
