@@ -1,9 +1,12 @@
-//! Tells `redoubt --version` the commit. Runs again only when HEAD has moved.
+//! Tells `redoubt --version` the commit, and the linker which functions are hot.
 
 use std::path::Path;
 use std::process::Command;
 
+const HOT_FUNCTIONS: &str = "packaging/hot-functions.ld";
+
 fn main() {
+    order_functions();
     let commit = git(&["rev-parse", "--short=12", "HEAD"]);
     println!("cargo::rustc-env=REDOUBT_COMMIT={}", commit.as_deref().unwrap_or("unknown commit"));
     println!("cargo::rerun-if-changed=build.rs");
@@ -13,6 +16,21 @@ fn main() {
         if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists()) {
             println!("cargo::rerun-if-changed={path}");
         }
+    }
+}
+
+/// Only for the default linker: mold and gold do not read such a script.
+fn order_functions() {
+    let variable = |name| std::env::var(name).unwrap_or_default();
+    let flags = variable("CARGO_ENCODED_RUSTFLAGS");
+    let is_default_linker =
+        variable("RUSTC_LINKER").is_empty() && !flags.contains("-fuse-ld") && !flags.contains("linker");
+    if variable("PROFILE") == "release" && is_default_linker {
+        println!("cargo::rerun-if-changed={HOT_FUNCTIONS}");
+        // A copy, since the target directory may outlive this checkout.
+        let script = Path::new(&variable("OUT_DIR")).join("hot-functions.ld");
+        std::fs::copy(HOT_FUNCTIONS, &script).expect("the script is in the sources");
+        println!("cargo::rustc-link-arg-bins=-T{}", script.display());
     }
 }
 
