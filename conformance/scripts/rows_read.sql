@@ -104,6 +104,9 @@ select * from run('select sum(a.buyer) from people p join (select buyer from sal
                      on a.buyer = p.id where p.is_staff');
 -- Bounds of a range, DISTINCT over one value, and repeated look-ups.
 select * from run('select sum(buyer) from sales where id <@ int4range(5, 9)');
+select id <@ int4range(2, 9) and count(*) > 0 from sales where id < 4 group by rollup (id <@ int4range(2, 9)) order by 1;
+create unique index on once ((-n)) where n <@ int4range(1, 9);
+insert into once values (2), (2) on conflict ((-n)) where n <@ int4range(1, 9) do nothing returning n;
 select * from run($$select distinct on (state) id from sales where state = 'usual' order by state, id desc$$);
 select * from run('select count(q.name) from people p join people q on q.id = p.is_staff::int + 1 where p.id < 200');
 -- Custom plans: in a function, and for a text that came before with other literals.

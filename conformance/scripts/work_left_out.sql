@@ -61,6 +61,10 @@ CREATE INDEX ON wares USING gist (name gist_trgm_ops);
 ANALYZE wares;
 SELECT * FROM run('SELECT * FROM wares ORDER BY id OFFSET 2000 LIMIT 1', 100);
 -- Texts that share only a common word with the one that is sought.
-SELECT * FROM run('SELECT name <-> ''product abc123'' FROM wares ORDER BY 1 LIMIT 5', 400);
+BEGIN;
+SELECT pg_stat_get_xact_tuples_fetched('wares_name_idx'::regclass) AS before \gset
+SELECT name <-> 'product abc123' FROM wares ORDER BY 1 LIMIT 5;
+SELECT pg_stat_get_xact_tuples_fetched('wares_name_idx'::regclass) - :before BETWEEN 5 AND 300;
+COMMIT;
 -- The width of a column is what ANALYZE has found.
 SELECT plan -> 'Plan Width' FROM plan_of('SELECT name FROM wares');

@@ -73,7 +73,10 @@ impl Tally {
             Answers::Same => self.same += 1,
             Answers::Refused => self.refused += 1,
             Answers::Unsupported(_) => self.unsupported += 1,
-            Answers::TimedOut => self.timed_out += 1,
+            Answers::TimedOut => {
+                println!("timed out: {case}");
+                self.timed_out += 1;
+            }
             Answers::Unordered => self.unordered += 1,
             Answers::Different(what) => self.different.push((case.into(), what)),
         }

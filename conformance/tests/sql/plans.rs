@@ -48,6 +48,11 @@ fn queries_get_their_plans_and_each_rewrite_has_a_switch() {
         blocks(&server, &format!("SET {LATE_VALUES} = {value};"), "SELECT * FROM notes ORDER BY id LIMIT 1")
     });
     assert!(late * 5 < early, "{late} blocks against {early}");
+    let by_index = blocks(&server, "", "SELECT seller FROM sales ORDER BY seller");
+    assert!(
+        by_index < 100,
+        "an index-only scan pins the visibility map once, but has read {by_index} blocks"
+    );
 }
 
 fn plan_and_rows(server: &Server, settings: &str, query: &str) -> (String, Vec<String>) {

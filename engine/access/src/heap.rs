@@ -40,6 +40,7 @@ pub use scan::{Direction, HeapScan};
 pub use update::{UpdateOptions, Updated};
 pub use vacuum::{VacuumOptions, VacuumStats};
 pub use versions::{RowChain, RowVersions};
+pub use visibility_map::MapPin;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

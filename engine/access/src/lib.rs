@@ -53,8 +53,8 @@ pub use gist::{
 pub use heap::block_rows::BlockRows;
 pub use heap::{
     Condition, Damage, Direction, FetchBuf, Heap, HeapCheck, HeapScan, InsertOptions, Liveness, LockedRow,
-    Locker, LongValues, MAX_TUPLE_BYTES, Pushdown, RowChain, RowQueue, RowVersions, TableId, TmResult,
-    UpdateOptions, Updated, VacuumOptions, VacuumStats,
+    Locker, LongValues, MAX_TUPLE_BYTES, MapPin, Pushdown, RowChain, RowQueue, RowVersions, TableId,
+    TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
 };
 pub use nearest::{GraphBuilder, Nearest, NearestSearch};
 pub use saved_counters::{CounterRecord, SavedCounters};

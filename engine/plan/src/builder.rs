@@ -73,8 +73,9 @@ pub(crate) struct Builder<'a> {
     pub rechecks: bool,
     /// Something changes data or locks rows.
     pub writes: bool,
-    /// How many of the subqueries around this place are being planned once more, with join conditions in them.
-    pub replanning: usize,
+    /// The subqueries around this place that are being planned once more, with join conditions in them: whose rows drive
+    /// each, and how many those are.
+    pub replanning: Vec<(RelSet, f64)>,
     /// As [`crate::Plan::prunable_partitions`].
     pub prunable_partitions: Cell<usize>,
     /// As [`crate::Plan::has_pages`].
@@ -196,7 +197,7 @@ impl<'a> Builder<'a> {
             trails: vec![Vec::new()],
             rechecks: false,
             writes: false,
-            replanning: 0,
+            replanning: Vec::new(),
             prunable_partitions: Cell::new(0),
             has_pages: Cell::new(false),
             checks_domains: false,

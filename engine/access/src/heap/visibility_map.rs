@@ -19,6 +19,10 @@ const MAP_BLOCKS: u32 = MAP_BYTES as u32 * 8;
 
 pub(super) const ALL_VISIBLE: u8 = 1;
 
+/// The page of a table's map that a scan has read last.
+#[derive(Default)]
+pub struct MapPin(Option<(u32, PinnedPage)>);
+
 /// The map of one table; the fork is made by the first vacuum that has something to say.
 #[derive(Default)]
 pub(super) struct VisibilityMap {
@@ -135,7 +139,19 @@ impl Heap {
     /// # Errors
     /// What the volume says.
     pub fn is_all_visible(&self, block: BlockNo) -> PgResult<bool> {
-        let Some(map) = self.map.pin(&self.space, block)? else { return Ok(false) };
+        self.is_all_visible_by(block, &mut MapPin::default())
+    }
+
+    /// The same for one of many blocks.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn is_all_visible_by(&self, block: BlockNo, kept: &mut MapPin) -> PgResult<bool> {
+        let number = block / MAP_BLOCKS;
+        if kept.0.as_ref().is_none_or(|(pinned, _)| *pinned != number) {
+            kept.0 = self.map.pin(&self.space, block)?.map(|map| (number, map));
+        }
+        let Some((_, map)) = &kept.0 else { return Ok(false) };
         let (byte, bit) = place_of(block);
         let is_set = map.read().special().get(byte).is_some_and(|bits| bits & bit != 0);
         Ok(is_set)

@@ -26,8 +26,9 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, 1.0)? {
-            self.add(paths, self.bitmap_heap(range, &bitmap, clauses, 1.0)?);
+        let loops = self.driven_loops(clauses.iter());
+        if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, loops)? {
+            self.add(paths, self.bitmap_heap(range, &bitmap, clauses, loops)?);
         }
         if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_joins(range)? {
             return Ok(());

@@ -15,6 +15,8 @@ use std::rc::Rc;
 
 /// A subquery that costs less is not worth planning again.
 const MIN_COST: f64 = 40.0;
+/// A scan that costs less and has fewer rows is not worth a second driver.
+const FEW_ROWS: f64 = 20.0;
 /// So many plans are tried for any other.
 const MIN_PLANS: usize = 2;
 /// A further one is tried for this much of the subquery's cost per range-table entry, so planning stays a small part of it.
@@ -45,7 +47,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     pub(super) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {
-        let is_kept = self.builder.replanning < MAX_NESTING
+        let is_kept = self.builder.replanning.len() < MAX_NESTING
             && self.builder.allows(Rewrite::ParameterizedSubqueries)
             && !query.has_aggs
             && self.builder.ctx.settings.enable_nestloop;
@@ -69,7 +71,9 @@ impl LevelPlanner<'_, '_> {
         let places = self.builder.places_of(&unplanned.query);
         let mut plans_left = MIN_PLANS + (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
         for outer in self.drivers(range) {
-            let is_served = |path: &Rc<Path>| path.outer.is_subset_of(&outer) && path.total < MIN_COST;
+            let is_served = |path: &Rc<Path>| {
+                path.outer.is_subset_of(&outer) && path.total < MIN_COST && path.rows < FEW_ROWS
+            };
             if plans_left == 0 || paths.iter().any(is_served) {
                 continue;
             }
@@ -77,10 +81,10 @@ impl LevelPlanner<'_, '_> {
             let Some(query) = self.with_joins(&unplanned.query, range, &joins)? else { continue };
             plans_left -= 1;
             self.builder.restore_places(&unplanned.places);
-            self.builder.replanning += 1;
+            self.builder.replanning.push((outer.clone(), self.loops_under(&outer)));
             let planned =
                 self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
-            self.builder.replanning -= 1;
+            self.builder.replanning.pop();
             // Whichever plan is chosen must find its entries where it has put them.
             let is_alike = self.builder.places_of(&unplanned.query) == places;
             self.builder.restore_places(&places);
@@ -93,6 +97,12 @@ impl LevelPlanner<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// How often a search by these conditions runs because a subquery around it is driven. Later runs find pages cached.
+    pub(super) fn driven_loops<'c>(&self, conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone) -> f64 {
+        let drives = |outer| conditions.clone().any(|condition| inspect::mentions(&condition.expr, outer));
+        self.builder.replanning.iter().filter(|(outer, _)| drives(outer)).map(|(_, loops)| loops).product()
     }
 
     /// A copy of the subquery that tests some of these conditions.

@@ -92,10 +92,7 @@ impl Builder<'_> {
         }
         self.fold_children(expr)?;
         let folded = match expr {
-            Expr::Call(call) => match self.fold_call(call)? {
-                None => self.range_as_bounds(call)?,
-                folded => folded,
-            },
+            Expr::Call(call) => self.simplify_call(call)?,
             Expr::Param { number, ty } => {
                 let value = self.ctx.params.and_then(|params| params.get(*number - 1));
                 value.map(|value| Expr::Const { value: value.clone(), ty: *ty })
@@ -192,6 +189,7 @@ impl Builder<'_> {
             }
             Expr::Const { value: Datum::Null, .. } => Some(bool_const(false)),
             Expr::Not(arg) => self.negated(arg)?,
+            Expr::Call(call) => self.range_as_bounds(call)?,
             _ => None,
         };
         let Some(simpler) = simpler else { return Ok(false) };
@@ -294,6 +292,15 @@ impl Builder<'_> {
             }
         });
         result
+    }
+
+    fn simplify_call(&self, call: &Call) -> PgResult<Option<Expr>> {
+        let has_column = |arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(_)));
+        match self.fold_call(call)? {
+            // Outside of conditions, an expression over columns may be the key of a grouping or of an index.
+            None => Ok(self.range_as_bounds(call)?.filter(|_| !call.args.iter().any(has_column))),
+            folded => Ok(folded),
+        }
     }
 
     fn fold_call(&self, call: &Call) -> PgResult<Option<Expr>> {

@@ -366,7 +366,7 @@ impl LevelPlanner<'_, '_> {
         let mut filter: Vec<Rc<Clause>> =
             restrictions.iter().filter(|clause| !tested(clause)).cloned().collect();
         let mut rows = base.rows;
-        let mut loops = 1.0;
+        let mut loops = self.driven_loops(conditions.iter().map(|condition| &condition.clause));
         if !outer.is_empty() {
             let allowed = outer.union(&RelSet::single(range));
             let movable = base.join_clauses.iter().filter(|clause| {

@@ -5,7 +5,7 @@
 //! was read ([`redoubt_access::Heap::visibility_marks`]); PostgreSQL keeps vacuum off by a pin on the leaf instead.
 
 use crate::index_key::decode_entry;
-use redoubt_access::{Heap, IndexEntry};
+use redoubt_access::{Heap, IndexEntry, MapPin};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
@@ -25,6 +25,7 @@ pub(super) struct IndexOnly {
     marks: u64,
     /// What was found of the block looked at last; good for the leaf.
     known: Option<(u32, bool)>,
+    map: MapPin,
     /// Rows that had to be looked up in the table.
     pub heap_fetches: u64,
 }
@@ -54,6 +55,7 @@ impl IndexOnly {
             leaf: u64::MAX,
             marks: 0,
             known: None,
+            map: MapPin::default(),
             heap_fetches: 0,
         })
     }
@@ -83,11 +85,11 @@ impl IndexOnly {
         let visible = match self.known {
             Some((known, visible)) if known == block => visible,
             _ => {
-                let mut visible = heap.is_all_visible(block)?;
+                let mut visible = heap.is_all_visible_by(block, &mut self.map)?;
                 if visible && let Some(reader) = snapshot.serial_reader(heap.table()) {
                     reader.lock(Read::Page(heap.node(), block));
                     // Whoever changed the block before the lock was there has cleared its mark.
-                    visible = heap.is_all_visible(block)?;
+                    visible = heap.is_all_visible_by(block, &mut self.map)?;
                 }
                 visible &= heap.visibility_marks() == self.marks;
                 self.known = Some((block, visible));

@@ -6,10 +6,12 @@ use crate::explain::expr::Prefix;
 use crate::explain::{CacheCounts, NodeDetail, NodeStats};
 use crate::modify::ModifyTable;
 use crate::node::{Filter, GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, SortKey};
+use crate::planner::collation::collated_call;
 use crate::range::RangeKind;
-use redoubt_analyze::query::{CallForm, Expr};
+use redoubt_analyze::query::{BOOL_TYPE, CallForm, Expr};
 use redoubt_analyze::visit;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
 use std::cmp::Reverse;
 
 type Properties = Vec<(&'static str, Property)>;
@@ -135,7 +137,7 @@ impl Explainer<'_> {
         exprs: &[Expr],
         range: usize,
     ) -> PgResult<()> {
-        let mut exprs = exprs.to_vec();
+        let mut exprs = Vec::from_iter(exprs.iter().map(with_truth_value));
         for call in exprs.iter_mut().flat_map(|expr| match expr {
             Expr::Call(call) => std::slice::from_mut(&mut **call),
             Expr::RowCompare { calls, .. } => calls,
@@ -276,6 +278,24 @@ impl Explainer<'_> {
         }
         Ok(())
     }
+}
+
+/// An index is searched for `flag = true` where the query says `flag`.
+fn with_truth_value(condition: &Expr) -> Expr {
+    const BOOL_EQUALS: Oid = 91;
+    let (column, value) = match condition {
+        Expr::Var(_) => (condition, true),
+        Expr::Not(column) => (&**column, false),
+        Expr::BooleanTest { arg, value: Some(value), negated: false } => (&**arg, *value),
+        _ => return condition.clone(),
+    };
+    let args = vec![column.clone(), Expr::Const { value: Datum::Bool(value), ty: BOOL_TYPE }];
+    let mut shown =
+        collated_call(|_, _| Err(PgError::internal("this call is only shown")), "booleq", args, BOOL_TYPE);
+    if let Expr::Call(call) = &mut shown {
+        call.form = CallForm::Operator { oid: BOOL_EQUALS, symbol: "=".into() };
+    }
+    shown
 }
 
 /// What was measured of this kind of node alone.
