@@ -5,7 +5,7 @@
 //! catalog version it was made under.
 
 use crate::partition::{PartitionKey, PartitionTable};
-use redoubt_analyze::query::{Expr, Query};
+use redoubt_analyze::query::{Call, Expr, Query};
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
