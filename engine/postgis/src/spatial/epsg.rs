@@ -5,9 +5,6 @@ use std::sync::LazyLock;
 
 /// The name that heights above the ellipsoid have in the files.
 pub const ELLIPSOIDAL: &str = "Ellipsoid (metre)";
-/// The code that Web Mercator had before it became EPSG's.
-pub const OLD_WEB_MERCATOR: i32 = 900_913;
-const WEB_MERCATOR: i32 = 3857;
 
 /// A reference system. Its WKT is too large to be kept in memory.
 pub struct Entry {
@@ -79,15 +76,6 @@ pub fn rows() -> Vec<(i32, &'static str, i32, String, String)> {
             Some(shift) => entry.proj.replace("+no_defs", &format!("{} +no_defs", shift.parameter)),
             None => entry.proj.clone(),
         };
-        if code == WEB_MERCATOR {
-            rows.push((
-                OLD_WEB_MERCATOR,
-                "spatialreferencing.org",
-                OLD_WEB_MERCATOR,
-                wkt.into(),
-                proj.clone(),
-            ));
-        }
         rows.push((code, &*entry.authority, code, wkt.into(), proj));
     }
     rows

@@ -1,7 +1,7 @@
 //! `spatial_ref_sys` and ST_Transform. A statement reads each row once.
 
 use super::COST;
-use super::epsg::{self, OLD_WEB_MERCATOR};
+use super::epsg;
 use super::system::System;
 use crate::calls::{error, guard, result_row};
 use crate::model::{Geometry, WGS84};
@@ -17,6 +17,8 @@ use std::rc::Rc;
 
 /// Each row of a query may bring a PROJ string of its own.
 const MAX_KEPT_TEXTS: usize = 64;
+/// PostGIS has this system too, under another authority.
+const OLD_WEB_MERCATOR: i32 = 900_913;
 
 struct Row {
     authority: Option<(String, i32)>,
