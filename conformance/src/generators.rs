@@ -7,6 +7,7 @@ mod rephrased;
 mod schemas;
 mod session;
 mod switches;
+mod shapes;
 mod types;
 
 use crate::side_by_side::{Rows, SideBySide, rows, sorted_rows};
@@ -28,6 +29,7 @@ pub const ALL: &[Generator] = &[
     rephrased::GENERATOR,
     schemas::GENERATOR,
     migrations::GENERATOR,
+    shapes::GENERATOR,
 ];
 
 /// One kind of random work.

@@ -52,6 +52,11 @@ fn migrations() {
 }
 
 #[test]
+fn shapes() {
+    check("shapes");
+}
+
+#[test]
 fn a_slice_of_each_on_18() {
     generators::ALL.iter().for_each(|generator| check_part(generator.name, 18, 5));
 }

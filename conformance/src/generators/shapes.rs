@@ -1,0 +1,113 @@
+//! Random shapes for PostGIS's functions and indexes, beside a PostgreSQL of its own that has PostGIS.
+//!
+//! A case asks every question of one list about two shapes. At the end all valid shapes are searched with indexes and
+//! without.
+
+mod questions;
+mod random;
+
+use super::{Generator, Servers};
+use crate::dice::Dice;
+use crate::side_by_side::{Answers, SideBySide, compare, rows};
+use crate::{Tally, start_postgis};
+use questions::{Agreement, Questions};
+use random::{Space, shape};
+
+pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
+
+/// Cases for each shape that the indexes are searched with.
+const CASES_PER_PROBE: usize = 10;
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let postgis = start_postgis()?;
+    let both = SideBySide::new(&Servers { their_port: postgis.port, ..*servers }, questions::SET_UP)?;
+    let mut run = Run { both, dice: Dice::new(seed), tally: Tally::default() };
+    for _ in 0..cases {
+        let space = Space::random(&mut run.dice);
+        let [a, b] = [run.valid_shape(space)?, run.valid_shape(space)?];
+        let lists = match space {
+            Space::Grid => &[questions::PLANAR][..],
+            Space::Plane { .. } => &[questions::PLANAR, questions::WITHOUT_TIES],
+            Space::Globe { .. } => &[questions::GEODETIC],
+        };
+        lists.iter().for_each(|list| run.ask(list, &format!("(SELECT {a} a, {b} b) shapes")));
+        let table = space.table();
+        run.both.execute(&format!("INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
+    }
+    for _ in 0..cases / CASES_PER_PROBE {
+        run.search()?;
+    }
+    Ok(run.tally)
+}
+
+struct Run {
+    both: SideBySide,
+    dice: Dice,
+    tally: Tally,
+}
+
+impl Run {
+    /// Draws until PostGIS calls a shape valid. Each draw tests validation and repair.
+    fn valid_shape(&mut self, space: Space) -> Result<String, String> {
+        loop {
+            let shape = shape(&mut self.dice, space);
+            if let Space::Globe { .. } = space {
+                return Ok(shape);
+            }
+            self.ask(questions::VALIDITY, &format!("(SELECT {shape} a) shapes"));
+            match &*rows(&self.both.theirs.query(&format!("SELECT ST_IsValid({shape})"))).concat() {
+                "t" => return Ok(shape),
+                "f" => {}
+                _ => return Err(format!("PostGIS does not say whether {shape} is valid")),
+            }
+        }
+    }
+
+    fn ask(&mut self, questions: Questions, from: &str) {
+        for (agreement, expressions) in questions {
+            for query in expressions.iter().map(|expression| format!("SELECT {expression} FROM {from}")) {
+                let (theirs, ours) = (self.both.theirs.query(&query), self.both.ours.query(&query));
+                let answers = match (compare(&theirs, &ours, rows), &rows(&theirs)[..], &rows(&ours)[..]) {
+                    (Answers::Different(_), [theirs], [ours]) if self.agree(*agreement, theirs, ours) => Answers::Same,
+                    (Answers::Unsupported(what), ..) => Answers::Different(what),
+                    (answers, ..) => answers,
+                };
+                self.tally.record(&query, answers);
+            }
+        }
+    }
+
+    fn agree(&mut self, agreement: Agreement, theirs: &str, ours: &str) -> bool {
+        match (agreement, theirs.parse::<f64>(), ours.parse::<f64>()) {
+            (Agreement::Number(tolerance), Ok(theirs), Ok(ours)) => (theirs - ours).abs() <= tolerance * theirs.abs().max(1.0),
+            (Agreement::PointSet(tolerance), ..) => {
+                rows(&self.both.theirs.query(&format!("SELECT same_points('{theirs}', '{ours}', {tolerance})"))) == ["t"]
+            }
+            _ => false,
+        }
+    }
+
+    /// Asks Redoubt alone, which must use its index when it may.
+    fn search(&mut self) -> Result<(), String> {
+        let space = Space::random(&mut self.dice);
+        let (probe, table) = (self.valid_shape(space)?, space.table());
+        let conditions = if let Space::Globe { .. } = space { questions::GEODETIC_SEARCHES } else { questions::PLANAR_SEARCHES };
+        let filters = conditions.iter().map(|condition| format!("SELECT id FROM {table} WHERE {condition} ORDER BY id"));
+        for query in filters.chain([format!("SELECT a <-> $b FROM {table} ORDER BY 1 LIMIT 7")]) {
+            let query = query.replace("$b", &probe);
+            let mut ask = |by_index: bool, prefix: &str| {
+                self.both.ours.query(&format!(
+                    "SET enable_seqscan = {}; SET enable_indexscan = {by_index}; SET enable_bitmapscan = {by_index}; {prefix} {query}",
+                    !by_index
+                ))
+            };
+            let plan = rows(&ask(true, "EXPLAIN")).concat();
+            let answers = match plan.contains("Index") {
+                true => compare(&ask(false, ""), &ask(true, ""), rows),
+                false => Answers::Different(format!("no index in the plan: {plan}")),
+            };
+            self.tally.record(&format!("{query} -- by table scan, then by index"), answers);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! Random shapes as SQL literals.
+
+use crate::dice::Dice;
+use std::f64::consts::TAU;
+
+/// Where shapes lie.
+#[derive(Clone, Copy)]
+pub enum Space {
+    /// On a few integers, where they often touch and overlap.
+    Grid,
+    /// Anywhere in a square of side 8 at this offset.
+    Plane { offset: f64 },
+    /// Around a place on the Earth; all shapes are valid.
+    Globe { longitude: f64, latitude: f64 },
+}
+
+impl Space {
+    pub fn random(dice: &mut Dice) -> Space {
+        match dice.roll(4) {
+            0 => Space::Plane { offset: *dice.pick(&[-4.0, 0.0, 1000.0]) },
+            1 => Space::Globe { longitude: *dice.pick(&[0.0, 100.0, 180.0]), latitude: *dice.pick(&[-89.0, 0.0, 50.0, 88.0]) },
+            _ => Space::Grid,
+        }
+    }
+
+    pub fn table(self) -> &'static str {
+        if let Space::Globe { .. } = self { "globe" } else { "plane" }
+    }
+
+    /// A place of the square, as text.
+    fn position(self, [x, y]: [f64; 2]) -> String {
+        match self {
+            Space::Grid => format!("{} {}", x.round() + 0.0, y.round() + 0.0),
+            Space::Plane { offset } => format!("{} {}", x + offset, y + offset),
+            Space::Globe { longitude, latitude } => {
+                // The square touches the globe and is seen from its center, so that segments become great circles.
+                let ([east, north], (sin, cos)) = ([x, y].map(|along| (along - 4.0).to_radians()), latitude.to_radians().sin_cos());
+                let (out, up) = (cos - north * sin, sin + north * cos);
+                let longitude = (longitude + east.atan2(out).to_degrees() + 540.0) % 360.0 - 180.0;
+                format!("{longitude} {}", up.atan2(out.hypot(east)).to_degrees())
+            }
+        }
+    }
+}
+
+pub fn shape(dice: &mut Dice, space: Space) -> String {
+    let on_globe = matches!(space, Space::Globe { .. });
+    let kind = *dice.pick(&["POINT", "LINESTRING", "LINESTRING", "POLYGON", "POLYGON", "POLYGON", "POLYGON"]);
+    let text = match dice.roll(40) {
+        0 => format!("{kind} EMPTY"),
+        1..15 if !(on_globe && kind == "POLYGON") => {
+            format!("MULTI{kind}{}", list((0..dice.between(2, 3)).map(|_| member(dice, space, kind))))
+        }
+        _ => format!("{kind}{}", member(dice, space, kind)),
+    };
+    format!("'{text}'::{}", if on_globe { "geography" } else { "geometry" })
+}
+
+fn member(dice: &mut Dice, space: Space, kind: &str) -> String {
+    let path = |places: &[[f64; 2]]| list(places.iter().map(|place| space.position(*place)));
+    let ring = |places: &[[f64; 2]]| path(&[places, &places[..1]].concat());
+    let scattered = [(); 6].map(|()| [8.0 * fraction(dice), 8.0 * fraction(dice)]);
+    match kind {
+        "POINT" => path(&scattered[..1]),
+        "LINESTRING" if dice.in_hundred(15) => ring(&scattered[..3]),
+        "LINESTRING" => path(&scattered[dice.roll(5)..]),
+        _ if matches!(space, Space::Globe { .. }) => list([ring(&star(dice, scattered[0], 4.0))]),
+        _ => match dice.roll(3) {
+            0 => list([ring(&scattered[dice.roll(4)..])]),
+            1 => list([ring(&star(dice, scattered[0], 3.0))]),
+            _ => {
+                let mut rings = vec![ring(&star(dice, [4.0, 4.0], 7.0))];
+                for center in &scattered[..dice.roll(3)] {
+                    rings.push(ring(&star(dice, center.map(|along| 2.0 + along / 2.0), 1.5)));
+                }
+                list(rings)
+            }
+        },
+    }
+}
+
+/// Corners that go once around a center, in either direction.
+fn star(dice: &mut Dice, [x, y]: [f64; 2], radius: f64) -> Vec<[f64; 2]> {
+    let (corners, turn) = (*dice.pick(&[4, 4, 5, 7, 20]), *dice.pick(&[TAU, -TAU]));
+    let corner = |index: i32| {
+        let (sin, cos) = (turn * (f64::from(index) + fraction(dice) / 2.0) / f64::from(corners)).sin_cos();
+        let reach = radius * (1.0 + fraction(dice)) / 2.0;
+        [x + reach * cos, y + reach * sin]
+    };
+    (0..corners).map(corner).collect()
+}
+
+fn fraction(dice: &mut Dice) -> f64 {
+    dice.roll(1_000_000) as f64 / 1e6
+}
+
+fn list(items: impl IntoIterator<Item = String>) -> String {
+    format!("({})", Vec::from_iter(items).join(","))
+}
