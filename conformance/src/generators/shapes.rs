@@ -68,7 +68,9 @@ impl Run {
             for query in expressions.iter().map(|expression| format!("SELECT {expression} FROM {from}")) {
                 let (theirs, ours) = (self.both.theirs.query(&query), self.both.ours.query(&query));
                 let answers = match (compare(&theirs, &ours, rows), &rows(&theirs)[..], &rows(&ours)[..]) {
-                    (Answers::Different(_), [theirs], [ours]) if self.agree(*agreement, theirs, ours) => Answers::Same,
+                    (Answers::Different(_), [theirs], [ours]) if self.agree(*agreement, theirs, ours) => {
+                        Answers::Same
+                    }
                     (Answers::Unsupported(what), ..) => Answers::Different(what),
                     (answers, ..) => answers,
                 };
@@ -79,9 +81,16 @@ impl Run {
 
     fn agree(&mut self, agreement: Agreement, theirs: &str, ours: &str) -> bool {
         match (agreement, theirs.parse::<f64>(), ours.parse::<f64>()) {
-            (Agreement::Number(tolerance), Ok(theirs), Ok(ours)) => (theirs - ours).abs() <= tolerance * theirs.abs().max(1.0),
+            (Agreement::Number(tolerance), Ok(theirs), Ok(ours)) => {
+                (theirs - ours).abs() <= tolerance * theirs.abs().max(1.0)
+            }
             (Agreement::PointSet(tolerance), ..) => {
-                rows(&self.both.theirs.query(&format!("SELECT same_points('{theirs}', '{ours}', {tolerance})"))) == ["t"]
+                rows(
+                    &self
+                        .both
+                        .theirs
+                        .query(&format!("SELECT same_points('{theirs}', '{ours}', {tolerance})")),
+                ) == ["t"]
             }
             _ => false,
         }
@@ -91,8 +100,14 @@ impl Run {
     fn search(&mut self) -> Result<(), String> {
         let space = Space::random(&mut self.dice);
         let (probe, table) = (self.valid_shape(space)?, space.table());
-        let conditions = if let Space::Globe { .. } = space { questions::GEODETIC_SEARCHES } else { questions::PLANAR_SEARCHES };
-        let filters = conditions.iter().map(|condition| format!("SELECT id FROM {table} WHERE {condition} ORDER BY id"));
+        let conditions = if let Space::Globe { .. } = space {
+            questions::GEODETIC_SEARCHES
+        } else {
+            questions::PLANAR_SEARCHES
+        };
+        let filters = conditions
+            .iter()
+            .map(|condition| format!("SELECT id FROM {table} WHERE {condition} ORDER BY id"));
         for query in filters.chain([format!("SELECT a <-> $b FROM {table} ORDER BY 1 LIMIT 7")]) {
             let query = query.replace("$b", &probe);
             let mut ask = |by_index: bool, prefix: &str| {

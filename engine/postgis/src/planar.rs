@@ -1,5 +1,6 @@
 //! Computing with `geometry`: predicates, measures, overlays and the like. `planar/README.md` has the map.
 
+mod arcs;
 mod buffer;
 mod convert;
 mod distance;

@@ -32,56 +32,83 @@ pub const VALIDITY: Questions = &[
 ];
 
 pub const PLANAR: Questions = &[
-    (Exact, &[
-        "ST_Relate(a, b)",
-        "ST_Intersects(a, b), ST_Disjoint(a, b), ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b)",
-        "ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)",
-        "ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
-        "ST_DWithin(a, b, 1.2345), ST_DFullyWithin(a, b, 7.89)",
-    ]),
-    (Number(1e-9), &[
-        "ST_Distance(a, b)",
-        "ST_MaxDistance(a, b)",
-        "ST_HausdorffDistance(a, b)",
-        "ST_Area(a)",
-        "ST_Length(a) + ST_Perimeter(b)",
-        "ST_MinimumClearance(a)",
-        "(ST_MinimumBoundingRadius(a)).radius",
-        "(SELECT sum(ST_Area(piece)) FROM ST_Subdivide(a, 8) piece)",
-    ]),
-    (PointSet(1e-9), &[
-        "ST_Intersection(a, b)",
-        "ST_Union(a, b)",
-        "ST_Difference(a, b)",
-        "ST_SymDifference(a, b)",
-        "ST_Union(ARRAY[a, b, ST_Translate(a, 1, 0), ST_Translate(b, 0, 2)])",
-        "ST_ConvexHull(a)",
-        "ST_Centroid(a)",
-    ]),
+    (
+        Exact,
+        &[
+            "ST_Relate(a, b)",
+            "ST_Intersects(a, b), ST_Disjoint(a, b), ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b)",
+            "ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)",
+            "ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
+            "ST_DWithin(a, b, 1.2345), ST_DFullyWithin(a, b, 7.89)",
+        ],
+    ),
+    (
+        Number(1e-9),
+        &[
+            "ST_Distance(a, b)",
+            "ST_MaxDistance(a, b)",
+            "ST_HausdorffDistance(a, b)",
+            "ST_Area(a)",
+            "ST_Length(a) + ST_Perimeter(b)",
+            "ST_MinimumClearance(a)",
+            "(ST_MinimumBoundingRadius(a)).radius",
+            "(SELECT sum(ST_Area(piece)) FROM ST_Subdivide(a, 8) piece)",
+        ],
+    ),
+    (
+        PointSet(1e-9),
+        &[
+            "ST_Intersection(a, b)",
+            "ST_Union(a, b)",
+            "ST_Difference(a, b)",
+            "ST_SymDifference(a, b)",
+            "ST_Union(ARRAY[a, b, ST_Translate(a, 1, 0), ST_Translate(b, 0, 2)])",
+            "ST_ConvexHull(a)",
+            "ST_Centroid(a)",
+        ],
+    ),
     // PostGIS's buffers leave out dents of a hundredth of their width.
     (PointSet(0.02), &["ST_Buffer(a, 0.77)", "ST_Buffer(a, -0.33)"]),
 ];
 
 /// Of equal candidates, these may choose either.
-pub const WITHOUT_TIES: Questions = &[(PointSet(1e-9), &[
-    "ST_LongestLine(a, b)",
-    "CASE WHEN ST_Disjoint(a, b) THEN ST_ShortestLine(a, b) END",
-    "ST_PointOnSurface(ST_CollectionExtract(a, 3))",
-    "ST_Simplify(a, 0.7)",
-    "ST_DelaunayTriangles(ST_Collect(a, b))",
-    "ST_VoronoiLines(a)",
-    "ST_Union(ST_CollectionExtract(a, 3), ST_CollectionExtract(b, 3), 0.001)",
-    "ST_Polygonize(ARRAY[ST_Union(ST_Boundary(a), ST_Boundary(b))])",
-])];
+pub const WITHOUT_TIES: Questions = &[(
+    PointSet(1e-9),
+    &[
+        "ST_LongestLine(a, b)",
+        "CASE WHEN ST_Disjoint(a, b) THEN ST_ShortestLine(a, b) END",
+        "ST_PointOnSurface(ST_CollectionExtract(a, 3))",
+        "ST_Simplify(a, 0.7)",
+        "ST_DelaunayTriangles(ST_Collect(a, b))",
+        "ST_VoronoiLines(a)",
+        "ST_Union(ST_CollectionExtract(a, 3), ST_CollectionExtract(b, 3), 0.001)",
+        "ST_Polygonize(ARRAY[ST_Union(ST_Boundary(a), ST_Boundary(b))])",
+    ],
+)];
 
 pub const GEODETIC: Questions = &[
     (Exact, &["ST_Intersects(a, b)", "ST_DWithin(a, b, 200000)"]),
-    (Number(1e-7), &["ST_Distance(a, b)", "ST_Distance(a, b, false)", "ST_Area(a)", "ST_Length(a) + ST_Perimeter(b)"]),
+    (
+        Number(1e-7),
+        &["ST_Distance(a, b)", "ST_Distance(a, b, false)", "ST_Area(a)", "ST_Length(a) + ST_Perimeter(b)"],
+    ),
 ];
 
 pub const PLANAR_SEARCHES: &[&str] = &[
-    "a && $b", "a ~ $b", "a @ $b", "a << $b", "a |&> $b", "ST_Intersects(a, $b)", "ST_Contains(a, $b)", "ST_Contains($b, a)",
-    "ST_CoveredBy(a, $b)", "ST_Touches(a, $b)", "ST_Equals(a, $b)", "ST_DWithin(a, $b, 1)", "ST_DFullyWithin($b, a, 8)",
+    "a && $b",
+    "a ~ $b",
+    "a @ $b",
+    "a << $b",
+    "a |&> $b",
+    "ST_Intersects(a, $b)",
+    "ST_Contains(a, $b)",
+    "ST_Contains($b, a)",
+    "ST_CoveredBy(a, $b)",
+    "ST_Touches(a, $b)",
+    "ST_Equals(a, $b)",
+    "ST_DWithin(a, $b, 1)",
+    "ST_DFullyWithin($b, a, 8)",
 ];
 
-pub const GEODETIC_SEARCHES: &[&str] = &["a && $b", "ST_Intersects(a, $b)", "ST_Covers($b, a)", "ST_DWithin(a, $b, 150000)"];
+pub const GEODETIC_SEARCHES: &[&str] =
+    &["a && $b", "ST_Intersects(a, $b)", "ST_Covers($b, a)", "ST_DWithin(a, $b, 150000)"];

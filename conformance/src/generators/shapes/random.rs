@@ -18,7 +18,10 @@ impl Space {
     pub fn random(dice: &mut Dice) -> Space {
         match dice.roll(4) {
             0 => Space::Plane { offset: *dice.pick(&[-4.0, 0.0, 1000.0]) },
-            1 => Space::Globe { longitude: *dice.pick(&[0.0, 100.0, 180.0]), latitude: *dice.pick(&[-89.0, 0.0, 50.0, 88.0]) },
+            1 => Space::Globe {
+                longitude: *dice.pick(&[0.0, 100.0, 180.0]),
+                latitude: *dice.pick(&[-89.0, 0.0, 50.0, 88.0]),
+            },
             _ => Space::Grid,
         }
     }
@@ -34,7 +37,8 @@ impl Space {
             Space::Plane { offset } => format!("{} {}", x + offset, y + offset),
             Space::Globe { longitude, latitude } => {
                 // The square touches the globe and is seen from its center, so that segments become great circles.
-                let ([east, north], (sin, cos)) = ([x, y].map(|along| (along - 4.0).to_radians()), latitude.to_radians().sin_cos());
+                let ([east, north], (sin, cos)) =
+                    ([x, y].map(|along| (along - 4.0).to_radians()), latitude.to_radians().sin_cos());
                 let (out, up) = (cos - north * sin, sin + north * cos);
                 let longitude = (longitude + east.atan2(out).to_degrees() + 540.0) % 360.0 - 180.0;
                 format!("{longitude} {}", up.atan2(out.hypot(east)).to_degrees())

@@ -33,7 +33,7 @@ pub fn nearest_on_outline(of: &Indexed, at: Coord) -> Option<Coord> {
 
 /// None if either is empty.
 pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
-    if let Some(shared) = a.enclosed_vertex(b) {
+    if let Some(shared) = a.enclosed_vertex(b)? {
         return Ok(Some([shared; 2]));
     }
     if a.vertices * b.vertices <= FEW_PAIRS {
@@ -115,7 +115,7 @@ pub fn clearance(of: &Indexed) -> PgResult<Option<Pair>> {
     Ok(best)
 }
 
-fn shortest(pairs: impl Iterator<Item = Pair>) -> Option<Pair> {
+pub fn shortest(pairs: impl Iterator<Item = Pair>) -> Option<Pair> {
     pairs.map(|pair| (span(pair), pair)).min_by(|a, b| a.0.total_cmp(&b.0)).map(|best| best.1)
 }
 
@@ -124,7 +124,7 @@ fn foot(line: Line, at: Coord) -> Coord {
     if line.intersects(&at) { at } else { nearest_on(line, at) }
 }
 
-fn between(a: Line, b: Line) -> Option<Pair> {
+pub fn between(a: Line, b: Line) -> Option<Pair> {
     if let Some(LineIntersection::SinglePoint { intersection, is_proper: true }) = line_intersection(a, b) {
         return Some([intersection; 2]);
     }

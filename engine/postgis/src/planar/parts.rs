@@ -223,14 +223,31 @@ impl Indexed {
     }
 
     /// A first vertex of either that lies in the other's polygons.
-    pub fn enclosed_vertex(&self, other: &Indexed) -> Option<Coord> {
-        let within = |a: &Indexed, b: &Indexed| a.parts.first_vertices().find(|at| b.area_covers(*at));
-        within(other, self).or_else(|| within(self, other))
+    pub fn enclosed_vertex(&self, other: &Indexed) -> PgResult<Option<Coord>> {
+        match self.first_covered(other.parts.first_vertices(), true)? {
+            None => other.first_covered(self.parts.first_vertices(), true),
+            found => Ok(found),
+        }
+    }
+
+    /// The first of the points for which `area_covers` is as `wanted`.
+    pub fn first_covered(
+        &self,
+        points: impl Iterator<Item = Coord>,
+        wanted: bool,
+    ) -> PgResult<Option<Coord>> {
+        for at in points {
+            interrupts::check()?;
+            if self.area_covers(at) == wanted {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
     }
 
     pub fn intersects(&self, other: &Indexed) -> PgResult<bool> {
         Ok(self.window.intersects(&other.window)
-            && (self.enclosed_vertex(other).is_some() || self.outlines_meet(other)?))
+            && (self.enclosed_vertex(other)?.is_some() || self.outlines_meet(other)?))
     }
 
     pub fn tree(&self) -> &RTree<Segment> {

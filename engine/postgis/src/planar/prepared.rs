@@ -70,12 +70,17 @@ impl Operand<'_> {
         Ok(prepared)
     }
 
+    pub fn has_arc(&self) -> PgResult<bool> {
+        Ok(self.stored.kind >= Kind::GeometryCollection && self.prepared()?.has_arc)
+    }
+
     fn prepare(&self) -> PgResult<Rc<Prepared>> {
-        let indexed = Indexed::new(Parts::of(&self.stored.decode()?.shape)?);
+        let shape = self.stored.decode()?.shape;
+        let indexed = Indexed::new(Parts::of(&shape)?);
         let is_collection =
             matches!(self.stored.kind, Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface);
         let may_overlap = is_collection && (indexed.parts.polygons.len() > 1 || indexed.parts.is_mixed());
-        Ok(Rc::new(Prepared { indexed, may_overlap, graph: OnceCell::new() }))
+        Ok(Rc::new(Prepared { indexed, may_overlap, has_arc: shape.has_arc(), graph: OnceCell::new() }))
     }
 }
 
@@ -83,6 +88,7 @@ pub struct Prepared {
     pub indexed: Indexed,
     /// Whether it is a collection whose members may hide each other's boundaries.
     pub may_overlap: bool,
+    has_arc: bool,
     graph: OnceCell<PreparedGeometry<'static, geo::Geometry>>,
 }
 

@@ -8,7 +8,7 @@ use crate::planar::convert::{distance_2d, flat_result, point, straightened};
 use crate::planar::distance::{self as plane, Pair, samples, span};
 use crate::planar::prepared::Operand;
 use crate::planar::segments::{gap, window};
-use crate::planar::{check_limit, check_vertices, distance_3d as space, is_in_range};
+use crate::planar::{arcs, check_limit, check_vertices, distance_3d as space, is_in_range};
 use crate::scalar;
 use geo::line_measures::FrechetDistance;
 use geo::{Euclidean, LineString};
@@ -143,6 +143,12 @@ fn nearest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
     Ok(match [a, b].map(|operand| operand.stored.point().map(geo::Coord::from)) {
         [Some(a), Some(b)] => Some([a, b]),
         [Some(at), _] | [_, Some(at)] if !is_in_range(at) => None,
+        _ if a.has_arc()? || b.has_arc()? => {
+            match a.prepared()?.indexed.enclosed_vertex(&b.prepared()?.indexed)? {
+                Some(shared) => Some([shared; 2]),
+                None => arcs::nearest_pair(&a.stored.decode()?.shape, &b.stored.decode()?.shape)?,
+            }
+        }
         [Some(at), _] => plane::nearest_to(&b.prepared()?.indexed, at).map(|found| [at, found]),
         [_, Some(at)] => plane::nearest_to(&a.prepared()?.indexed, at).map(|found| [found, at]),
         _ => plane::nearest_pair(&a.prepared()?.indexed, &b.prepared()?.indexed)?,

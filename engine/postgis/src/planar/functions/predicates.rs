@@ -129,15 +129,15 @@ fn area_includes(outer: &Prepared, inner: Operand, inclusion: Inclusion) -> PgRe
         }));
     }
     let inner = &inner.prepared()?.indexed;
-    if !inner.parts.first_vertices().all(|at| area.area_covers(at)) {
+    if area.first_covered(inner.parts.first_vertices(), false)?.is_some() {
         return Ok(Some(false));
     }
     if area.outlines_meet(inner)? {
-        let cannot =
-            inclusion == Inclusion::Properly || !inner.parts.coords().all(|at| area.area_covers(*at));
+        let cannot = inclusion == Inclusion::Properly
+            || area.first_covered(inner.parts.coords().copied(), false)?.is_some();
         return Ok(cannot.then_some(false));
     }
-    Ok(Some(!area.parts.first_vertices().any(|at| inner.area_covers(at))))
+    Ok(Some(inner.first_covered(area.parts.first_vertices(), true)?.is_none()))
 }
 
 fn equals(a: Operand, b: Operand) -> PgResult<bool> {

@@ -1,0 +1,102 @@
+//! The nearest points of outlines with circular arcs, by trying all pairs of pieces.
+
+use super::distance::{Pair, between, shortest};
+use super::segments::{distance, nearest_on, turn};
+use crate::boxes::circle_through;
+use crate::model::Shape;
+use geo::{Coord, Line, Vector2DOps};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+
+pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
+    let (others, mut best) = (pieces(b), None);
+    for own in pieces(a) {
+        interrupts::check()?;
+        best = shortest(best.into_iter().chain(others.iter().filter_map(|other| own.nearest_pair(other))));
+    }
+    Ok(best)
+}
+
+/// A segment, or the arc over it.
+struct Piece {
+    chord: Line,
+    arc: Option<Arc>,
+}
+
+#[derive(Clone, Copy)]
+struct Arc {
+    center: Coord,
+    radius: f64,
+    through: Coord,
+}
+
+fn pieces(shape: &Shape) -> Vec<Piece> {
+    let mut pieces = Vec::new();
+    for leaf in shape.leaves() {
+        let step = if let Shape::CircularString(_) = leaf { 2 } else { 1 };
+        for vertices in
+            leaf.paths().flat_map(|path| path.windows(path.len().clamp(1, step + 1)).step_by(step))
+        {
+            let circle = vertices.try_into().ok().and_then(circle_through);
+            let arc = circle.map(|(center, radius)| Arc {
+                center: center.into(),
+                radius,
+                through: vertices[1].into(),
+            });
+            pieces.push(Piece { chord: Line::new(vertices[0], vertices[vertices.len() - 1]), arc });
+        }
+    }
+    pieces
+}
+
+impl Piece {
+    /// Whether a point of its circle or straight line belongs to it.
+    fn spans(&self, at: Coord) -> bool {
+        let Line { start, end } = self.chord;
+        match self.arc {
+            Some(arc) => turn(start, end, at) == turn(start, end, arc.through),
+            None => (at - start).dot_product(at - end) <= 0.0,
+        }
+    }
+
+    fn nearest_to(&self, at: Coord) -> Coord {
+        let Some(Arc { center, radius, .. }) = self.arc else { return nearest_on(self.chord, at) };
+        let Line { start, end } = self.chord;
+        let radial = (at - center).try_normalize().map(|direction| center + direction * radius);
+        radial.filter(|on| self.spans(*on)).unwrap_or(if distance(at, start) <= distance(at, end) {
+            start
+        } else {
+            end
+        })
+    }
+
+    /// They are nearest at an end, at a crossing, or on the axis that is normal to both.
+    fn nearest_pair(&self, other: &Piece) -> Option<Pair> {
+        let Arc { center, radius, .. } = match (self.arc, other.arc) {
+            (None, None) => return between(self.chord, other.chord),
+            (None, Some(_)) => return other.nearest_pair(self).map(|[a, b]| [b, a]),
+            (Some(arc), _) => arc,
+        };
+        let mut candidates = vec![self.chord.start, self.chord.end];
+        if let Some(axis) =
+            other.arc.map_or(other.chord.delta().left(), |arc| arc.center - center).try_normalize()
+        {
+            let along = other.arc.map_or((other.chord.start - center).dot_product(axis), |arc| {
+                let apart = distance(center, arc.center);
+                (apart.powi(2) + radius.powi(2) - arc.radius.powi(2)) / (2.0 * apart)
+            });
+            let aside = (radius.powi(2) - along.powi(2)).sqrt();
+            let crossings = [aside, -aside].map(|aside| center + axis * along + axis.left() * aside);
+            if let Some(at) =
+                crossings.iter().find(|at| aside >= 0.0 && self.spans(**at) && other.spans(**at))
+            {
+                return Some([*at; 2]);
+            }
+            candidates.extend(
+                [center + axis * radius, center - axis * radius].iter().filter(|at| self.spans(**at)),
+            );
+        }
+        let to_ends = [other.chord.start, other.chord.end].map(|at| [self.nearest_to(at), at]);
+        shortest(candidates.into_iter().map(|at| [at, other.nearest_to(at)]).chain(to_ends))
+    }
+}
