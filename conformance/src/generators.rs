@@ -6,8 +6,8 @@ mod migrations;
 mod rephrased;
 mod schemas;
 mod session;
-mod switches;
 mod shapes;
+mod switches;
 mod types;
 
 use crate::side_by_side::{Rows, SideBySide, rows, sorted_rows};

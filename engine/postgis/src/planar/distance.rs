@@ -100,7 +100,8 @@ pub fn hausdorff(a: &Indexed, b: &Indexed, steps: usize) -> PgResult<f64> {
 }
 
 /// The shortest step from a vertex to another vertex, or to a segment that does not end there.
-pub fn clearance(of: &Indexed) -> PgResult<Option<Pair>> {
+pub fn clearance(parts: Parts) -> PgResult<Option<Pair>> {
+    let of = Indexed::new(parts);
     let mut best: Option<Pair> = None;
     for &at in of.parts.coords() {
         interrupts::check()?;

@@ -1,5 +1,5 @@
-//! The last few arguments of predicates and distances, with their indexes. A join or a scan passes one geometry again
-//! and again. Entries are found by their bytes, so sessions that share a thread cannot confuse each other.
+//! A statement's last few arguments of predicates and distances, with their indexes. A join or a scan passes one
+//! geometry again and again.
 
 use super::noding::check_crossings;
 use super::overlay::{Operation, overlay, union_polygons};
@@ -8,65 +8,69 @@ use crate::model::Kind;
 use crate::stored::Stored;
 use geo::PreparedGeometry;
 use redoubt_error::PgResult;
-use redoubt_functions::Datum;
-use redoubt_functions::extension::FromDatum;
+use redoubt_functions::extension::{FromDatum, cached};
+use redoubt_functions::{Datum, Env};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
 const MAX_ENTRIES: usize = 16;
-/// Stored bytes that a thread keeps once no statement holds them. Indexes take about ten times as much.
-const MAX_IDLE_BYTES: usize = 1 << 20;
+/// Stored bytes that are kept though no row holds them any more. Indexes take about ten times as much.
+const MAX_IDLE_BYTES: usize = 4 << 20;
 
 /// A stored value and what was made of it.
 type Entry = (Arc<[u8]>, Rc<Prepared>);
 
-thread_local! {
-    /// The most recently used is first.
-    static RECENT: RefCell<Vec<Entry>> = const { RefCell::new(Vec::new()) };
+/// The most recently used is first.
+#[derive(Default)]
+struct Recent(RefCell<Vec<Entry>>);
+
+/// As `scalar!`, for a closure whose first two arguments are [`Operand`]s.
+macro_rules! of_operands {
+    (|$a:ident, $b:ident $(, $name:ident: $type:ty)?| $body:expr) => {
+        crate::scalar!(ctx, |$a: &redoubt_functions::Datum, $b: &redoubt_functions::Datum $(, $name: $type)?| {
+            let ($a, $b) = (Operand::new(ctx.env, $a)?, Operand::new(ctx.env, $b)?);
+            $body
+        })
+    };
 }
+pub(super) use of_operands;
 
 /// An argument that may have been seen before.
 #[derive(Clone, Copy)]
 pub struct Operand<'a> {
     pub stored: Stored<'a>,
+    env: &'a dyn Env,
     shared: Option<&'a Arc<[u8]>>,
 }
 
-impl<'a> FromDatum<'a> for Operand<'a> {
-    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+impl<'a> Operand<'a> {
+    pub fn new(env: &'a dyn Env, datum: &'a Datum) -> PgResult<Self> {
         let shared = if let Datum::Extension { bytes, .. } = datum { Some(bytes) } else { None };
-        Ok(Operand { stored: Stored::from_datum(datum)?, shared })
+        Ok(Operand { stored: Stored::from_datum(datum)?, env, shared })
     }
-}
 
-impl Operand<'_> {
     pub fn prepared(&self) -> PgResult<Rc<Prepared>> {
         let Some(bytes) = self.shared.filter(|_| self.stored.kind != Kind::Point) else {
             return self.prepare();
         };
-        let known = RECENT.with_borrow_mut(|recent| {
-            let found = recent.iter().position(|entry| Arc::ptr_eq(&entry.0, bytes) || entry.0 == *bytes)?;
+        let recent = cached::<Recent>(self.env);
+        let mut recent = recent.0.borrow_mut();
+        if let Some(found) = recent.iter().position(|entry| Arc::ptr_eq(&entry.0, bytes) || entry.0 == *bytes)
+        {
             recent[..=found].rotate_right(1);
-            if !Arc::ptr_eq(&recent[0].0, bytes) {
-                recent[0].0 = bytes.clone();
-            }
-            Some(recent[0].1.clone())
-        });
-        if let Some(known) = known {
-            return Ok(known);
+            recent[0].0 = bytes.clone();
+            return Ok(recent[0].1.clone());
         }
         let prepared = self.prepare()?;
-        RECENT.with_borrow_mut(|recent| {
-            recent.truncate(MAX_ENTRIES - 1);
-            let mut idle_bytes = 0;
-            recent.retain(|(bytes, _)| {
-                let is_idle = Arc::strong_count(bytes) == 1;
-                idle_bytes += if is_idle { bytes.len() } else { 0 };
-                !is_idle || idle_bytes <= MAX_IDLE_BYTES
-            });
-            recent.insert(0, (bytes.clone(), prepared.clone()));
+        recent.truncate(MAX_ENTRIES - 1);
+        let mut idle_bytes = 0;
+        recent.retain(|(bytes, _)| {
+            let is_idle = Arc::strong_count(bytes) == 1;
+            idle_bytes += if is_idle { bytes.len() } else { 0 };
+            !is_idle || idle_bytes <= MAX_IDLE_BYTES
         });
+        recent.insert(0, (bytes.clone(), prepared.clone()));
         Ok(prepared)
     }
 

@@ -6,7 +6,8 @@ use crate::calls::notice;
 use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::planar::convert::{distance_2d, flat_result, point, straightened};
 use crate::planar::distance::{self as plane, Pair, samples, span};
-use crate::planar::prepared::Operand;
+use crate::planar::parts::Parts;
+use crate::planar::prepared::{Operand, of_operands};
 use crate::planar::segments::{gap, window};
 use crate::planar::{arcs, check_limit, check_vertices, distance_3d as space, is_in_range};
 use crate::scalar;
@@ -20,61 +21,48 @@ use redoubt_functions::Env;
 const MAX_FRECHET_PAIRS: usize = 400_000_000;
 
 pub fn define(x: &mut Definition) {
-    x.function(&format!("st_distance({PAIR}) float8"), scalar!(|a: Operand, b: Operand| distance(a, b)));
-    with_twin(
-        x,
-        &format!("st_maxdistance({PAIR}) float8"),
-        scalar!(|a: Operand, b: Operand| farthest(a, b)?.map(span)),
-    );
+    x.function(&format!("st_distance({PAIR}) float8"), of_operands!(|a, b| distance(a, b)));
+    with_twin(x, &format!("st_maxdistance({PAIR}) float8"), of_operands!(|a, b| farthest(a, b)?.map(span)));
     with_twin(
         x,
         &format!("st_dwithin({PAIR}, float8) bool"),
-        scalar!(|a: Operand, b: Operand, limit: f64| is_within(a, b, limit)),
+        of_operands!(|a, b, limit: f64| is_within(a, b, limit)),
     );
     with_twin(
         x,
         &format!("st_dfullywithin({PAIR}, float8) bool"),
-        scalar!(|a: Operand, b: Operand, limit: f64| at_most(farthest(a, b)?.map(span), limit)),
+        of_operands!(|a, b, limit: f64| at_most(farthest(a, b)?.map(span), limit)),
     );
     x.function(
         &format!("st_closestpoint({PAIR}) geometry"),
-        scalar!(
-            |a: Operand, b: Operand| nearest(a, b)?.map(|pair| flat_result(a.stored.srid, point(pair[0])))
-        ),
+        of_operands!(|a, b| nearest(a, b)?.map(|pair| flat_result(a.stored.srid, point(pair[0])))),
     );
     x.function(
         &format!("st_shortestline({PAIR}) geometry"),
-        scalar!(|a: Operand, b: Operand| nearest(a, b)?.map(|pair| line(a.stored.srid, pair))),
+        of_operands!(|a, b| nearest(a, b)?.map(|pair| line(a.stored.srid, pair))),
     );
     with_twin(
         x,
         &format!("st_longestline({PAIR}) geometry"),
-        scalar!(|a: Operand, b: Operand| farthest(a, b)?.map(|pair| line(a.stored.srid, pair))),
+        of_operands!(|a, b| farthest(a, b)?.map(|pair| line(a.stored.srid, pair))),
     );
     for fraction in ["", ", float8"] {
         x.function(
             &format!("st_hausdorffdistance({PAIR}{fraction}) float8"),
-            scalar!(|a: Operand, b: Operand, fraction: Option<f64>| hausdorff(a, b, fraction.unwrap_or(1.0))),
+            of_operands!(|a, b, fraction: Option<f64>| hausdorff(a, b, fraction.unwrap_or(1.0))),
         );
     }
     x.function(
         &format!("st_frechetdistance({PAIR}, float8 = -1) float8"),
-        scalar!(|a: Operand, b: Operand, fraction: f64| frechet(
-            a,
-            b,
-            if fraction > 0.0 { fraction } else { 1.0 }
-        )),
+        of_operands!(|a, b, fraction: f64| frechet(a, b, if fraction > 0.0 { fraction } else { 1.0 })),
     );
     x.function(
         "st_minimumclearance(geometry) float8",
-        scalar!(|g: Operand| plane::clearance(&g.prepared()?.indexed)?.map_or(f64::INFINITY, span)),
+        scalar!(|g: Geometry| plane::clearance(Parts::of(&g.shape)?)?.map_or(f64::INFINITY, span)),
     );
     x.function(
         "st_minimumclearanceline(geometry) geometry",
-        scalar!(|g: Operand| line(
-            g.stored.srid,
-            plane::clearance(&g.prepared()?.indexed)?.into_iter().flatten()
-        )),
+        scalar!(|g: Geometry| line(g.srid, plane::clearance(Parts::of(&g.shape)?)?.into_iter().flatten())),
     );
     define_3d(x);
 }

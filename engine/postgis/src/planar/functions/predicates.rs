@@ -6,7 +6,7 @@ use crate::model::Geometry;
 use crate::planar::convert::{flat, line_of};
 use crate::planar::noding::check_crossings;
 use crate::planar::parts::{Indexed, Parts};
-use crate::planar::prepared::{Operand, Prepared};
+use crate::planar::prepared::{Operand, Prepared, of_operands};
 use crate::planar::segments::{turn, window};
 use crate::scalar;
 use geo::coordinate_position::CoordPos;
@@ -20,37 +20,25 @@ use redoubt_functions::{ScalarFn, interrupts};
 pub fn define(x: &mut Definition) {
     use Inclusion::{Contains, Covers, Properly};
     let all: [(&str, ScalarFn); 10] = [
-        ("intersects", scalar!(|a: Operand, b: Operand| intersects(a, b, "ST_Intersects"))),
-        ("contains", scalar!(|a: Operand, b: Operand| includes(a, b, Contains, "contains"))),
-        ("within", scalar!(|a: Operand, b: Operand| includes(b, a, Contains, "contains"))),
-        ("covers", scalar!(|a: Operand, b: Operand| includes(a, b, Covers, "covers"))),
-        ("coveredby", scalar!(|a: Operand, b: Operand| includes(b, a, Covers, "coveredby"))),
-        ("containsproperly", scalar!(|a: Operand, b: Operand| includes(a, b, Properly, "containsproperly"))),
-        (
-            "touches",
-            scalar!(|a: Operand, b: Operand| intersects(a, b, "touches")? && relate(a, b)?.is_touches()),
-        ),
-        (
-            "crosses",
-            scalar!(|a: Operand, b: Operand| intersects(a, b, "crosses")? && relate(a, b)?.is_crosses()),
-        ),
-        (
-            "overlaps",
-            scalar!(|a: Operand, b: Operand| intersects(a, b, "overlaps")? && relate(a, b)?.is_overlaps()),
-        ),
-        ("equals", scalar!(|a: Operand, b: Operand| equals(a, b))),
+        ("intersects", of_operands!(|a, b| intersects(a, b, "ST_Intersects"))),
+        ("contains", of_operands!(|a, b| includes(a, b, Contains, "contains"))),
+        ("within", of_operands!(|a, b| includes(b, a, Contains, "contains"))),
+        ("covers", of_operands!(|a, b| includes(a, b, Covers, "covers"))),
+        ("coveredby", of_operands!(|a, b| includes(b, a, Covers, "coveredby"))),
+        ("containsproperly", of_operands!(|a, b| includes(a, b, Properly, "containsproperly"))),
+        ("touches", of_operands!(|a, b| intersects(a, b, "touches")? && relate(a, b)?.is_touches())),
+        ("crosses", of_operands!(|a, b| intersects(a, b, "crosses")? && relate(a, b)?.is_crosses())),
+        ("overlaps", of_operands!(|a, b| intersects(a, b, "overlaps")? && relate(a, b)?.is_overlaps())),
+        ("equals", of_operands!(|a, b| equals(a, b))),
     ];
     for (name, code) in all {
         with_twin(x, &format!("st_{name}({PAIR}) bool"), code);
     }
-    x.function(
-        &format!("st_disjoint({PAIR}) bool"),
-        scalar!(|a: Operand, b: Operand| !intersects(a, b, "disjoint")?),
-    );
+    x.function(&format!("st_disjoint({PAIR}) bool"), of_operands!(|a, b| !intersects(a, b, "disjoint")?));
     for rule in ["", ", int4"] {
         x.function(
             &format!("st_relate({PAIR}{rule}) text"),
-            scalar!(|a: Operand, b: Operand, rule: Option<i32>| match rule {
+            of_operands!(|a, b, rule: Option<i32>| match rule {
                 None | Some(1) => matrix_text(a, b),
                 Some(rule) => Err(PgError::unsupported(format!("ST_Relate with boundary node rule {rule}"))),
             }),
@@ -58,10 +46,7 @@ pub fn define(x: &mut Definition) {
     }
     x.function(
         &format!("st_relate({PAIR}, text) bool"),
-        scalar!(|a: Operand, b: Operand, pattern: &str| matches(
-            &matrix_text(a, b)?,
-            &pattern.to_uppercase()
-        )),
+        of_operands!(|a, b, pattern: &str| matches(&matrix_text(a, b)?, &pattern.to_uppercase())),
     );
     x.function(
         "st_relatematch(text, text) bool",
