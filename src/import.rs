@@ -9,6 +9,7 @@ mod jobs;
 mod journal;
 mod large_objects;
 mod padding;
+mod reference_systems;
 mod rehearsal;
 mod replication;
 mod report;
@@ -18,6 +19,7 @@ mod settings;
 mod spelling;
 mod stuck;
 mod tables;
+mod unbuilt;
 mod way_back;
 
 pub(crate) use check::{Finding, check};

@@ -6,6 +6,7 @@ mod costs;
 mod hnsw;
 mod import;
 mod pair;
+mod postgis;
 mod readers;
 mod serverless;
 mod storage;
@@ -23,12 +24,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 9] = [
+pub const SCENARIOS: [Scenario; 10] = [
     archive::SCENARIO,
     bulk::SCENARIO,
     costs::SCENARIO,
     hnsw::SCENARIO,
     import::SCENARIO,
+    postgis::SCENARIO,
     readers::SCENARIO,
     serverless::SCENARIO,
     storage::SCENARIO,

@@ -8,7 +8,7 @@ use super::database::{self, Locale};
 use super::journal::{Phase, Record};
 use super::schema::{self, Entry, Schema, Stage};
 use super::tables::{self, Following, Table};
-use super::{Import, cutover, dump};
+use super::{Import, cutover, dump, unbuilt};
 use crate::error::{Error, Result};
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
@@ -212,8 +212,11 @@ impl Rehearsal<'_, '_> {
     /// Compiles them, which an import does not do. Compiling PL/pgSQL does not look names up, so the text is also searched
     /// for functions and views that only the source has.
     fn check_routines(&mut self) -> Result<()> {
-        let missing = &BTreeSet::from_iter(self.import.source.column(BUILT_IN_NAMES)?)
+        let mut missing = &BTreeSet::from_iter(self.import.source.column(BUILT_IN_NAMES)?)
             - &BTreeSet::from_iter(self.import.target.column(BUILT_IN_NAMES)?);
+        let unbuilt = unbuilt::names(&mut self.import.target)?;
+        self.findings.extend(unbuilt::findings(&mut self.import.target, &unbuilt)?);
+        missing.extend(unbuilt);
         self.import.target.run("SET LOCAL check_function_bodies = on")?;
         for entry in
             self.schema.entries.iter().filter(|entry| matches!(&*entry.kind, "FUNCTION" | "PROCEDURE"))

@@ -94,6 +94,7 @@ impl Schema {
         ];
         let mut all = roles::read(source, target, journal)?;
         all.extend(dumped.iter().filter_map(|entry| Entry::of_dump(entry, &renaming)));
+        super::reference_systems::add(source, &mut all)?;
         let known =
             || all.iter().map(|entry| &entry.name).chain(&unreadable).chain(journal.names(Record::Created));
         let is_unknown = |name: &&String| {

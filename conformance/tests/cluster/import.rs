@@ -2,6 +2,7 @@
 
 mod accounting;
 mod comparing;
+mod postgis;
 mod random;
 
 use crate::replication::Postgres;

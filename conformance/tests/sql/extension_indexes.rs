@@ -7,7 +7,7 @@ const BY_TABLE: &str = "SET enable_indexscan = off; SET enable_bitmapscan = off"
 
 /// Compares the queries' answers after the indexes are built, and after changes, a vacuum and a crash. `setup` makes a table
 /// `t` with its indexes, and a function `row_for(id)`.
-fn check(name: &str, setup: &str, columns: &str, queries: &[String]) -> Server {
+pub(crate) fn check(name: &str, setup: &str, columns: &str, queries: &[String]) -> Server {
     let compare = |server: &Server| {
         let all = |settings: &str, prefix: &str| {
             let statements =

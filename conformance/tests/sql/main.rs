@@ -26,6 +26,7 @@ mod queries;
 mod ratchet;
 mod scripts;
 mod sequences;
+mod spatial;
 mod temporary;
 mod unsupported_18;
 mod value_limits;

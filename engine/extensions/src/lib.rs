@@ -135,6 +135,12 @@ impl Extension {
         self.definition(PostgresVersion::current()).scripts.concat()
     }
 
+    /// The symbols of its functions that only answer `0A000`.
+    pub fn unbuilt_symbols(&self) -> Vec<String> {
+        let functions = self.definition(PostgresVersion::current()).functions;
+        functions.iter().filter(|function| !function.is_built).map(|function| function.symbol(self)).collect()
+    }
+
     /// The extension of this name.
     pub fn named(name: &str) -> Option<&'static Extension> {
         Self::all().find(|extension| extension.name == name)

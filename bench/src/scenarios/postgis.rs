@@ -1,0 +1,84 @@
+//! Points beside PostGIS: index builds, nearest neighbours, searches by radius, a join with polygons, and vector tiles.
+
+use super::pair::Pair;
+use super::{Run, Scenario, Size};
+use crate::peer::{Peer, PeerName};
+use redoubt_conformance::{copy_with_postgis, shown};
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "postgis", size: Size { seconds: 3, rounds: 3, scale: 100 }, measure };
+
+const POINTS_PER_SCALE: u32 = 10_000;
+const SETTINGS: [&str; 2] = ["maintenance_work_mem=1GB", "jit=off"];
+
+/// Both servers get the same points, in ten degrees by ten, and 400 discs among them.
+const LOAD: &str = "
+    CREATE EXTENSION postgis;
+    CREATE TABLE points AS SELECT id, ST_Transform(at, 3857) AS geom, at::geography AS geog
+    FROM generate_series(1, :points) id, ST_Point(10 + hashint4(id) / 429496730::float8, 50 + hashint4(-id) / 429496730::float8, 4326) at;
+    CREATE TABLE areas AS SELECT id, ST_Buffer(geom, 20000) AS geom FROM points WHERE id <= 400";
+
+/// `:x` and `:y` lie between 0 and 999.
+const SEARCHES: [(&str, &str); 5] = [
+    ("nearest ten", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geom <-> ST_Point(600000 + 1000 * :x, 6000000 + 1000 * :y, 3857) LIMIT 10) p"),
+    ("nearest ten on the globe", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geog <-> geography(ST_Point(5 + 0.01 * :x, 45 + 0.01 * :y)) LIMIT 10) p"),
+    ("radius", "SELECT sum(id) FROM points WHERE ST_DWithin(geom, ST_Point(600000 + 1000 * :x, 6000000 + 1000 * :y, 3857), 8000)"),
+    ("radius on the globe", "SELECT sum(id) FROM points WHERE ST_DWithin(geog, geography(ST_Point(5 + 0.01 * :x, 45 + 0.01 * :y)), 5000)"),
+    (
+        "tile",
+        "SELECT count(*), ST_AsMVT(p) IS NULL FROM (SELECT id, ST_AsMVTGeom(geom, ST_TileEnvelope(10, 530 + :x / 50, 335 + :y / 50))
+         FROM points WHERE geom && ST_TileEnvelope(10, 530 + :x / 50, 335 + :y / 50)) p",
+    ),
+];
+const JOIN: &str = "SELECT count(*) FROM areas a JOIN points p ON ST_Contains(a.geom, p.geom)";
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let theirs = Peer::start(
+        PeerName::PgSingle,
+        &copy_with_postgis(run.home)?,
+        &run.home.join("postgres"),
+        &SETTINGS.map(String::from),
+    )?;
+    let pair = Pair([theirs, run.start(PeerName::Embedded, "redoubt", &SETTINGS)?]);
+    pair.sql(run, &LOAD.replace(":points", &(run.size.scale * POINTS_PER_SCALE).to_string()))?;
+    pair.sql(run, "VACUUM ANALYZE points, areas")?;
+    for (name, column) in [("index build", "geom"), ("index build on the globe", "geog")] {
+        rounds(run, name, "ms", |run, round| {
+            pair.sql(run, &format!("DROP INDEX IF EXISTS by_{column}"))?;
+            pair.time_ms(run, round, &format!("CREATE INDEX by_{column} ON points USING gist ({column})"))
+        })?;
+    }
+    let script = shown(&run.home.join("search.sql"));
+    for (name, sql) in SEARCHES {
+        check_same(run, &pair, &sql.replace(":x", "500").replace(":y", "500"))?;
+        std::fs::write(&script, format!("\\set x random(0, 999)\n\\set y random(0, 999)\n{sql}"))
+            .map_err(|error| format!("{script}: {error}"))?;
+        rounds(run, name, "queries a second", |run, round| {
+            pair.in_turns(round, |port| run.tps(port, &["-f", &script]))
+        })?;
+    }
+    check_same(run, &pair, JOIN)?;
+    rounds(run, "points in polygons", "ms", |run, round| {
+        pair.time_ms(run, round, &format!("{JOIN} HAVING count(*) < 0"))
+    })
+}
+
+fn rounds(
+    run: &mut Run<'_>,
+    name: &str,
+    unit: &str,
+    once: impl Fn(&Run<'_>, u32) -> Result<[f64; 2], String>,
+) -> Result<(), String> {
+    let figures = (0..run.size.rounds).map(|round| once(run, round)).collect::<Result<Vec<_>, _>>()?;
+    run.note_turns(name, unit, &figures);
+    Ok(())
+}
+
+fn check_same(run: &Run<'_>, pair: &Pair, sql: &str) -> Result<(), String> {
+    let [theirs, ours] = pair.sql(run, sql)?;
+    if theirs == ours {
+        Ok(())
+    } else {
+        Err(format!("PostGIS answers {theirs} and Redoubt {ours} to: {sql}"))
+    }
+}

@@ -1,0 +1,76 @@
+//! PostGIS's indexes against table scans, and its geography and reference systems against PostGIS.
+
+mod oracle;
+
+use crate::extension_indexes::check;
+use redoubt_conformance::{Server, scratch_dir};
+
+/// Values of every dimension, with empty ones and NULLs. On the globe, half of them crowd around a pole or the date line.
+const TABLE: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometry, e geography);
+    CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql AS $$
+        SELECT id, (ARRAY[ST_Point(x, y), ST_PointZ(x, y, id % 9), ST_PointM(x, y, id % 9), ST_PointZM(x, y, 1, id % 9), 'POINT EMPTY',
+                          ST_MakeEnvelope(x, y, x + 9, y + 5), ST_MakeLine(ST_PointZ(x, y, 0), ST_PointZ(y, 3, 5))])[abs(id) % 8],
+            (ARRAY[ST_Point(x * 3.6, y * 1.8), ST_Point(x * 3.6, 89 + y / 50), ST_Point(sign(x) * 180 - x / 20, y / 20), 'POINT EMPTY',
+                   ST_MakeLine(ST_Point(120 + x, y), ST_Point(-125, 80)), ST_MakeEnvelope(-178, y, 177, y + 3)])[abs(id) % 7]::geography
+        FROM float8(hashint4(id) % 500 / 10.0) x, float8(hashint4(-id) % 50) y $$;
+    INSERT INTO t SELECT new.* FROM generate_series(1, 900) i, row_for(i) new";
+
+const SHAPES: [&str; 4] = ["'POINT EMPTY'::geometry", "(row_for(4)).g", "ST_MakeEnvelope(-20, -9, 7.3, 30)", "(row_for(7)).g"];
+const PLACES: [&str; 5] = [
+    "'POINT(0 90)'::geography",
+    "'POINT(-180 0.5)'::geography",
+    "'LINESTRING(10 70, -170 70)'::geography",
+    "'POLYGON((0 85, 120 85, -120 85, 0 85))'::geography",
+    "'POLYGON((170 -20, -170 -20, -170 20, 170 20, 170 -20))'::geography",
+];
+
+/// `$` stands for each operand. The low fill factor makes trees of three levels.
+fn check_index(index: &str, operands: &[&str], conditions: &str, distances: &[&str]) {
+    let searches = conditions.split("; ").map(|condition| format!("SELECT count(*), sum(id) FROM t WHERE {condition}"));
+    let orders = distances.iter().map(|distance| format!("SELECT {distance} FROM t ORDER BY 1 LIMIT 700"));
+    let with_operands = |query: String| operands.iter().map(move |operand| query.replace('$', &format!("(SELECT {operand})")));
+    let options = if index.starts_with("brin") { "pages_per_range = 1" } else { "fillfactor = 10" };
+    let setup = format!("{TABLE}; CREATE INDEX ON t USING {index} WITH ({options})");
+    check("indexes-postgis", &setup, "g, e", &Vec::from_iter(searches.chain(orders).flat_map(with_operands)));
+}
+
+#[test]
+fn an_index_in_the_plane_finds_what_a_scan_finds() {
+    let conditions = "g && $; g ~ $; g @ $; g ~= $; g << $; g &< $; g &> $; g >> $; g <<| $; g &<| $; g |&> $; g |>> $; \
+        ST_Intersects(g, $); ST_Contains($, g); ST_Covers(g, $); ST_Within(g, $); ST_Touches($, g); ST_Equals($, g); \
+        ST_DWithin($, g, 7); ST_DFullyWithin(g, $, 50); ST_3DDWithin(g, $, 3); ST_DWithin(g, $, 2) OR ST_Crosses(g, $)";
+    check_index("gist (g)", &SHAPES, conditions, &["g <-> $", "$ <#> g"]);
+}
+
+#[test]
+fn an_index_on_the_globe_finds_what_a_scan_finds() {
+    let conditions = "e && $; ST_Intersects($, e); ST_Covers($, e); ST_DWithin(e, $, 90000); ST_DWithin($, e, 15e6, false)";
+    check_index("gist (e)", &PLACES, conditions, &["e <-> $"]);
+}
+
+#[test]
+fn the_other_classes_find_what_a_scan_finds() {
+    let in_space = "g &&& $; g ~~ $; g @@ $; g ~~= $; ST_3DDWithin(g, $, 3); ST_3DIntersects($, g); ST_DWithin(g, $, 9)";
+    check_index("gist (g gist_geometry_ops_nd)", &SHAPES, in_space, &["g <<->> $"]);
+    check_index("spgist (g spgist_geometry_ops_3d)", &SHAPES, "g &/& $; g @>> $; g <<@ $; g ~== $", &[]);
+    check_index("brin (g)", &SHAPES, "g ~= $; ST_Within(g, $); ST_DWithin(g, $, 3)", &[]);
+    check_index("brin (e)", &PLACES, "ST_DWithin(e, $, 90000)", &[]);
+}
+
+#[test]
+fn a_dump_has_the_users_reference_systems_and_no_others() {
+    let server = Server::start(&scratch_dir("reference-systems").join("data"));
+    // The second SRID is built in here, and free in PostGIS.
+    server.psql(
+        "CREATE EXTENSION postgis;
+         INSERT INTO spatial_ref_sys (srid, proj4text) VALUES (990001, '+proj=eqc +R=1'), (9377, '+proj=eqc +R=2')",
+    );
+    let condition = server.psql("SELECT extcondition[1] FROM pg_extension WHERE extname = 'postgis'");
+    let dumped = format!("SELECT srid, ST_AsText(ST_Transform(ST_Point(180, 0, 4326), srid), 2) FROM spatial_ref_sys {condition} ORDER BY 1");
+    assert_eq!(server.psql(&dumped), "9377|POINT(6.28 0)\n990001|POINT(3.14 0)");
+
+    let refused = server.try_psql("SELECT ST_Transform(ST_Point(9, 50, 4326), '+proj=longlat +nadgrids=hesse.gsb')");
+    assert!(refused.as_ref().is_err_and(|error| error.contains("grid \"hesse.gsb\"")), "{refused:?}");
+    let said = server.psql_command().args(["-c", "SELECT ST_Transform(ST_Point(-1, 52, 4326), 27700)"]).output();
+    assert!(String::from_utf8_lossy(&said.expect("psql runs").stderr).contains("OSTN15"));
+}

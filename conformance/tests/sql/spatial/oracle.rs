@@ -1,0 +1,81 @@
+//! The same queries on Debian's PostGIS.
+
+use redoubt_conformance::{Server, Target, copy_with_postgis, say_skipped, scratch_dir, start_postgis, unused_port};
+use std::process::Command;
+
+/// Points, lines and stars with holes, in groups around a pole, the date line and other places, from 100 m to 1,000 km wide.
+const SHAPES: &str = "
+    CREATE EXTENSION postgis;
+    CREATE FUNCTION dice(n int) RETURNS float8 LANGUAGE sql RETURN (hashint4(n) & 65535) / 65536.0;
+    CREATE FUNCTION star(at geography, meters float8, seed int) RETURNS geometry LANGUAGE sql RETURN (
+        SELECT ST_MakeLine(ST_Project(at, meters * (1 + dice(seed * 50 + n % 12)), radians(n % 12 * 30))::geometry ORDER BY n)
+        FROM generate_series(0, 12) n);
+    CREATE TABLE shapes AS SELECT id, id / 12 AS place, ST_AsText(CASE id % 4
+            WHEN 0 THEN ST_MakePolygon(star(at, meters, id), ARRAY[star(at, meters / 3, id)])
+            WHEN 1 THEN ST_RemovePoint(star(at, meters / 2, id), 0) ELSE at::geometry END, 7)::geography AS g
+    FROM generate_series(0, 239) id, power(10, 1.7 + id / 48) meters,
+         ST_Project(('{POINT(0 89.9999),POINT(180 0),POINT(-179 -60),POINT(13 52)}'::text[])[id / 12 % 4 + 1]::geography,
+                    2 * meters * dice(id), 6 * dice(-id)) at";
+const PAIRS: &str = "FROM shapes a JOIN shapes b ON a.place = b.place AND a.id <> b.id";
+
+/// Of each of EPSG's combinations of a method and a datum: one system, and the middle of its area.
+const SAMPLES: &str = "
+    SELECT '(' || min(p.code) || ',' || ((west_lon + east_lon) / 2) || ',' || ((south_lat + north_lat) / 2) || ')'
+    FROM projected_crs p JOIN conversion_table c ON (c.auth_name, c.code) = (conversion_auth_name, conversion_code)
+    JOIN usage ON (object_table_name, object_auth_name, object_code) = ('projected_crs', p.auth_name, p.code)
+    JOIN extent e ON (e.auth_name, e.code) = (extent_auth_name, extent_code)
+    WHERE p.auth_name = 'EPSG' AND NOT p.deprecated AND west_lon < east_lon GROUP BY method_code, geodetic_crs_code";
+
+/// The rows in which a number differs by more than the tolerance, or anything else differs at all.
+fn differences(theirs: &str, ours: &str, tolerance: f64) -> Vec<String> {
+    let is_near = |(a, b): (&str, &str)| a == b || a.parse().ok().zip(b.parse().ok()).is_some_and(|(a, b): (f64, f64)| (a - b).abs() <= tolerance);
+    assert!(!ours.is_empty() && theirs.lines().count() == ours.lines().count());
+    let differing = theirs.lines().zip(ours.lines()).filter(|(a, b)| !a.split('|').zip(b.split('|')).all(is_near));
+    differing.map(|(theirs, ours)| format!("{ours} should be {theirs}")).collect()
+}
+
+#[test]
+fn geography_measures_as_in_postgis() {
+    let Ok(postgis) = start_postgis().inspect_err(|why| say_skipped("PostGIS", why)) else { return };
+    let server = Server::start(&scratch_dir("geography").join("data"));
+    postgis.sql("postgres", SHAPES).expect("the shapes are made");
+    server.psql(SHAPES);
+    let queries = [
+        "SELECT id, ST_Length(g), ST_Perimeter(g, false), sqrt(ST_Area(g)), ST_NPoints(ST_Segmentize(g, 50000)::geometry) FROM shapes".into(),
+        format!("SELECT a.id, b.id, ST_Distance(a.g, b.g), ST_Distance(a.g, b.g, false), ST_Intersects(a.g, b.g), ST_DWithin(a.g, b.g, 3000) {PAIRS}"),
+        format!("SELECT a.id, b.id, ST_Covers(a.g, b.g) {PAIRS} WHERE a.id % 4 = 0 AND b.id % 4 > 1"),
+        format!("SELECT a.id, b.id, 1e6 * ST_Azimuth(a.g, b.g) {PAIRS} WHERE a.id % 4 > 1 AND b.id % 4 > 1"),
+        "SELECT id, ST_Perimeter(ST_Buffer(g, 5000)) FROM shapes WHERE id % 4 > 1".into(),
+    ];
+    let found = queries.map(|query| query + " ORDER BY 1, 2").map(|query| {
+        differences(&postgis.sql("postgres", &query).expect("PostGIS answers"), &server.psql(&query), 0.001)
+    });
+    assert!(found.iter().all(Vec::is_empty), "{found:#?}");
+}
+
+#[test]
+fn transformations_agree_with_proj_to_a_centimeter() {
+    let home = scratch_dir("transformations");
+    let Ok(suite) = copy_with_postgis(&home).inspect_err(|why| say_skipped("PostGIS", why)) else { return };
+    let data = suite.root.join("usr/share/proj");
+    let files = data.read_dir().expect("PROJ has data").flatten().map(|file| file.path());
+    files.filter(|path| path.extension() == Some("gsb".as_ref())).try_for_each(std::fs::remove_file).expect("its grids are removed");
+    let mut postgis = Target::postgres(&suite, &[], home.join("postgres"), unused_port());
+    postgis.start_fresh().expect("PostgreSQL starts");
+    let program = "import sqlite3, sys; print(*(row for row, in sqlite3.connect(sys.argv[1]).execute(sys.argv[2])), sep=',')";
+    let samples = Command::new("python3").args(["-c", program]).arg(data.join("proj.db")).arg(SAMPLES).output().expect("Python runs");
+    let query = format!(
+        "CREATE EXTENSION postgis;
+         CREATE FUNCTION moved(at geometry, code int) RETURNS text LANGUAGE plpgsql AS $$ BEGIN
+             at := ST_Transform(at, 'EPSG:4326', 'EPSG:' || code);
+             RETURN ST_X(at) || '|' || ST_Y(at);
+         EXCEPTION WHEN OTHERS THEN RETURN SQLSTATE; END $$;
+         SELECT code, moved(ST_Point(x, y), code) FROM (VALUES {}) samples (code, x, y) ORDER BY 1",
+        String::from_utf8_lossy(&samples.stdout)
+    );
+    let ours = Server::start(&home.join("data")).psql(&query);
+    let found = differences(&postgis.sql("postgres", &query).expect("PostGIS answers"), &ours, 0.01);
+    let (refused, wrong): (Vec<_>, Vec<_>) = found.iter().partition(|line| line.contains("0A000"));
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(refused.len() < ours.lines().count() / 20, "{refused:#?}");
+}

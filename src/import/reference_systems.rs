@@ -1,0 +1,33 @@
+//! Users' rows of PostGIS's `spatial_ref_sys`. Other configuration of extensions waits for the cutover, but columns, values
+//! and indexes need these from the start. So each is also an object of the schema.
+
+use super::connection::Connection;
+use super::schema::{Entry, Stage};
+use crate::error::Result;
+use redoubt_functions::quote_literal;
+
+const TABLE: &str = "
+    SELECT relid::regclass, condition FROM pg_extension, unnest(extconfig, extcondition) c (relid, condition)
+    WHERE extname = 'postgis' AND has_table_privilege(relid, 'SELECT')";
+/// Above the ids of all other entries.
+const BASE_ID: i64 = i64::MAX / 2;
+
+/// Puts them right behind the extension.
+pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<()> {
+    let Some(at) = entries.iter().position(|entry| entry.name == "EXTENSION postgis") else { return Ok(()) };
+    let extension = entries[at].id;
+    for [table, condition] in source.rows(TABLE)? {
+        let rows = source.rows(&format!("SELECT srid, s FROM {table} s {condition} ORDER BY 1"))?;
+        let systems = rows.into_iter().zip(BASE_ID..).map(|([srid, row], id)| Entry {
+            id,
+            oid: 0,
+            kind: "SRID".into(),
+            name: format!("SRID {srid}"),
+            stage: Stage::Definition,
+            sql: format!("INSERT INTO {table} SELECT ({}::{table}).* ON CONFLICT DO NOTHING;", quote_literal(&row)),
+            dependencies: vec![extension],
+        });
+        entries.splice(at + 1..at + 1, systems);
+    }
+    Ok(())
+}
