@@ -24,7 +24,10 @@ pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<(
             kind: "SRID".into(),
             name: format!("SRID {srid}"),
             stage: Stage::Definition,
-            sql: format!("INSERT INTO {table} SELECT ({}::{table}).* ON CONFLICT DO NOTHING;", quote_literal(&row)),
+            sql: format!(
+                "INSERT INTO {table} SELECT ({}::{table}).* ON CONFLICT DO NOTHING;",
+                quote_literal(&row)
+            ),
             dependencies: vec![extension],
         });
         entries.splice(at + 1..at + 1, systems);

@@ -15,7 +15,8 @@ const TABLE: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometr
         FROM float8(hashint4(id) % 500 / 10.0) x, float8(hashint4(-id) % 50) y $$;
     INSERT INTO t SELECT new.* FROM generate_series(1, 900) i, row_for(i) new";
 
-const SHAPES: [&str; 4] = ["'POINT EMPTY'::geometry", "(row_for(4)).g", "ST_MakeEnvelope(-20, -9, 7.3, 30)", "(row_for(7)).g"];
+const SHAPES: [&str; 4] =
+    ["'POINT EMPTY'::geometry", "(row_for(4)).g", "ST_MakeEnvelope(-20, -9, 7.3, 30)", "(row_for(7)).g"];
 const PLACES: [&str; 5] = [
     "'POINT(0 90)'::geography",
     "'POINT(-180 0.5)'::geography",
@@ -26,9 +27,12 @@ const PLACES: [&str; 5] = [
 
 /// `$` stands for each operand. The low fill factor makes trees of three levels.
 fn check_index(index: &str, operands: &[&str], conditions: &str, distances: &[&str]) {
-    let searches = conditions.split("; ").map(|condition| format!("SELECT count(*), sum(id) FROM t WHERE {condition}"));
+    let searches =
+        conditions.split("; ").map(|condition| format!("SELECT count(*), sum(id) FROM t WHERE {condition}"));
     let orders = distances.iter().map(|distance| format!("SELECT {distance} FROM t ORDER BY 1 LIMIT 700"));
-    let with_operands = |query: String| operands.iter().map(move |operand| query.replace('$', &format!("(SELECT {operand})")));
+    let with_operands = |query: String| {
+        operands.iter().map(move |operand| query.replace('$', &format!("(SELECT {operand})")))
+    };
     let options = if index.starts_with("brin") { "pages_per_range = 1" } else { "fillfactor = 10" };
     let setup = format!("{TABLE}; CREATE INDEX ON t USING {index} WITH ({options})");
     check("indexes-postgis", &setup, "g, e", &Vec::from_iter(searches.chain(orders).flat_map(with_operands)));
@@ -50,7 +54,8 @@ fn an_index_on_the_globe_finds_what_a_scan_finds() {
 
 #[test]
 fn the_other_classes_find_what_a_scan_finds() {
-    let in_space = "g &&& $; g ~~ $; g @@ $; g ~~= $; ST_3DDWithin(g, $, 3); ST_3DIntersects($, g); ST_DWithin(g, $, 9)";
+    let in_space =
+        "g &&& $; g ~~ $; g @@ $; g ~~= $; ST_3DDWithin(g, $, 3); ST_3DIntersects($, g); ST_DWithin(g, $, 9)";
     check_index("gist (g gist_geometry_ops_nd)", &SHAPES, in_space, &["g <<->> $"]);
     check_index("spgist (g spgist_geometry_ops_3d)", &SHAPES, "g &/& $; g @>> $; g <<@ $; g ~== $", &[]);
     check_index("brin (g)", &SHAPES, "g ~= $; ST_Within(g, $); ST_DWithin(g, $, 3)", &[]);
@@ -66,11 +71,37 @@ fn a_dump_has_the_users_reference_systems_and_no_others() {
          INSERT INTO spatial_ref_sys (srid, proj4text) VALUES (990001, '+proj=eqc +R=1'), (9377, '+proj=eqc +R=2')",
     );
     let condition = server.psql("SELECT extcondition[1] FROM pg_extension WHERE extname = 'postgis'");
-    let dumped = format!("SELECT srid, ST_AsText(ST_Transform(ST_Point(180, 0, 4326), srid), 2) FROM spatial_ref_sys {condition} ORDER BY 1");
+    let dumped = format!(
+        "SELECT srid, ST_AsText(ST_Transform(ST_Point(180, 0, 4326), srid), 2) FROM spatial_ref_sys {condition} ORDER BY 1"
+    );
     assert_eq!(server.psql(&dumped), "9377|POINT(6.28 0)\n990001|POINT(3.14 0)");
 
-    let refused = server.try_psql("SELECT ST_Transform(ST_Point(9, 50, 4326), '+proj=longlat +nadgrids=hesse.gsb')");
+    let refused =
+        server.try_psql("SELECT ST_Transform(ST_Point(9, 50, 4326), '+proj=longlat +nadgrids=hesse.gsb')");
     assert!(refused.as_ref().is_err_and(|error| error.contains("grid \"hesse.gsb\"")), "{refused:?}");
-    let said = server.psql_command().args(["-c", "SELECT ST_Transform(ST_Point(-1, 52, 4326), 27700)"]).output();
+    let said =
+        server.psql_command().args(["-c", "SELECT ST_Transform(ST_Point(-1, 52, 4326), 27700)"]).output();
     assert!(String::from_utf8_lossy(&said.expect("psql runs").stderr).contains("OSTN15"));
+}
+
+#[test]
+fn joins_and_radii_are_estimated_within_a_factor_of_three() {
+    let server = Server::start(&scratch_dir("spatial-estimates").join("data"));
+    server.psql(
+        "CREATE EXTENSION postgis;
+         CREATE TABLE t AS SELECT id, g, g::geography AS e
+         FROM generate_series(1, 3000) id, ST_Point((hashint4(id) / 1e9) ^ 3, 50 + hashint4(-id) / 1e9) g;
+         CREATE TABLE areas AS SELECT ST_Expand(g, 0.2) AS area FROM t WHERE id <= 20; ANALYZE t, areas",
+    );
+    for rows in [
+        "t JOIN areas ON ST_Contains(area, g)",
+        "t WHERE EXISTS (SELECT FROM areas WHERE ST_DWithin(area, g, 0.3))",
+        "t WHERE ST_DWithin(g, 'POINT(5 50)', 0.5)",
+        "t WHERE ST_DWithin(e, 'POINT(0 50)', 20000)",
+    ] {
+        let plan = server.psql(&format!("EXPLAIN ANALYZE SELECT FROM {rows}"));
+        let counts = plan.split("rows=").filter_map(|rest| rest.split(' ').next()?.parse::<f64>().ok());
+        let counts = Vec::from_iter(counts);
+        assert!((counts[0] / counts[1]).ln().abs() < 3_f64.ln(), "{plan}");
+    }
 }

@@ -1,6 +1,8 @@
 //! The same queries on Debian's PostGIS.
 
-use redoubt_conformance::{Server, Target, copy_with_postgis, say_skipped, scratch_dir, start_postgis, unused_port};
+use redoubt_conformance::{
+    Server, Target, copy_with_postgis, say_skipped, scratch_dir, start_postgis, unused_port,
+};
 use std::process::Command;
 
 /// Points, lines and stars with holes, in groups around a pole, the date line and other places, from 100 m to 1,000 km wide.
@@ -28,9 +30,13 @@ const SAMPLES: &str = "
 
 /// The rows in which a number differs by more than the tolerance, or anything else differs at all.
 fn differences(theirs: &str, ours: &str, tolerance: f64) -> Vec<String> {
-    let is_near = |(a, b): (&str, &str)| a == b || a.parse().ok().zip(b.parse().ok()).is_some_and(|(a, b): (f64, f64)| (a - b).abs() <= tolerance);
+    let is_near = |(a, b): (&str, &str)| {
+        a == b
+            || a.parse().ok().zip(b.parse().ok()).is_some_and(|(a, b): (f64, f64)| (a - b).abs() <= tolerance)
+    };
     assert!(!ours.is_empty() && theirs.lines().count() == ours.lines().count());
-    let differing = theirs.lines().zip(ours.lines()).filter(|(a, b)| !a.split('|').zip(b.split('|')).all(is_near));
+    let differing =
+        theirs.lines().zip(ours.lines()).filter(|(a, b)| !a.split('|').zip(b.split('|')).all(is_near));
     differing.map(|(theirs, ours)| format!("{ours} should be {theirs}")).collect()
 }
 
@@ -59,11 +65,19 @@ fn transformations_agree_with_proj_to_a_centimeter() {
     let Ok(suite) = copy_with_postgis(&home).inspect_err(|why| say_skipped("PostGIS", why)) else { return };
     let data = suite.root.join("usr/share/proj");
     let files = data.read_dir().expect("PROJ has data").flatten().map(|file| file.path());
-    files.filter(|path| path.extension() == Some("gsb".as_ref())).try_for_each(std::fs::remove_file).expect("its grids are removed");
+    files
+        .filter(|path| path.extension() == Some("gsb".as_ref()))
+        .try_for_each(std::fs::remove_file)
+        .expect("its grids are removed");
     let mut postgis = Target::postgres(&suite, &[], home.join("postgres"), unused_port());
     postgis.start_fresh().expect("PostgreSQL starts");
     let program = "import sqlite3, sys; print(*(row for row, in sqlite3.connect(sys.argv[1]).execute(sys.argv[2])), sep=',')";
-    let samples = Command::new("python3").args(["-c", program]).arg(data.join("proj.db")).arg(SAMPLES).output().expect("Python runs");
+    let samples = Command::new("python3")
+        .args(["-c", program])
+        .arg(data.join("proj.db"))
+        .arg(SAMPLES)
+        .output()
+        .expect("Python runs");
     let query = format!(
         "CREATE EXTENSION postgis;
          CREATE FUNCTION moved(at geometry, code int) RETURNS text LANGUAGE plpgsql AS $$ BEGIN
