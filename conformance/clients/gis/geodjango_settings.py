@@ -1,8 +1,6 @@
 """Settings for Django's GIS tests."""
 import os
 
-from django.contrib.gis.db.backends.postgis.features import DatabaseFeatures
-
 SECRET_KEY = "tests"
 USE_TZ = False
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
@@ -12,5 +10,4 @@ DATABASES = {
     alias: {"ENGINE": "django.contrib.gis.db.backends.postgis", "NAME": f"{os.environ['PGDATABASE']}_{alias}"}
     for alias in ("default", "other")
 }
-
-DatabaseFeatures.supports_raster = False
+TEST_RUNNER = "geodjango_runner.Runner"

@@ -22,6 +22,8 @@ pub struct Shift {
     /// West, south, east and north, in degrees.
     pub area: [f64; 4],
     pub accuracy_meters: f64,
+    /// What is first added to longitude and latitude, in radians.
+    pub offset: [f64; 2],
     /// A PROJ parameter; empty if coordinates stay as they are.
     pub parameter: String,
 }
@@ -48,13 +50,15 @@ pub static SYSTEMS: LazyLock<BTreeMap<i32, Entry>> = LazyLock::new(|| {
 static SHIFTS: LazyLock<BTreeMap<u32, Vec<Shift>>> = LazyLock::new(|| {
     let mut shifts = BTreeMap::<_, Vec<_>>::new();
     for [numbers @ .., parameter] in
-        unpacked(include_bytes!("../../data/shifts.tsv.zst")).lines().map(fields::<7>)
+        unpacked(include_bytes!("../../data/shifts.tsv.zst")).lines().map(fields::<9>)
     {
-        let [datum, area @ .., accuracy_meters] =
+        let [datum, area @ .., accuracy_meters, east, north] =
             numbers.map(|number| number.parse::<f64>().expect("the file has numbers"));
+        let offset = [east, north].map(|seconds| (seconds / 3600.0).to_radians());
         shifts.entry(datum as u32).or_default().push(Shift {
             area,
             accuracy_meters,
+            offset,
             parameter: parameter.into(),
         });
     }

@@ -69,6 +69,7 @@ impl System {
             Cow::from(vec![Shift {
                 area: [-180.0, -90.0, 180.0, 90.0],
                 accuracy_meters: 0.0,
+                offset: [0.0; 2],
                 parameter: parameter.into(),
             }])
         };
@@ -145,11 +146,13 @@ impl System {
         let start = (from.x * self.unit, from.y * self.unit, from.z);
         let mut at = step(&self.projection, &UNPROJECTED, start)?;
         let height = at.2;
-        if shifts && let Some(datum) = self.datum_at(env, at)? {
-            at = step(datum, &WGS84, at)?;
-        }
-        if shifts && let Some(datum) = to.datum_at(env, at)? {
-            at = step(&WGS84, datum, at)?;
+        if shifts {
+            let ([east, north], datum) = self.datum_at(env, at)?;
+            at = (at.0 + east, at.1 + north, at.2);
+            at = datum.map_or(Ok(at), |datum| step(datum, &WGS84, at))?;
+            let ([east, north], datum) = to.datum_at(env, at)?;
+            at = datum.map_or(Ok(at), |datum| step(&WGS84, datum, at))?;
+            at = (at.0 - east, at.1 - north, at.2);
         }
         if [self.vertical, to.vertical] != [Some(ELLIPSOIDAL); 2] {
             at.2 = height;
@@ -170,8 +173,8 @@ impl System {
         })
     }
 
-    /// None where it is the same as WGS 84.
-    fn datum_at(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<Option<&Proj>> {
+    /// The offset of the best shift, and its datum unless that is WGS 84.
+    fn datum_at(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
         let all = || self.shifts.iter().zip(&self.shifted);
         let best = |with_grid: bool| {
             let fitting = all().filter(|(shift, _)| {
@@ -190,7 +193,7 @@ impl System {
             return Err(PgError::unsupported(format!("a transformation with the grid \"{grid}\"")));
         };
         if shift.parameter.is_empty() {
-            return Ok(None);
+            return Ok((shift.offset, None));
         }
         if let Some(grid) = lacking.filter(|_| !self.has_named_grid.replace(true)) {
             notice(
@@ -203,7 +206,7 @@ impl System {
         let (major, minor) = self.projection.ellipse_parameters();
         let datum =
             datum.get_or_init(|| proj(&format!("+proj=longlat +a={major} +b={minor} {}", shift.parameter)));
-        datum.as_ref().map(Some).map_err(Clone::clone)
+        datum.as_ref().map(|datum| (shift.offset, Some(datum))).map_err(Clone::clone)
     }
 }
 
