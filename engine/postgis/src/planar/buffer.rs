@@ -6,7 +6,7 @@
 use super::fill::{CLOCKWISE, Start, enclosed};
 use super::graph::merge_lines;
 use super::overlay::{Operation, overlay, union_polygons};
-use super::parts::{Parts, clockwise_rings, rings};
+use super::parts::{Parts, interior_on_left, reversed_if, rings};
 use super::segments::{distance, magnitude, midpoint, segment_tree, segments, turn, without_repeats};
 use super::{check_range, check_vertices};
 use geo::{Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
@@ -126,7 +126,7 @@ impl Pen {
         let (mut outline, width) = (self.outline(), self.width);
         match self.style.cap {
             Cap::Flat => return Ok(Vec::new()),
-            Cap::Round => outline.arc(center, Coord { x: width, y: 0.0 }, TAU)?,
+            Cap::Round => outline.arc(center, Coord { x: width, y: 0.0 }, 0.0, TAU)?,
             Cap::Square => {
                 let corners = [(width, width), (width, -width), (-width, -width), (-width, width)];
                 outline.vertices.extend(corners.map(|corner| center + corner.into()));
@@ -192,8 +192,11 @@ impl Pen {
     }
 
     fn around_polygon(&self, polygon: &Polygon, inward: bool) -> PgResult<Vec<Polygon>> {
-        let mut rings: Vec<_> =
-            clockwise_rings(std::slice::from_ref(polygon)).iter().map(without_repeats).collect();
+        let turned: Vec<bool> = interior_on_left(polygon).collect();
+        let mut rings: Vec<_> = rings(polygon)
+            .zip(&turned)
+            .map(|(ring, turn)| without_repeats(&reversed_if(*turn, ring)))
+            .collect();
         if self.width == 0.0 {
             return enclosed(&rings, CLOCKWISE, Start::FirstVertex);
         }
@@ -202,10 +205,10 @@ impl Pen {
         }
         rings.retain(|ring| is_ring(&ring.0));
         let mut outlines = Vec::new();
-        for (ring, original) in rings.iter().zip(super::parts::rings(polygon)) {
+        for (ring, is_turned) in rings.iter().zip(turned) {
             let mut outline = self.left_of_ring(&if inward { reversed(&ring.0) } else { ring.0.clone() })?;
             // The result starts at the first corner, on the side of the original's last segment.
-            if (ring[1] == without_repeats(original).0.get(1).copied().unwrap_or(ring[0])) == inward {
+            if is_turned != inward {
                 let mut corner = self.outline();
                 let ends = [ring[ring.0.len() - 2], ring[0], ring[1]];
                 corner.joins(&if inward { reversed(&ends) } else { ends.to_vec() })?;
@@ -283,7 +286,7 @@ impl Outline {
             }
             _ if angle < NEGLIGIBLE_GAP => self.vertices.push(at + from),
             (_, Join::Round) => {
-                self.arc(at, from, angle)?;
+                self.arc(at, from, from.y.atan2(from.x), angle)?;
                 self.vertices.push(at + to);
             }
             (_, Join::Mitre) if reach.hypot(1.0) <= self.style.mitre_limit => {
@@ -302,7 +305,7 @@ impl Outline {
         let normal = self.normal(before, end);
         match cap {
             Cap::Round => {
-                self.arc(end, normal, PI)?;
+                self.arc(end, normal, (end.y - before.y).atan2(end.x - before.x) + FRAC_PI_2, PI)?;
                 self.vertices.push(end - normal);
             }
             Cap::Flat => self.vertices.extend([end + normal, end - normal]),
@@ -315,11 +318,10 @@ impl Outline {
         Ok(())
     }
 
-    /// A clockwise arc without its last vertex.
-    fn arc(&mut self, center: Coord, from: Coord, angle: f64) -> PgResult<()> {
+    /// A clockwise arc without its last vertex. `start` is the direction of `from`.
+    fn arc(&mut self, center: Coord, from: Coord, start: f64, angle: f64) -> PgResult<()> {
         let steps = (angle / (FRAC_PI_2 / self.style.quadrant_segments as f64)).round() as usize;
         check_vertices(self.vertices.len() + steps)?;
-        let start = from.y.atan2(from.x);
         self.vertices.push(center + from);
         self.vertices.extend((1..steps).map(|step| {
             let (y, x) = (start - step as f64 * (angle / steps as f64)).sin_cos();

@@ -93,6 +93,8 @@ impl Face {
         let fan = shell.windows(2).map(|ends| cross(minus(ends[0], origin), minus(ends[1], origin)));
         let normal =
             fan.reduce(|sum, one| sum.zip(one, |a, b| a + b)).filter(|normal| dot(*normal, *normal) > 0.0)?;
+        let normal =
+            normal.zip(normal, |own, _| own / normal.x.abs().max(normal.y.abs()).max(normal.z.abs()));
         let mut rings =
             leaf.paths().map(|ring| ring.iter().map(|at| shadow(normal, *at)).collect::<LineString>());
         Some(Face { origin, normal, shadow: Polygon::new(rings.next()?, rings.collect()) })

@@ -168,7 +168,7 @@ impl Crossings {
     }
 }
 
-/// The vertices at which noded paths end or meet.
+/// The vertices at which noded paths end, meet or turn back.
 pub struct Nodes(FxHashMap<Key, bool>);
 
 impl Nodes {
@@ -176,7 +176,7 @@ impl Nodes {
         let mut nodes = FxHashMap::default();
         for path in paths {
             for (index, at) in path.coords().enumerate() {
-                let is_end = index == 0 || index + 1 == path.0.len();
+                let is_end = index == 0 || index + 1 == path.0.len() || path[index - 1] == path[index + 1];
                 nodes.entry(key(*at)).and_modify(|is_node| *is_node = true).or_insert(is_end);
             }
         }

@@ -5,9 +5,10 @@
 
 use super::fill::{FillRule, OverlayRule, Start, combine, in_input_order};
 use super::noding::{Nodes, node, rounded, snap_round};
-use super::parts::{Indexed, Parts, rings};
+use super::parts::{Indexed, Parts, interior_on_left, reversed_if};
 use super::segments::{Key, Window, by_position, edge_key, key, midpoint, segments, window_of};
-use geo::{Coord, Line, LineString, Polygon, Winding};
+use geo::coordinate_position::CoordPos;
+use geo::{Coord, Line, LineString, Polygon};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use rstar::Envelope;
@@ -191,11 +192,12 @@ fn with_paths(parts: &Parts, paths: &mut impl Iterator<Item = LineString>) -> Pa
 
 /// The noded rings with their interior on the right. The original tells which side that is: noding may leave spikes.
 fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineString> {
-    let originals = original.polygons.iter().flat_map(|polygon| rings(polygon).enumerate());
-    originals.zip(noded.rings()).map(|((index, original), ring)| match original.is_ccw() == (index == 0) {
-        true => ring.coords().rev().copied().collect(),
-        false => ring.clone(),
-    })
+    original
+        .polygons
+        .iter()
+        .flat_map(interior_on_left)
+        .zip(noded.rings())
+        .map(|(is_left, ring)| reversed_if(is_left, ring))
 }
 
 /// A shape that no segment of the overlay crosses.
@@ -211,7 +213,6 @@ impl Noded {
     }
 
     fn covers(&self, line: Line) -> bool {
-        use geo::coordinate_position::CoordPos;
         // The ends are exact and the midpoint is not, so they are asked first.
         let mut positions =
             [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed.locate(at));

@@ -5,7 +5,7 @@ use geo::coordinate_position::CoordPos;
 use geo::indexed::IntervalTreeMultiPolygon;
 use geo::orient::Direction;
 use geo::{
-    Contains, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Orient,
+    Area, Contains, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Orient,
     Polygon,
 };
 use redoubt_error::PgResult;
@@ -138,10 +138,14 @@ pub fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
     std::iter::once(polygon.exterior()).chain(polygon.interiors())
 }
 
-/// Rings with the interior on their right.
-pub fn clockwise_rings(polygons: &[Polygon]) -> Vec<LineString> {
-    let oriented = polygons.iter().map(|polygon| polygon.orient(Direction::Reversed).into_inner());
-    oriented.flat_map(|(shell, holes)| std::iter::once(shell).chain(holes)).collect()
+/// For each ring, whether the interior is on its left. Of one that crosses itself, the larger side counts.
+pub fn interior_on_left(polygon: &Polygon) -> impl Iterator<Item = bool> {
+    let is_counterclockwise = |ring: &LineString| Polygon::new(ring.clone(), Vec::new()).signed_area() > 0.0;
+    rings(polygon).enumerate().map(move |(index, ring)| is_counterclockwise(ring) == (index == 0))
+}
+
+pub fn reversed_if(reverse: bool, ring: &LineString) -> LineString {
+    if reverse { ring.coords().rev().copied().collect() } else { ring.clone() }
 }
 
 /// A shape that is searched.

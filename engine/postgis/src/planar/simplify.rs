@@ -58,7 +58,7 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
 pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult<Shape> {
     map_paths(shape, &mut |path, role| {
         let least = if keep_collapsed && role == Role::Shell { 4 } else { 2 };
-        let kept = douglas_peucker(path, tolerance, least, |_| true)?;
+        let kept = douglas_peucker(path, tolerance, least, |_, _| true)?;
         let is_point = matches!(kept[..], [first, last] if first.same_xy(last) && !keep_collapsed);
         Ok(if is_point || kept.len() < role.least_vertices() { Vec::new() } else { kept })
     })
@@ -80,37 +80,39 @@ pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<S
     let mut numbers = 0..;
     map_paths(shape, &mut |path, _| {
         let number = numbers.next().unwrap_or(0);
-        let least = if current.paths[number].is_closed() { 4 } else { 2 };
-        douglas_peucker(path, tolerance, least, |section| current.try_shortcut(number, section))
+        // A ring is halved twice, so that a small rectangle stays one.
+        let least_depth = if current.paths[number].is_closed() { 2 } else { 0 };
+        douglas_peucker(path, tolerance, 2, |section, depth| {
+            depth >= least_depth && current.try_shortcut(number, section)
+        })
     })
 }
 
-/// `shortcut` is asked before a range of segments becomes one.
+/// `shortcut` is asked before a range of segments becomes one, and told how many halvings have led to it.
 fn douglas_peucker(
     path: &[Coord],
     tolerance: f64,
     least_vertices: usize,
-    mut shortcut: impl FnMut(Range<usize>) -> bool,
+    mut shortcut: impl FnMut(Range<usize>, usize) -> bool,
 ) -> PgResult<Vec<Coord>> {
-    let (mut kept, mut start, mut ends) = (vec![path[0]], 0, vec![path.len() - 1]);
-    while let Some(&end) = ends.last() {
+    let (mut kept, mut start, mut ends) = (vec![path[0]], 0, vec![(path.len() - 1, 0)]);
+    while let Some((end, depth)) = ends.pop() {
         interrupts::check()?;
         let chord = Segment { line: Line::new(path[start], path[end]), path: 0, index: 0 };
         let strays = (start + 1..end).map(|index| match geo::Coord::from(path[index]) {
             at if tolerance == 0.0 && geo::Intersects::intersects(&chord.line, &at) => (index, 0.0),
             at => (index, chord.distance_2(&at.into())),
         });
-        let needs_more = kept.len() + ends.len() < least_vertices;
+        let needs_more = kept.len() + ends.len() + 1 < least_vertices;
         match strays.min_by(|a, b| b.1.total_cmp(&a.1)) {
             Some((farthest, squared))
-                if needs_more || squared > tolerance * tolerance || !shortcut(start..end) =>
+                if needs_more || squared > tolerance * tolerance || !shortcut(start..end, depth) =>
             {
-                ends.push(farthest)
+                ends.extend([(end, depth + 1), (farthest, depth + 1)])
             }
             _ => {
                 kept.push(path[end]);
                 start = end;
-                ends.pop();
             }
         }
     }

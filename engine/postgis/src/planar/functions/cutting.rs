@@ -6,7 +6,7 @@ use super::{PAIR, require};
 use crate::boxes::BoxValue;
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
-use crate::planar::convert::{dimension, flat, interpolate, path, result_from};
+use crate::planar::convert::{dimension, flat, interpolate, length_2d, path, result_from};
 use crate::planar::graph::faces;
 use crate::planar::hulls::interior_point;
 use crate::planar::overlay::{Operation, dissolve, overlay};
@@ -141,6 +141,7 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
     for leaf in g.shape.leaves() {
         let parts = Parts::of(leaf)?;
         match (leaf, by) {
+            (Shape::LineString(line), _) if length_2d(line) == 0.0 => pieces.push(leaf.clone()),
             (Shape::LineString(line), Some(0)) => pieces.extend(split_at_points(line, &cutting.points)),
             (Shape::LineString(_), Some(_)) => {
                 let shared = overlay(&parts, &edges, Operation::Intersection)?.lines;

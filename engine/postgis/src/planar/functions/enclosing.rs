@@ -2,7 +2,6 @@
 
 use super::require;
 use super::triangles::{edges, triangulate};
-use crate::calls::result_row;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{flat_result, point, result_from};
 use crate::planar::distance::nearest_on_outline;
@@ -16,9 +15,10 @@ use geo::concave_hull::ConcaveHullOptions;
 use geo::orient::Direction;
 use geo::{ConcaveHull, MinimumRotatedRect, Orient, Polygon};
 use redoubt_error::{PgError, PgResult};
+use redoubt_extensions::calls::record;
 use redoubt_extensions::definition::Definition;
-use redoubt_functions::Datum;
 use redoubt_functions::extension::IntoDatum;
+use redoubt_functions::{Attribute, CallContext, Datum, TupleDesc, types};
 use std::f64::consts::TAU;
 
 /// `geo` takes quadratic time for the rectangle, and cannot be cancelled.
@@ -48,17 +48,29 @@ pub fn define(x: &mut Definition) {
         "st_minimumboundingradius(geometry, out center geometry, out radius float8) record",
         scalar!(ctx, |g: Geometry| {
             let (center, radius) = bounding_circle(&Parts::of(&g.shape)?)?.unzip();
-            result_row(ctx, vec![point_datum(&g, center)?, Datum::Float8(radius.unwrap_or(0.0))])
+            circle_row(ctx, &g, &[("center", center)], radius.unwrap_or(0.0))
         }),
     );
     x.function(
         "st_maximuminscribedcircle(geometry, out center geometry, out nearest geometry, out radius float8) record",
-        scalar!(ctx, |g: Geometry| result_row(ctx, inscribed_circle(&g)?)),
+        scalar!(ctx, |g: Geometry| inscribed_circle(ctx, &g)),
     );
 }
 
-fn point_datum(of: &Geometry, at: Option<geo::Coord>) -> PgResult<Datum> {
-    flat_result(of.srid, Shape::Point(at.map(Coord::from))).into_datum()
+fn circle_row(
+    ctx: &CallContext<'_>,
+    of: &Geometry,
+    points: &[(&str, Option<geo::Coord>)],
+    radius: f64,
+) -> PgResult<Datum> {
+    let (mut columns, mut fields) = (Vec::new(), Vec::new());
+    for &(name, at) in points {
+        columns.push(Attribute::new(name, ctx.arg_type(0)?));
+        fields.push(flat_result(of.srid, Shape::Point(at.map(Coord::from))).into_datum()?);
+    }
+    columns.push(Attribute::new("radius", types::FLOAT8));
+    fields.push(Datum::Float8(radius));
+    Ok(record(types::RECORD, &TupleDesc::new(columns), fields))
 }
 
 /// `ratio` places the longest edge that may stay between the shortest and the longest of the triangulation.
@@ -105,12 +117,12 @@ fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape
 }
 
 /// Of points and lines, the largest empty circle with its center in their convex hull.
-fn inscribed_circle(g: &Geometry) -> PgResult<Vec<Datum>> {
+fn inscribed_circle(ctx: &CallContext<'_>, g: &Geometry) -> PgResult<Datum> {
     let own = Indexed::new(Parts::of(&g.shape)?);
     let hull = (own.parts.polygons.is_empty() || own.parts.is_mixed())
         .then(|| Indexed::new(convex_hull(&own.parts)));
     let center = farthest_inside(hull.as_ref().unwrap_or(&own), &own)?;
     let nearest = center.and_then(|center| nearest_on_outline(&own, center));
     let radius = center.zip(nearest).map_or(0.0, |(center, nearest)| distance(center, nearest));
-    Ok(vec![point_datum(g, center)?, point_datum(g, nearest)?, Datum::Float8(radius)])
+    circle_row(ctx, g, &[("center", center), ("nearest", nearest)], radius)
 }

@@ -57,7 +57,7 @@ pub fn define(x: &mut Definition) {
         "st_locatebetween(geometry geometry, frommeasure float8, tomeasure float8, leftrightoffset float8 = 0.0) geometry",
         scalar!(|g: Geometry, from: f64, to: f64, offset: f64| {
             require(g.dims.m, "This function only accepts geometries that have an M dimension.")?;
-            offset_curve(locate_between(&g, Ordinate::M, from, to)?, offset, "")
+            if from == to { locate_along(&g, from, offset) } else { offset_curve(locate_between(&g, Ordinate::M, from, to)?, offset, "") }
         }),
     );
     x.function(

@@ -159,12 +159,10 @@ fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool
         let (target, pull) = weighted_mean(pulls.filter(|one| one.1.is_finite()));
         let held = total(points.iter().filter(|one| span([one.0, center]) == 0.0).map(|one| one.1));
         let step = span([center, target]) - held / pull;
-        if step > 0.0 {
-            center = interpolate(center, target, step / span([center, target]));
-        }
         if step <= tolerance || step.is_nan() {
             return Ok(result(Some(center)));
         }
+        center = interpolate(center, target, step / span([center, target]));
     }
     require(
         !must_converge,

@@ -8,8 +8,9 @@ use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{flat_result, point};
 use crate::planar::overlay::{Operation, overlay_on_grid};
 use crate::planar::parts::Parts;
-use crate::planar::segments::Window;
+use crate::planar::segments::{Window, by_position};
 use crate::planar::simplify::simplify;
+use crate::planar::validity::find_flaw;
 use crate::{gathered, scalar};
 use geo::Orient;
 use geo::orient::Direction;
@@ -79,9 +80,11 @@ fn in_tile(
     parts = Parts::of(&simplify(&parts.map(whole).collection(Kind::GeometryCollection), 0.0, false)?)?;
     parts = match frame.filter(|frame| parts.window().is_some_and(|own| !frame.contains_envelope(&own))) {
         Some(frame) => clip(&parts, frame, Some(1.0))?.map(whole),
-        None if parts.polygons.is_empty() => parts,
+        None if parts.polygons.is_empty() || find_flaw(&parts, false)?.is_none() => parts,
         None => overlay_on_grid(&parts, &Parts::default(), Operation::Union, 1.0)?,
     };
+    parts.points.sort_by(by_position);
+    parts.points.dedup();
     parts.lines.iter_mut().for_each(|line| line.0.dedup());
     parts.lines.retain(|line| line.0.len() > 1);
     parts.polygons.iter_mut().for_each(|polygon| *polygon = polygon.orient(Direction::Default));
