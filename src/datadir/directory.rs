@@ -201,10 +201,12 @@ pub fn upgrade(dir: &Path) -> Result<()> {
         // The members of a cluster of processes start at the same time.
         let lock = File::open(dir)?;
         lock.lock()?;
-        if fs::read_to_string(&path)? == version_text(mode) {
-            Ok(())
-        } else {
+        let old = fs::read_to_string(&path)?;
+        if old != version_text(mode) {
             write_durably(&path, &version_text(mode))?;
+        }
+        // Later formats have both copies, and their nodes may be running and replacing these files.
+        if old.split_whitespace().next() == Some("2") {
             let nodes = (1..=6).map(|id| dir.join(format!("node-{id}")));
             let folders = [volume_dir(dir), dir.join("meta")].into_iter().chain(nodes);
             for folder in folders.filter(|folder| folder.exists()) {
@@ -212,8 +214,8 @@ pub fn upgrade(dir: &Path) -> Result<()> {
                     tracing::warn!(folder = %folder.display(), %error, "control files were left with one copy");
                 }
             }
-            Ok(())
         }
+        Ok(())
     };
     mark().context(format!("could not write \"{}\"", path.display()))
 }

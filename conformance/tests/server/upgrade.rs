@@ -213,3 +213,20 @@ fn sql_that_the_first_release_took_and_postgresql_does_not_still_runs() {
     check("SELECT a || b FROM t WHERE a < b ORDER BY 1", "ab");
     check("SELECT a FROM t UNION SELECT b FROM t ORDER BY 1", "a\nb");
 }
+
+/// In an upgrade under load, nodes are replacing such files at that moment.
+#[test]
+fn marking_a_directory_of_format_4_writes_no_control_file() {
+    let dir = scratch_dir("marking").join("data");
+    let run = || assert_eq!(Server::start_with(&dir, unused_port(), &["--processes"]).stop(), Some(0));
+    run();
+    let (unused, version) = (dir.join("meta/unused"), dir.join("REDOUBT_VERSION"));
+    fs::copy(dir.join("meta/metadata/volume"), &unused).expect("a control file");
+    fs::write(&version, "4\nprocesses\n").expect("written");
+    let modified = || fs::metadata(&unused).and_then(|file| file.modified()).expect("it is there");
+    let before = modified();
+    run();
+    assert!(!fs::read_to_string(version).expect("it is there").starts_with('4'));
+    assert_eq!(modified(), before);
+    fs::remove_dir_all(dir).expect("removed");
+}
