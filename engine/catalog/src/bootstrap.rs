@@ -9,7 +9,7 @@ use crate::page_index;
 use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_access::{Engine, InsertOptions, TableId, form_tuple};
 use redoubt_buffer::{Register, RelKey};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_txn::{Isolation, Txn};
 
@@ -17,7 +17,7 @@ use redoubt_txn::{Isolation, Txn};
 /// need no new version.
 pub const CATALOG_VERSION: u64 = 4;
 /// Up to format 4. The catalogs have the same layout, but those programs would misread what is written now.
-const OLDEST_VERSION: u64 = 3;
+pub(crate) const OLDEST_VERSION: u64 = 3;
 
 /// Makes the catalogs if the volume has none yet; otherwise brings them up to the facts, if those have changed.
 /// A new volume gets the process's PostgreSQL version; an old one gives the process its own.
@@ -36,13 +36,7 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
             return Ok(());
         }
         CATALOG_VERSION => return write_facts(engine, crate::upgrade::upgrade),
-        0 => {}
-        other => {
-            return Err(PgError::new(
-                code::DATA_CORRUPTED,
-                format!("the catalogs are of version {other}, this program needs {CATALOG_VERSION}"),
-            ));
-        }
+        _ => {}
     }
     engine.sweep_storage()?;
     // What an unfinished bootstrap made has just gone, so whatever is here is whole: only the version was not

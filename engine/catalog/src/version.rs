@@ -3,20 +3,26 @@
 //! The lowest byte is the major version, or 0 in volumes that are older than the register. During an upgrade the next
 //! byte is the new version and the rest is the upgrading transaction: its commit changes rows and version at once.
 
+use crate::bootstrap::{CATALOG_VERSION, OLDEST_VERSION};
 use redoubt_access::Engine;
 use redoubt_buffer::Register;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Xid, XidState};
 use redoubt_version::PostgresVersion;
 
-/// The version of a volume, or nothing while it has no catalogs.
+/// The version of a volume, or nothing while it has no catalogs. Every instance asks at its start, and a standby after each replay.
 ///
 /// # Errors
-/// `0A000` for a version that this program does not know; those of reading pages.
+/// `0A000` for a version that this program does not know, `XX001` for such a catalog version; those of reading pages.
 pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
+    let catalogs = engine.space().register(Register::CatalogVersion);
+    if catalogs != 0 && !(OLDEST_VERSION..=CATALOG_VERSION).contains(&catalogs) {
+        let message = format!("the catalogs are of version {catalogs}, this program needs {CATALOG_VERSION}");
+        return Err(PgError::new(code::DATA_CORRUPTED, message));
+    }
     let register = engine.space().register(Register::PostgresVersion);
     if register == 0 {
-        return Ok((engine.space().register(Register::CatalogVersion) != 0).then(PostgresVersion::default));
+        return Ok((catalogs != 0).then(PostgresVersion::default));
     }
     let [before, after, ..] = register.to_le_bytes();
     let upgrade = engine.txns().state_blocking(Xid::new(register >> 16))?;

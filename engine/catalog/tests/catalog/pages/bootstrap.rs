@@ -78,6 +78,7 @@ fn another_version_is_refused() {
     engine.space().set_register(register, redoubt_catalog::CATALOG_VERSION + 1).unwrap();
     let error = bootstrap(&engine).unwrap_err();
     assert!(error.message().starts_with("the catalogs are of version"), "{error}");
+    assert!(redoubt_catalog::postgres_version(&engine).is_err(), "a standby does not follow it either");
 }
 
 /// Takes built-in objects out of a database and changes a view, as if an earlier release had made it.
