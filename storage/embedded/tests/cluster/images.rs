@@ -64,6 +64,28 @@ fn pages_that_are_read_again_and_again_get_images() {
     assert_eq!(cluster.counters().chunks_recycled, 0, "the log has not gone round");
 }
 
+#[test]
+fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
+    let ((volume, cluster), mut model) = (start(), Model::default());
+    let pages: Vec<PageId> = (0..PAGES).map(PageId::new).collect();
+    for turn in 0..40 {
+        let last = model.put(&volume, &pages, &[turn; 40]);
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+    // From this nudge to the next, the shards count as written.
+    cluster.shards().iter().for_each(|shard| shard.nudge(Duration::ZERO));
+    assert_eq!(cluster.counters().images_written, 0);
+    (0..2).for_each(|_| model.check_all(&volume, volume.vdl()));
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while cluster.counters().images_written < PAGES {
+        assert!(Instant::now() < deadline, "no images are stored: {:?}", cluster.counters());
+        std::thread::park_timeout(Duration::from_millis(10));
+    }
+    assert_eq!(cluster.counters().chunks_recycled, 0, "the log has not gone round");
+    model.check_all(&volume, volume.vdl());
+}
+
 fn noise(random: &mut Seeded, len: usize) -> Vec<u8> {
     (0..len).map(|_| random.below(256) as u8).collect()
 }
