@@ -39,6 +39,39 @@ fn reserved_values_are_skipped_only_after_a_crash() {
 }
 
 #[test]
+fn a_reader_that_was_asked_for_a_value_still_skips_at_its_promotion() {
+    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    let mut client =
+        cluster.writer().after("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
+    // Only a temporary sequence gets past the check for read-only transactions.
+    let own = client.run("SELECT 'own'::regclass::oid");
+    cluster.reader().attempt(&format!("SELECT nextval({own})")).expect_err("it is a reader");
+    take_values(&mut client, 1..=10);
+    cluster.kill("instance-1");
+    take_values(&mut cluster.writer(), 34..=34);
+}
+
+#[test]
+fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
+    const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
+    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    let (mut client, mut exporter) =
+        (cluster.writer().after("CREATE TEMP TABLE t (n int)"), cluster.writer());
+    let mut check = |rows| {
+        client.run("INSERT INTO t VALUES (1)");
+        let name = exporter.run(&format!("{BEGIN}; SELECT pg_export_snapshot()"));
+        client.run("INSERT INTO t VALUES (2)");
+        client
+            .check(&format!("{BEGIN}; SET TRANSACTION SNAPSHOT '{name}'; SELECT count(*) FROM t; END"), rows);
+        exporter.run("END");
+    };
+    // The first turn brings the pages into memory.
+    check("1");
+    let _paused = pause_nodes(&cluster);
+    check("3");
+}
+
+#[test]
 fn only_commits_of_temporary_tables_do_not_wait() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client = cluster

@@ -32,6 +32,7 @@ mod gist;
 mod heap;
 mod nearest;
 mod saved_counters;
+pub mod sequence_list;
 mod tuple;
 pub mod value;
 mod workers;

@@ -12,7 +12,7 @@ use crate::rows::PgDatabase;
 use crate::store::scan_rows;
 use crate::system::system_catalogs;
 use parking_lot::Mutex;
-use redoubt_access::{BTreeScan, Direction, KeyRange};
+use redoubt_access::{BTreeScan, Direction, KeyRange, sequence_list};
 use redoubt_buffer::{Ceiling, Space};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, interrupts};
@@ -85,9 +85,12 @@ impl Reserved {
 /// Which of these OIDs are in use. Every index entry counts: its row may be uncommitted, or visible to an old snapshot.
 fn probe(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeSet<Oid>> {
     let nodes = store.engine().space().relation_keys().into_iter().map(|key| key.node.0);
+    // The next writer changes the first row of whatever has a listed number.
+    let listed = sequence_list::read(store.engine().space())?.into_iter().map(|sequence| sequence.node.0);
     let databases = scan_rows::<PgDatabase>(store)?;
     let blocks = databases.iter().flat_map(|(_, row)| row.oid..row.oid.saturating_add(NODES_PER_DATABASE));
-    let mut in_use: BTreeSet<Oid> = nodes.chain(blocks).filter(|oid| oids.contains(oid)).collect();
+    let mut in_use: BTreeSet<Oid> =
+        nodes.chain(listed).chain(blocks).filter(|oid| oids.contains(oid)).collect();
     for catalog in system_catalogs() {
         let Some(index) = catalog.oid_index() else { continue };
         let key = |oid| index_prefix(catalog, index, &[Datum::Oid(oid)]);

@@ -15,6 +15,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 /// How long all commits are synchronous after a statement had to wait for another session's asynchronous one.
 const SYNCHRONOUS_FOR_US: i64 = 1_000_000;
+/// After so many commits of temporary tables the log is sent.
+const TEMPORARY_COMMITS_TOGETHER: u8 = 64;
 
 /// How far the log must be durable before a session's output may leave.
 pub struct Hold(Arc<Backend>);
@@ -105,7 +107,9 @@ impl Session {
         // After deferred triggers, which may set it, and before SET LOCAL ends.
         let synchronous = self.synchronous_commit(changed_catalogs);
         let has_written = self.facts.backend.top_xid().is_some();
-        if let Some(sequence) = self.unlisted_sequences.borrow_mut().take(has_written) {
+        if let Some(sequence) =
+            self.unlisted_sequences.borrow_mut().take(self.facts.backend.local_xid(), has_written)
+        {
             let _commits_go_on_waiting = self.instance.logged_ahead.add(self.txns().space(), sequence);
         }
         // Notifications arrive in the order of their commits.
@@ -122,6 +126,9 @@ impl Session {
                 }
                 self.speak(lsn);
                 drop(order);
+                if has_written && self.facts.backend.last_temporary_commit() > lsn {
+                    self.count_temporary_commit();
+                }
                 self.facts.shared.measures.committed();
                 redoubt_buffer::Count::Commits.note(1);
                 self.tx().publish_changes(0, true);
@@ -144,6 +151,15 @@ impl Session {
                 self.undo(level);
                 Err(error)
             }
+        }
+    }
+
+    /// Nobody waits for such commits, but the row versions that they leave behind are pruned only once they are durable.
+    fn count_temporary_commit(&self) {
+        let unsent = (self.unsent_temporary_commits.get() + 1) % TEMPORARY_COMMITS_TOGETHER;
+        self.unsent_temporary_commits.set(unsent);
+        if unsent == 0 {
+            self.instance.hasten(self.facts.backend.last_temporary_commit());
         }
     }
 

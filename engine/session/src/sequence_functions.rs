@@ -1,9 +1,9 @@
 //! `nextval`, `currval`, `lastval`, `setval` and what the views of sequences ask.
 
 use crate::functions::session_functions;
-use crate::logged_ahead::Sequence;
 use crate::session::Session;
 use redoubt_access::FetchBuf;
+use redoubt_access::sequence_list::Sequence;
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
@@ -251,7 +251,9 @@ fn change(
     match reservation {
         _ if sequence.persistence == 't' => return Ok(()),
         Some(number) => lsn = logged_ahead.position_of(entry.node, number, lsn),
-        None if kind == Change::Take => session.unlisted_sequences.borrow_mut().last = Some(entry),
+        None if kind == Change::Take => {
+            session.unlisted_sequences.borrow_mut().last = Some((entry, env.facts.backend.local_xid()))
+        }
         None => {}
     }
     env.facts.backend.note_permanent(lsn);

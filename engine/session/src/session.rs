@@ -73,6 +73,7 @@ pub struct Session {
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
     pub(crate) unlisted_sequences: RefCell<crate::logged_ahead::Unlisted>,
+    pub(crate) unsent_temporary_commits: Cell<u8>,
     /// What the client has sent, when it is longer than what others see of it.
     pub(crate) long_text: RefCell<String>,
     pub(crate) routines: redoubt_routines::routine::Routines,
@@ -187,6 +188,7 @@ impl Session {
             notices: crate::notices::Notices::beginning_with(warnings),
             sequences: RefCell::default(),
             unlisted_sequences: RefCell::default(),
+            unsent_temporary_commits: Cell::default(),
             large_objects: RefCell::default(),
             freeing_xid: std::cell::Cell::new(None),
             long_text: RefCell::default(),

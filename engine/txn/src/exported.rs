@@ -1,9 +1,13 @@
 //! Snapshots that a transaction offers to others until it ends.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use redoubt_error::{PgError, PgResult, code};
 
-use crate::backend::BackendId;
+use crate::backend::{Backend, BackendId};
 use crate::snapshot::Snapshot;
+use crate::temporary_commits::Positions;
 use crate::transaction::{Isolation, Txn};
 
 /// One snapshot on offer.
@@ -12,6 +16,8 @@ pub(crate) struct Exported {
     pub(crate) by: BackendId,
     database: u32,
     snapshot: Snapshot,
+    /// Commits of temporary tables above it that had been answered at the export. An importer sees its own.
+    temporary: HashMap<BackendId, Positions>,
 }
 
 impl Txn {
@@ -29,7 +35,15 @@ impl Txn {
         self.manager().space().pool().wait_durable(snapshot.lsn())?;
         let backend = self.backend();
         let name = format!("{:08X}-{:08X}-{}", backend.pid(), backend.local_xid(), self.count_export());
-        let exported = Exported { name: name.clone(), by: backend.id(), database, snapshot };
+        let of_each = |other: Arc<Backend>| (other.id(), other.temporary_commits.above(snapshot.lsn()));
+        let temporary = self
+            .manager()
+            .backends()
+            .into_iter()
+            .map(of_each)
+            .filter(|(_, commits)| !commits.is_empty())
+            .collect();
+        let exported = Exported { name: name.clone(), by: backend.id(), database, snapshot, temporary };
         self.manager().inner.exported.write().push(exported);
         Ok(name)
     }
@@ -77,7 +91,10 @@ impl Txn {
             }
             Some(source) => Some(self.join_beside(source, options)),
         };
-        self.adopt_snapshot(found.snapshot.copy_for(self.backend(), self.command()).tracked_by(serial));
+        let temporary = found.temporary.get(&self.backend().id()).cloned().unwrap_or_default();
+        self.adopt_snapshot(
+            found.snapshot.copy_for(self.backend(), self.command(), temporary).tracked_by(serial),
+        );
         Ok(())
     }
 }

@@ -109,12 +109,12 @@ impl Snapshot {
         Self { command, ..self.clone() }
     }
 
-    /// The same snapshot for another connection.
-    pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId) -> Self {
+    /// The same snapshot for another connection, whose commits of temporary tables are at `temporary`.
+    pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId, temporary: Positions) -> Self {
         let Shared { lsn, durable, xmin, xmax, .. } = *self.shared;
         backend.snapshots_to_extend().push((lsn, xmin));
         let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
-        let (backend, temporary) = (backend.clone(), self.shared.temporary.clone());
+        let backend = backend.clone();
         Self::new(Shared { txns, backend, lsn, durable, xmin, xmax, directory, temporary }, command)
     }
 

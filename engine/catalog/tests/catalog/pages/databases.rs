@@ -97,6 +97,13 @@ fn oids_wrap_and_pass_over_those_in_use() {
     let server = Server::new();
     let mut session = server.connect(POSTGRES);
     let gap = session.run(|ddl| ddl.allocate_oid().unwrap());
+    let dropped = session.run(|ddl| ddl.allocate_oid().unwrap());
+    let listed = redoubt_access::sequence_list::Sequence {
+        node: redoubt_buffer::RelNode(dropped),
+        table: redoubt_access::TableId { database: POSTGRES, relation: dropped },
+        increment: 1,
+    };
+    redoubt_access::sequence_list::set(server.engine.space(), 0, listed).unwrap();
     let table = session.run(|ddl| create(ddl, "old"));
     let role = session.run(|ddl| ddl.create_role(&NewRole::new("old")).unwrap());
     let database = create_database(&mut session, "old", POSTGRES);
@@ -109,7 +116,7 @@ fn oids_wrap_and_pass_over_those_in_use() {
     let given: Vec<Oid> = session.run(|ddl| (0..8200).map(|_| ddl.allocate_oid().unwrap()).collect());
     assert_eq!(given.iter().min(), Some(&gap));
     // The table's row type and its array follow it.
-    let in_use = [table, table + 1, table + 2, role, database, database + 511, elsewhere];
+    let in_use = [table, table + 1, table + 2, role, database, database + 511, elsewhere, dropped];
     assert!(in_use.iter().all(|oid| !given.contains(oid)), "{:?}", &given[8180..]);
 
     server.engine.space().raise_ceiling(redoubt_buffer::Ceiling::Oid, (2 << 32) - 5).unwrap();

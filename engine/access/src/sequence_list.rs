@@ -1,0 +1,77 @@
+//! The page that lists the sequences that are logged ahead (decision 16, `docs/page-format.md`).
+
+use redoubt_buffer::fields::u64_at;
+use redoubt_buffer::{LOGGED_AHEAD_NODE, RelKey, RelNode, Space, kinds};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, Op, PatchTarget};
+
+use crate::heap::TableId;
+
+/// A failover reads so many sequences at most.
+pub const ENTRIES: usize = 64;
+const ENTRY_BYTES: usize = 32;
+const EMPTY_LIST: [u8; ENTRIES * ENTRY_BYTES] = [0; ENTRIES * ENTRY_BYTES];
+const KEY: RelKey = RelKey::main(LOGGED_AHEAD_NODE);
+
+/// An entry of the list.
+#[derive(Clone, Copy)]
+pub struct Sequence {
+    /// Its storage, which may have been dropped since. The number is not given out again while it is listed.
+    pub node: RelNode,
+    /// What messages call it.
+    pub table: TableId,
+    /// A sequence gets other storage when this changes.
+    pub increment: i64,
+}
+
+/// The listed sequences.
+///
+/// # Errors
+/// `XX001` when the page is no such list, or what the volume says.
+pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
+    let Some(relation) = space.relation(KEY)?.filter(|relation| relation.nblocks() > 0) else {
+        return Ok(Vec::new());
+    };
+    let pin = space.pin(&relation, 0)?;
+    let page = pin.read();
+    if page.kind() != kinds::LOGGED_AHEAD || page.special().len() != EMPTY_LIST.len() {
+        let message = "the list of sequences that are logged ahead is damaged";
+        return Err(PgError::new(code::DATA_CORRUPTED, message));
+    }
+    Ok(page.special().chunks(ENTRY_BYTES).filter_map(decode).collect())
+}
+
+/// Overwrites one of the [`ENTRIES`]. Callers of this and of [`clear`] take turns.
+///
+/// # Errors
+/// What the volume says.
+pub fn set(space: &Space, entry: usize, Sequence { node, table, increment }: Sequence) -> PgResult<()> {
+    let fields = [node.0.into(), table.database.into(), table.relation.into(), increment];
+    write(space, entry, fields.map(i64::to_le_bytes).as_flattened()).map(drop)
+}
+
+/// Empties the list, and returns the position of that in the log.
+///
+/// # Errors
+/// What the volume says.
+pub fn clear(space: &Space) -> PgResult<Lsn> {
+    write(space, 0, &EMPTY_LIST)
+}
+
+fn decode(bytes: &[u8]) -> Option<Sequence> {
+    let [node, database, relation] = [0, 8, 16].map(|at| u64_at(bytes, at) as u32);
+    let (table, increment) = (TableId { database, relation }, u64_at(bytes, 24) as i64);
+    (node != 0).then_some(Sequence { node: RelNode(node), table, increment })
+}
+
+fn write(space: &Space, first_entry: usize, bytes: &[u8]) -> PgResult<Lsn> {
+    let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+    if relation.nblocks() == 0 {
+        space.extend(&relation, kinds::LOGGED_AHEAD, &EMPTY_LIST)?;
+    }
+    let pin = space.pin(&relation, 0)?;
+    let mut mtr = space.pool().begin_mtr(1, bytes.len() + 32)?;
+    let (page, offset) = (mtr.latch(&pin), (first_entry * ENTRY_BYTES) as u16);
+    mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset, bytes });
+    Ok(mtr.commit())
+}
