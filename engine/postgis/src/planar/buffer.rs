@@ -9,7 +9,7 @@ use super::overlay::{Operation, overlay, union_polygons};
 use super::parts::{Parts, interior_on_left, reversed_if, rings};
 use super::segments::{distance, magnitude, midpoint, segment_tree, segments, turn, without_repeats};
 use super::{check_range, check_vertices};
-use geo::{Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
+use geo::{BoundingRect, Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
 use redoubt_error::PgResult;
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 
@@ -199,6 +199,11 @@ impl Pen {
             .collect();
         if self.width == 0.0 {
             return enclosed(&rings, CLOCKWISE, Start::FirstVertex);
+        }
+        if inward
+            && polygon.bounding_rect().is_some_and(|own| own.width().min(own.height()) <= 2.0 * self.width)
+        {
+            return Ok(Vec::new());
         }
         if !is_ring(&rings[0].0) {
             return if inward { Ok(Vec::new()) } else { self.around_line(&rings[0].0) };

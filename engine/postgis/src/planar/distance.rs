@@ -109,7 +109,14 @@ pub fn clearance(parts: Parts) -> PgResult<Option<Pair>> {
             if best.is_some_and(|best| span(best) <= squared.sqrt()) {
                 break;
             }
-            let others = [line.start, line.end, foot(*line, at)].into_iter().filter(|other| *other != at);
+            let other = if at == line.start {
+                line.end
+            } else if at == line.end {
+                line.start
+            } else {
+                foot(*line, at)
+            };
+            let others = (line.start != at || line.end != at).then_some(other);
             best = shortest(best.into_iter().chain(others.map(|other| [at, other])));
         }
     }

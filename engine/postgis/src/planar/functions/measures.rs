@@ -130,6 +130,9 @@ fn angle(from: Option<f64>, to: Option<f64>) -> Option<f64> {
 }
 
 fn point_on_surface(g: &Geometry) -> PgResult<Geometry> {
+    if g.is_empty() {
+        return Ok(g.with(Shape::Point(None)));
+    }
     let parts = Parts::of(&g.shape)?;
     let found = Shape::Point(interior_point(&parts).map(Coord::from));
     if parts.polygons.is_empty() { result_from(&[g], found) } else { Ok(flat_result(g.srid, found)) }
