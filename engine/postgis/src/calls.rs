@@ -1,7 +1,7 @@
 //! From closures to SQL functions. Each runs under [`guard`].
 
 use crate::model::Geometry;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_extensions::calls::{array, record};
 use redoubt_extensions::definition::{Aggregate, Definition};
 use redoubt_functions::extension::{Code, FromDatum, IntoDatum};
@@ -72,7 +72,7 @@ pub fn error(message: impl Into<String>) -> PgError {
 
 /// Sends a NOTICE.
 pub fn notice(env: &dyn Env, message: impl Into<String>) {
-    env.notice(PgError::new(code::SUCCESSFUL_COMPLETION, message));
+    env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
 }
 
 /// The elements of a `geometry[]` that are not NULL.

@@ -16,7 +16,7 @@ mod xml;
 use crate::calls::{argument, error, guard};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::types::{self, with_valid_srid};
-use crate::{scalar, systems};
+use crate::{scalar, spatial};
 use Dialect::{Extended, Iso};
 use number::DECIMALS;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -156,7 +156,7 @@ fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String
     if srid == 0 {
         return Ok(None);
     }
-    let (authority, code) = systems::authority(env, srid)?
+    let (authority, code) = spatial::authority(env, srid)?
         .ok_or_else(|| error(format!("SRID {srid} unknown in spatial_ref_sys table")))?;
     Ok(Some(if as_urn {
         format!("urn:ogc:def:crs:{authority}::{code}")

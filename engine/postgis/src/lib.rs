@@ -11,6 +11,7 @@ mod formats;
 mod grids;
 mod management;
 pub mod model;
+mod not_built;
 mod planar;
 mod spatial;
 pub mod stored;
@@ -18,7 +19,6 @@ mod types;
 
 use redoubt_extensions::Extension;
 use redoubt_extensions::definition::Definition;
-use spatial as systems;
 
 /// The extension, under the version of PostGIS whose answers it gives.
 pub const EXTENSION: Extension = Extension {
@@ -41,4 +41,5 @@ fn define(x: &mut Definition) {
     planar::define(x);
     spatial::define(x);
     management::define(x);
+    not_built::define(x);
 }

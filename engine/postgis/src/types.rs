@@ -7,7 +7,7 @@ use crate::calls::{error, guard, notice};
 use crate::formats::{Dialect, geojson, is_closed, wkb, wkt};
 use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84};
 use crate::stored::{Stored, sort_position};
-use crate::{scalar, systems};
+use crate::{scalar, spatial};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::invalid_parameter;
 use redoubt_extensions::definition::{COMPARISONS, Definition};
@@ -145,7 +145,7 @@ pub(crate) fn latitude(degrees: f64) -> f64 {
 fn geographic_srid(srid: i32, env: &dyn Env) -> PgResult<i32> {
     match valid_srid(srid, env) {
         0 | WGS84 => Ok(WGS84),
-        srid if systems::is_geographic(env, srid)? => Ok(srid),
+        srid if spatial::is_geographic(env, srid)? => Ok(srid),
         _ => Err(invalid_parameter("Only lon/lat coordinate systems are supported in geography.")),
     }
 }

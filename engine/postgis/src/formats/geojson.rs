@@ -4,7 +4,7 @@ use super::number::{DECIMALS, push_all, separated};
 use super::{check_kinds, operand, system_name};
 use crate::calls::error;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84, deeper};
-use crate::{scalar, systems};
+use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::calls::{call, invalid_parameter};
 use redoubt_extensions::definition::Definition;
@@ -53,7 +53,7 @@ pub(super) fn define(x: &mut Definition) {
 
 pub(crate) fn to_json(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let g = Geometry::from_datum(value)?;
-    let is_known = g.srid != 0 && systems::authority(env, g.srid)?.is_some();
+    let is_known = g.srid != 0 && spatial::authority(env, g.srid)?.is_some();
     write(&g, DECIMALS, if is_known { SHORT_CRS } else { 0 }, env)
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geo
             let mut parts = name.trim_start_matches("urn:ogc:def:crs:").split(':');
             match (parts.next(), parts.next_back().and_then(|code| code.parse().ok())) {
                 (Some(authority), Some(code)) => {
-                    systems::srid_of(env, &authority.to_ascii_uppercase(), code)?.unwrap_or(0)
+                    spatial::srid_of(env, &authority.to_ascii_uppercase(), code)?.unwrap_or(0)
                 }
                 _ => 0,
             }

@@ -6,7 +6,7 @@ use super::{check_kinds, operand};
 use crate::calls::{error, notice};
 use crate::edit::collections::homogenized;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
-use crate::{scalar, systems};
+use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::{Datum, Env, memory};
@@ -28,7 +28,7 @@ fn write(g: Geometry, decimals: i32, prefix: &str, env: &dyn Env) -> PgResult<Op
     let g = match g.srid {
         0 => return Err(error("ST_AsKML: Input geometry has unknown (0) SRID")),
         WGS84 => g,
-        _ => systems::transform(env, g, WGS84)?,
+        _ => spatial::transform(env, g, WGS84)?,
     };
     if g.is_empty() {
         return Ok(None);

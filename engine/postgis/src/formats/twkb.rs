@@ -4,7 +4,7 @@ use super::{check_kinds, is_closed};
 use crate::calls::{Geometries, argument, error, guard};
 use crate::edit::collections::collect;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
-use crate::{scalar, systems};
+use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
@@ -61,7 +61,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
     check_kinds(&g.shape, "ST_AsTWKB", &[Kind::Triangle, Kind::Tin])?;
     let plane = match argument(options, 0)? {
         Some(decimals) => decimals,
-        None if g.srid != 0 && systems::is_geographic(ctx.env, g.srid)? => 5,
+        None if g.srid != 0 && spatial::is_geographic(ctx.env, g.srid)? => 5,
         None => 0,
     };
     let decimals = [

@@ -4,7 +4,7 @@ use crate::calls::error;
 use crate::formats::is_closed;
 use crate::formats::xml::{Element, position, tuples};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
-use crate::systems;
+use crate::spatial;
 use crate::types::valid_srid;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, interrupts, memory};
@@ -73,10 +73,10 @@ impl<'a> Reader<'a> {
                 || name.starts_with("EPSG:")
                 || name.starts_with("http://www.opengis.net/gml/srs/epsg.xml#");
             scope.srid = name.rsplit([':', '#']).next().and_then(|code| code.parse().ok()).unwrap_or(0);
-            if !is_known || systems::authority(self.env, scope.srid)?.is_none() {
+            if !is_known || spatial::authority(self.env, scope.srid)?.is_none() {
                 return Err(error("unknown spatial reference system"));
             }
-            scope.is_latitude_first = is_urn && systems::is_geographic(self.env, scope.srid)?;
+            scope.is_latitude_first = is_urn && spatial::is_geographic(self.env, scope.srid)?;
             if self.srid == 0 {
                 self.srid = scope.srid;
             }
@@ -176,7 +176,7 @@ impl<'a> Reader<'a> {
             let part = if scope.srid == 0 || scope.srid == self.srid {
                 part
             } else {
-                systems::transform(self.env, part, self.srid)?
+                spatial::transform(self.env, part, self.srid)?
             };
             path.extend(part.shape.coords());
         }
