@@ -95,6 +95,9 @@ fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
     let Some(disk) = Disk::of_size("1G") else { return };
     let server = start(&disk, 1, &[]);
     server.psql(NOISE);
+    // So the next start has reserved values to skip.
+    server.psql("CREATE SEQUENCE s");
+    server.psql("DO $$ BEGIN FOR i IN 1..5 LOOP PERFORM nextval('s'); COMMIT; END LOOP; END $$");
     let (filling, mut acknowledged) = (disk.fill(0), 0);
     // Too little to leave before its commit does.
     let insert = "INSERT INTO ballast SELECT bytes FROM noise LIMIT 50";
@@ -108,8 +111,10 @@ fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
     server.kill();
     let server = start(&disk, 1, &[]);
     assert_eq!(server.psql("SELECT count(*) FROM ballast"), acknowledged.to_string());
+    assert_eq!(server.psql("SELECT last_value FROM s"), "33");
     drop(filling);
     wait_until("writes resume", || server.try_psql(insert).is_ok());
+    assert_eq!(server.psql("SELECT nextval('s')"), "34");
     server.assert_integrity();
 }
 
