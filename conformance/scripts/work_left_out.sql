@@ -68,3 +68,8 @@ SELECT pg_stat_get_xact_tuples_fetched('wares_name_idx'::regclass) - :before BET
 COMMIT;
 -- The width of a column is what ANALYZE has found.
 SELECT plan -> 'Plan Width' FROM plan_of('SELECT name FROM wares');
+-- A subquery that runs once gives an index its value, even if it is volatile.
+CREATE SEQUENCE turn;
+SELECT * FROM run($$SELECT name FROM wares WHERE id = (SELECT nextval('turn'))$$, 10);
+SELECT * FROM run($$SELECT name FROM wares WHERE id = (SELECT nextval('turn')) OR id = (SELECT 9)$$, 12);
+SELECT currval('turn');

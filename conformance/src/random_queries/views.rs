@@ -6,7 +6,7 @@ use super::nesting::{SETTINGS, TABLES};
 const MAX_DEPTH: usize = 2;
 /// The tables are so small that look-ups for each outer row pay only if rows are dear.
 const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
-                        SET enable_material = off; SET redoubt.executor = row;";
+                        SET redoubt.executor = row;";
 
 impl RandomQueries {
     /// A statement, with settings that end with it.

@@ -197,7 +197,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a comparison value is fixed while the index is read.
     pub(super) fn is_index_value(&self, range: usize, expr: &Expr) -> bool {
-        !self.local_relids(expr).contains(range) && !inspect::is_volatile(expr)
+        !self.local_relids(expr).contains(range) && !inspect::varies_by_row(expr)
     }
 
     /// The conditions of joins that a scan of the table may test for outer rows.

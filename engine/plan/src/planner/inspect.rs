@@ -16,6 +16,22 @@ pub(crate) fn is_volatile_query(query: &Query) -> bool {
     visit::any_in_query(query, &mut calls_volatile)
 }
 
+/// Whether it may have another value for each row. A volatile call in a subquery that runs once does not count.
+pub(crate) fn varies_by_row(expr: &Expr) -> bool {
+    let mut varies = false;
+    visit::visit(expr, 0, &mut |node, depth| {
+        varies |= calls_volatile(node, depth);
+        !matches!(node, Expr::SubLink(link) if runs_once(link))
+    });
+    varies
+}
+
+/// All copies of such a subquery share one plan and one value.
+pub(super) fn runs_once(link: &SubLink) -> bool {
+    matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
+        && super::sublink::outer_ranges(&link.query).is_empty()
+}
+
 /// Whether it matters how often or how far a query runs. What a stored WITH query calls is out of sight here.
 pub(crate) fn may_have_effects(query: &mut Query) -> bool {
     is_volatile_query(query) || reads_ctes(query) || any_level(query, |level| !level.row_marks.is_empty())

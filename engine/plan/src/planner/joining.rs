@@ -28,7 +28,10 @@ impl LevelPlanner<'_, '_> {
     /// Plans all base relations and joins them.
     pub(crate) fn plan_joins(&mut self, items: Vec<JoinItem>) -> PgResult<Vec<Rc<Path>>> {
         // The tables of an inheritance tree are planned with their item.
-        for range in self.from.iter().collect::<Vec<_>>() {
+        let mut ranges = Vec::from_iter(self.from.iter());
+        // What a driven subquery costs depends on how many rows the others have.
+        ranges.sort_by_key(|range| self.bases[range].unplanned.is_some());
+        for range in ranges {
             self.plan_base(range)?;
             let base = &self.bases[&range];
             let rel = JoinRel { rows: base.rows, width: base.width, paths: base.paths.clone() };

@@ -179,14 +179,8 @@ fn is_repeatable(expr: &Expr) -> bool {
     !inspect::is_volatile(expr)
         && !inspect::returns_set(expr)
         && !visit::any(expr, &mut |node, depth| {
-            depth == 0 && matches!(node, Expr::SubLink(link) if !runs_once(link))
+            depth == 0 && matches!(node, Expr::SubLink(link) if !inspect::runs_once(link))
         })
-}
-
-/// All copies of such a subquery share one plan and one value.
-fn runs_once(link: &SubLink) -> bool {
-    matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
-        && super::sublink::outer_ranges(&link.query).is_empty()
 }
 
 /// The place in the target list of an output column; none for the whole row.
