@@ -42,7 +42,7 @@ def wait_for(what, check):
                 return answer
         except CommandFailed as error:
             failure = error
-        time.sleep(1)
+        time.sleep(2)
     raise AssertionError(f"waited in vain until {what}") from failure
 
 

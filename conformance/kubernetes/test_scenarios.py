@@ -66,8 +66,10 @@ def writer():
 
 def is_whole():
     """The condition alone may be from before the accident."""
-    cluster, running = get("cluster", "shop"), pods(MEMBERS)
-    if not holds("Settled", cluster) or not all(holds("Ready", pod) for pod in running.values()):
+    if not holds("Settled", cluster := get("cluster", "shop")):
+        return False
+    running = pods(MEMBERS)
+    if not all(holds("Ready", pod) for pod in running.values()):
         return False
     said, instances = status(), cluster["spec"]["readers"] + 1
     counts = [len(running), len(said.get("members", [])), 6 + len(said["instances"])]
