@@ -1,6 +1,6 @@
 //! Where members can be reached.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::{fmt, io};
@@ -8,9 +8,6 @@ use std::{fmt, io};
 use parking_lot::Mutex;
 use redoubt_node::{MAX_SHARDS, Placement};
 use redoubt_protocol::NodeId;
-
-/// Questions that may wait for the resolver's thread. They are asked again anyway.
-const WAITING: usize = 64;
 
 /// Where one start of a node listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,16 +54,19 @@ pub trait Addresses: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct Resolver {
     known: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
-    questions: mpsc::SyncSender<NodeId>,
+    /// A node is in the queue once. With a slow store, the questions for one that is gone would keep all others out.
+    queued: Arc<Mutex<HashSet<NodeId>>>,
+    questions: mpsc::Sender<NodeId>,
 }
 
 impl Resolver {
     pub(crate) fn start(addresses: Arc<dyn Addresses>) -> io::Result<Self> {
-        let (questions, asked) = mpsc::sync_channel(WAITING);
-        let resolver = Self { known: Arc::default(), questions };
-        let known = Arc::clone(&resolver.known);
+        let (questions, asked) = mpsc::channel();
+        let resolver = Self { known: Arc::default(), queued: Arc::default(), questions };
+        let (known, queued) = (Arc::clone(&resolver.known), Arc::clone(&resolver.queued));
         std::thread::Builder::new().name("redoubt-resolve".into()).spawn(move || {
             for node in asked {
+                queued.lock().remove(&node);
                 if let Some(address) = addresses.address(node) {
                     known.lock().insert(node, address);
                 }
@@ -77,7 +77,33 @@ impl Resolver {
 
     /// The last answer, while the question is put again.
     pub(crate) fn ask(&self, node: NodeId) -> Option<NodeAddress> {
-        let _ = self.questions.try_send(node);
+        if self.queued.lock().insert(node) {
+            let _panic_was_reported = self.questions.send(node);
+        }
         self.known.lock().get(&node).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It answers only when the test takes the question.
+    struct Slow(mpsc::SyncSender<u16>);
+
+    impl Addresses for Slow {
+        fn address(&self, node: NodeId) -> Option<NodeAddress> {
+            self.0.send(node.get()).ok().and(None)
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_gone_does_not_keep_another_waiting() {
+        let (tell, asked) = mpsc::sync_channel(0);
+        let resolver = Resolver::start(Arc::new(Slow(tell))).expect("a thread");
+        for node in [1; 100].into_iter().chain([2]) {
+            resolver.ask(NodeId::new(node));
+        }
+        assert!(asked.iter().take(3).any(|node| node == 2));
     }
 }

@@ -13,6 +13,8 @@ use crate::link::Link;
 /// The least and the most time between two looks at the address of a node that is not connected. In between it is a
 /// sixteenth of the time for which it has not been.
 const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+/// After a minute that grows slowly up to this, for the node may have been replaced, and each look is a request to the store.
+const RAREST_LOOK: Duration = Duration::from_secs(5);
 /// The least and the most time between two attempts at the same address.
 const ATTEMPTS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
@@ -64,7 +66,8 @@ impl Dialler {
         if self.is_up || now < self.look_at {
             return;
         }
-        self.look_at = now + ((now - self.down_since) / 16).clamp(LOOKS.0, LOOKS.1);
+        let away = now - self.down_since;
+        self.look_at = now + (away / 16).clamp(LOOKS.0, (away / 300).clamp(LOOKS.1, RAREST_LOOK));
         let Some(address) = resolver.ask(self.node) else { return };
         if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.dial_at) {
             return;
