@@ -210,6 +210,16 @@ class Scenarios(unittest.TestCase):
         finally:
             os.kill(api, signal.SIGCONT)
 
+    def test_lost_metadata_are_rebuilt(self):
+        numbers = members()
+        kubectl("patch", "secret/shop-metadata", "--type=merge", "-p", '{"data": null}')
+        kill_operator()
+        self.load.goes_on()
+        self.assertNotIn("members", status())
+        kubectl("exec", "shop-node-a-0", "--", "sh", "-c", "redoubt cluster rebuild -D $PGDATA")
+        wait_for("a switchover", lambda: kubectl("exec", "shop-instance-0", "--", "sh", "-c", "redoubt ctl failover -D $PGDATA"))
+        self.assertEqual(members(), numbers)
+
     def test_a_second_cluster_is_restored_to_a_point_in_time(self):
         before, moment = self.load.acknowledged(), sql(uri(), "SELECT clock_timestamp()")
         # A commit has its time a little before it can be seen. Each client's next ones are later than the moment.
