@@ -7,7 +7,7 @@ use redoubt_conformance::{Server, scratch_dir};
 
 /// Values of every dimension, with empty ones and NULLs. On the globe, half of them crowd around a pole or the date line.
 const TABLE: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometry, e geography);
-    CREATE FUNCTION row_for(id int) RETURNS t LANGUAGE sql AS $$
+    CREATE FUNCTION row_for(id int) RETURNS t IMMUTABLE LANGUAGE sql AS $$
         SELECT id, (ARRAY[ST_Point(x, y), ST_PointZ(x, y, id % 9), ST_PointM(x, y, id % 9), ST_PointZM(x, y, 1, id % 9), 'POINT EMPTY',
                           ST_MakeEnvelope(x, y, x + 9, y + 5), ST_MakeLine(ST_PointZ(x, y, 0), ST_PointZ(y, 3, 5))])[abs(id) % 8],
             (ARRAY[ST_Point(x * 3.6, y * 1.8), ST_Point(x * 3.6, 89 + y / 50), ST_Point(sign(x) * 180 - x / 20, y / 20), 'POINT EMPTY',
