@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// Operators that uniting or intersecting two bitmaps costs.
 const COMBINE_OPERATORS: f64 = 100.0;
+/// The search for an intersection tries each pair, so it takes only so many of the cheapest bitmaps.
+const MAX_CANDIDATES: usize = 20;
 
 impl LevelPlanner<'_, '_> {
     /// Adds the best bitmap scan of a table by its own restrictions, if an index helps.
@@ -225,10 +227,11 @@ impl LevelPlanner<'_, '_> {
             let cost = self.bitmap_cost(a).total_cmp(&self.bitmap_cost(b));
             cost.then(a.selectivity.total_cmp(&b.selectivity))
         });
+        candidates.truncate(MAX_CANDIDATES);
         let mut best: Option<(f64, Rc<BitmapPath>)> = None;
         for (at, first) in candidates.iter().enumerate() {
             let mut chosen = first.clone();
-            let mut cost = self.bitmap_heap(range, &chosen, clauses, loops)?.total;
+            let mut cost = self.heap_cost(range, &chosen, clauses, loops)?.1;
             let mut parts = vec![first.clone()];
             for other in &candidates[at + 1..] {
                 let overlaps = parts.iter().any(|part| {
@@ -239,7 +242,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 parts.push(other.clone());
                 let both = Rc::new(self.intersection(range, &parts));
-                let new_cost = self.bitmap_heap(range, &both, clauses, loops)?.total;
+                let new_cost = self.heap_cost(range, &both, clauses, loops)?.1;
                 if new_cost < cost {
                     (cost, chosen) = (new_cost, both);
                 } else {
@@ -264,14 +267,14 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Reading the rows of a bitmap (`cost_bitmap_heap_scan`).
-    fn bitmap_heap(
+    /// The startup and the total cost of reading the rows of a bitmap (`cost_bitmap_heap_scan`).
+    fn heap_cost(
         &self,
         range: usize,
-        bitmap: &Rc<BitmapPath>,
+        bitmap: &BitmapPath,
         clauses: &[Rc<Clause>],
         loops: f64,
-    ) -> PgResult<Path> {
+    ) -> PgResult<(f64, f64)> {
         let settings = self.builder.ctx.settings;
         let base = &self.bases[&range];
         let tuples = clamp_rows(bitmap.selectivity * base.tuples);
@@ -292,6 +295,18 @@ impl LevelPlanner<'_, '_> {
             startup += DISABLE_COST;
         }
         let run = pages * per_page + (settings.cpu_tuple_cost + quals.total) * tuples;
+        Ok((startup, startup + run))
+    }
+
+    /// Reading the rows of a bitmap.
+    fn bitmap_heap(
+        &self,
+        range: usize,
+        bitmap: &Rc<BitmapPath>,
+        clauses: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Path> {
+        let (base, (startup, total)) = (&self.bases[&range], self.heap_cost(range, bitmap, clauses, loops)?);
         let mut guaranteed = Vec::new();
         bitmap.clauses(&mut guaranteed);
         for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
@@ -315,7 +330,7 @@ impl LevelPlanner<'_, '_> {
             outer: base.lateral.clone(),
             rows: base.rows,
             startup,
-            total: startup + run,
+            total,
             width: base.width,
             order: Vec::new(),
         })
