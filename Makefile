@@ -131,7 +131,7 @@ test-all:
 conformance: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin conformance -- \
-	    $(if $(ACCEPT),--accept) $(if $(CONTRIB),--contrib) $(if $(WORK),--work) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
+	    $(if $(ACCEPT),--accept) $(if $(CONTRIB),--contrib) $(if $(POSTGIS),--postgis) $(if $(WORK),--work) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
 
 ratchet: build
 	@tools/install-client

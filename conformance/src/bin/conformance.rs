@@ -5,12 +5,13 @@
 //! the others read) and every difference is shown. `--accept` writes the lists in `passing/`.
 //! `--executor=datafusion` asks every query of these files in both executors and compares the answers.
 //! `--contrib` runs the suites of PL/pgSQL and the other extensions alone, or of the named ones.
+//! `--postgis` runs PostGIS's suite alone, or the named files of it.
 //! `--work` runs the suite on both servers, and lists the statements that read ten times PostgreSQL's blocks.
 
 use redoubt_conformance::{
-    BothExecutors, COUNTING_WORK, Compared, Contrib, Difference, Expected, FileRun, Reference, Run, Score,
-    Suite, Target, Todo, compare_work, draw, judge, project_path, readable_copy, redoubt_binary, scratch_dir,
-    unused_port,
+    BothExecutors, COUNTING_WORK, Compared, Contrib, Difference, Expected, FileRun, PostgisSuite, Reference,
+    Run, Score, Suite, Target, Todo, compare_work, draw, judge, project_path, readable_copy, redoubt_binary,
+    scratch_dir, unused_port,
 };
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -20,6 +21,7 @@ use std::process::{Command, ExitCode};
 const BOTH: &str = "--executor=datafusion";
 /// Runs the extensions' suites.
 const CONTRIB: &str = "--contrib";
+const POSTGIS: &str = "--postgis";
 const WORK: &str = "--work";
 /// How many reasons for not running in DataFusion are shown.
 const REASONS: usize = 60;
@@ -30,13 +32,14 @@ fn main() -> ExitCode {
     let has = |name: &str| options.iter().any(|option| option == name);
     let (accept, both) = (has("--accept"), has(BOTH));
     if let Some(unknown) =
-        options.iter().find(|option| !["--accept", BOTH, CONTRIB, WORK].contains(&option.as_str()))
+        options.iter().find(|option| !["--accept", BOTH, CONTRIB, POSTGIS, WORK].contains(&option.as_str()))
     {
         eprintln!("conformance: {unknown} is not an option");
         return ExitCode::from(2);
     }
     let result = match (both, names.is_empty()) {
         _ if has(CONTRIB) => contrib(&names, accept),
+        _ if has(POSTGIS) => postgis(&names, accept),
         _ if has(WORK) => work(),
         (true, _) => in_both_executors(&names),
         (false, true) => everything(accept),
@@ -128,7 +131,8 @@ fn everything(accept: bool) -> Result<(), String> {
     if accept {
         accept_passing(&suite, &score)?;
     }
-    contrib(&[], accept)
+    contrib(&[], accept)?;
+    postgis(&[], accept)
 }
 
 /// What the server was asked last: what it died or hung of.
@@ -244,6 +248,34 @@ fn contrib(names: &[String], accept: bool) -> Result<(), String> {
         return Err("the server fell".into());
     }
     if accept && names.is_empty() { write(&suite, "passing/contrib", &passing) } else { Ok(()) }
+}
+
+/// Scores PostGIS's suite; or runs the named files, and shows the lines that differ.
+fn postgis(names: &[String], accept: bool) -> Result<(), String> {
+    let suite = PostgisSuite::start()?;
+    let files = if names.is_empty() { suite.files()? } else { names.to_vec() };
+    let (mut passing, mut matched, mut total) = (Vec::new(), 0, 0);
+    for name in &files {
+        let run = suite.file(name)?;
+        let right = run.total - run.missing.len();
+        (matched, total) = (matched + right, total + run.total);
+        if run.passed {
+            passing.push(format!("{name}\n"));
+        } else {
+            println!("postgis/{name}: {right} of {} lines", run.total);
+        }
+        if !names.is_empty() {
+            print!("{}", run.differences());
+        }
+    }
+    let score = format!("{} of {} files, {matched} of {total} lines", passing.len(), files.len());
+    println!("{:20} {score}", "postgis");
+    if !accept || !names.is_empty() {
+        return Ok(());
+    }
+    let path = project_path("conformance/passing/postgis");
+    std::fs::write(&path, format!("# {score}\n{}", passing.concat()))
+        .map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Asks the queries of the named files, or of all, in both executors.

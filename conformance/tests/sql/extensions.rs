@@ -156,7 +156,7 @@ fn what_is_not_built_says_so() {
     });
     server.psql("DROP EXTENSION citext");
     for (statement, named) in [
-        ("CREATE EXTENSION postgis", "postgis"),
+        ("CREATE EXTENSION postgis_raster", "postgis_raster"),
         ("COPY (SELECT) TO stdout (FORMAT parquet)", "parquet"),
         ("CREATE EXTENSION citext VERSION '1.0'", "1.0"),
         ("SELECT digest('a', 'sha3-256')", "sha3-256"),

@@ -21,6 +21,7 @@ mod leniencies;
 mod modules;
 mod orders;
 mod plans;
+mod postgis_types;
 mod psql;
 mod queries;
 mod ratchet;

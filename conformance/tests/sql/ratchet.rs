@@ -2,7 +2,10 @@
 //! `conformance/passing/` lists are run again. Without a network, and with no suite fetched before,
 //! the test says SKIPPED and why.
 
-use redoubt_conformance::{Contrib, FileRun, Run, Suite, Target, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{
+    Contrib, FileRun, PostgisSuite, Run, Suite, Target, project_path, redoubt_binary, say_skipped,
+    scratch_dir, unused_port,
+};
 
 /// What passes. A version that has a file `slice` runs only what that names, except in `make ratchet`.
 fn listed(suite: &Suite, name: &str) -> Vec<String> {
@@ -101,4 +104,17 @@ fn check_extensions(major: u32) {
         }
     }
     assert!(listed.is_empty(), "listed, but not in the suites: {listed:?}");
+}
+
+#[test]
+fn what_passed_of_the_postgis_suite_passes() {
+    let suite = match PostgisSuite::start() {
+        Ok(suite) => suite,
+        Err(reason) => return say_skipped("the ratchet of PostGIS's suite", &reason),
+    };
+    // The first line is the score.
+    for name in &lines(&project_path("conformance/passing/postgis"))[1..] {
+        let run = suite.file(name).unwrap_or_else(|error| panic!("{error}"));
+        assert!(run.passed, "{name} fails:\n{}", run.differences());
+    }
 }
