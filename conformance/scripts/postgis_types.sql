@@ -25,7 +25,8 @@ SELECT ST_AsText(ST_Point(n, -n)), ST_AsText(ST_Point(n, -n), 2) FROM unnest('{0
 SELECT 'LINESTRING(3 4)'::geometry;
 SELECT 'POLYGON((1 1,2 2,3 1,4 4))'::geometry;
 SELECT 'LINESTRING(3 4,5 6 7)'::geometry;
-SELECT ST_AsEWKT('POINT(200 95)'::geography);
+SELECT ST_AsEWKT(ST_GeogFromText('POINT(200 95)'));
+SELECT ST_AsEWKT(ST_GeomFromGML('<Point srsName="urn:ogc:def:crs:EPSG::' || srid || '"><pos>3 4</pos></Point>')) FROM unnest('{4326,3035,32633}'::int[]) srid;
 SELECT 'SRID=3857;POINT(2 5)'::geography;
 -- Order, which is also that of the stored bytes
 SELECT id, _ST_SortableHash(g) FROM shapes WHERE id <> 3 ORDER BY g;
@@ -42,7 +43,7 @@ SELECT (ST_Dump(g)).path, (ST_DumpSegments(g)).path FROM shapes WHERE id = 10;
 SELECT ST_AsEWKT(ST_Collect(p)), ST_AsEWKT(ST_MakePolygon(ST_MakeLine(p ORDER BY n DESC))) FROM generate_series(0, 3) n, ST_Point(n % 3, n * n % 9, 4326) p;
 SELECT ST_AsEWKT(e, 3) FROM simple, unnest(ARRAY[ST_Boundary(g), ST_Multi(ST_Reverse(g)), ST_SnapToGrid(g, 4), ST_RemoveRepeatedPoints(g),
     ST_Normalize(g), ST_CollectionHomogenize(ST_ForcePolygonCW(g)), ST_CollectionExtract(g, 1), ST_Rotate(ST_Force3D(g, 5), 1, 2, 3)]) e;
-SELECT ST_AsText(ST_CurveToLine(g, 2), 3) FROM shapes WHERE ST_HasArc(g);
+SELECT ST_AsText(ST_CurveToLine(g, 2), 3) FROM shapes WHERE id IN (11, 12);
 SELECT ST_AsText(ST_RemovePoint(ST_SetPoint(ST_AddPoint(g, 'POINT(0 1)', 1), -1, 'POINT(6 6)'), 0)) FROM shapes WHERE id = 5;
 SELECT ST_AsEWKT(ST_TileEnvelope(3, 4, 2, margin => 0.1), 6);
 SELECT i, j, ST_AsText(geom, 3) FROM ST_HexagonGrid(2, 'LINESTRING(-1.5 1,2 2)');

@@ -59,6 +59,7 @@ impl PostgisSuite {
                 "-Atq",
                 "-vVERBOSITY=terse",
                 "-vschema=public.",
+                &format!("-vtmpfile='{}.copy'", printed.display()),
                 &format!("-vregdir={}", self.root.display()),
             ]);
             psql.current_dir(&core).env("PGOPTIONS", "-c statement_timeout=120s");

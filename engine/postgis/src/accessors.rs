@@ -64,7 +64,10 @@ fn define_parts(x: &mut Definition) {
     x.function("st_numgeometries(geometry) int4", scalar!(|g: Geometry| members(&g.shape).len() as i32));
     x.function(
         "st_geometryn(geometry, int4) geometry",
-        scalar!(|g: Geometry, n: i32| nth(members(&g.shape), n).map(|member| g.with(member))),
+        scalar!(|g: Geometry, n: i32| match g.kind() {
+            Kind::CompoundCurve | Kind::CurvePolygon => (n == 1 && !g.is_empty()).then_some(g),
+            _ => nth(members(&g.shape), n).map(|member| g.with(member)),
+        }),
     );
     x.function(
         "st_numpatches(geometry) int4",
@@ -194,7 +197,7 @@ fn is_closed(shape: &Shape, dims: Dims) -> bool {
                 let (a, b) = (place(edge[0]), place(edge[1]));
                 *faces_at.entry((a.min(b), a.max(b))).or_default() += 1;
             }
-            dims.z && faces.len() > 3 && faces_at.iter().all(|((a, b), count)| a == b || *count == 2)
+            dims.z && faces.len() > 3 && faces_at.iter().all(|((a, b), count)| a != b && *count == 2)
         }
         Shape::Collection(_, members) => members.iter().all(|member| is_closed(member, dims)),
         _ => shape.paths().all(|path| ends_meet(path.iter().copied())),

@@ -49,7 +49,8 @@ fn as_curve(shape: Shape) -> Shape {
     }
 }
 
-fn without_surfaces(shape: Shape) -> Shape {
+/// With polygons in place of triangles, and plain collections of faces.
+pub(crate) fn without_surfaces(shape: Shape) -> Shape {
     match shape {
         Shape::Triangle(ring) => Shape::Polygon(Vec::from_iter((!ring.is_empty()).then_some(ring))),
         Shape::Collection(Kind::Tin | Kind::PolyhedralSurface | Kind::GeometryCollection, members) => {

@@ -1,4 +1,4 @@
-//! Versions, and the views and functions that describe and change spatial columns.
+//! Versions, short forms of other functions, and the views and functions that describe and change spatial columns.
 
 use crate::{EXTENSION, scalar};
 use redoubt_extensions::definition::Definition;
@@ -34,6 +34,11 @@ pub(crate) fn define(x: &mut Definition) {
             let (version, major) = (EXTENSION.version, PostgresVersion::current().major());
             format!(r#"POSTGIS="{version} Redoubt" [EXTENSION] PGSQL="{major}0" GEOS="{GEOS}" PROJ="{PROJ}""#)
         }),
+    );
+    x.sql_function("equals(geom1 geometry, geom2 geometry) bool", "@postgis.st_equals($1, $2)");
+    x.sql_function(
+        "st_distancespheroid(geom1 geometry, geom2 geometry) float8",
+        "@postgis.st_distance(@postgis.geography($1), @postgis.geography($2), true)",
     );
     x.scripts.push(include_str!("../scripts/columns.sql"));
 }

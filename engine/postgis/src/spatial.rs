@@ -14,7 +14,7 @@ mod support;
 mod surface;
 mod system;
 
-pub(crate) use reference::{authority, is_geographic, srid_of, transform};
+pub(crate) use reference::{authority, is_geographic, is_north_first, srid_of, transform};
 
 use redoubt_extensions::definition::Definition;
 

@@ -65,7 +65,14 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
             return Err(error("Cannot ST_Collect geometries with differing dimensionality."));
         }
     }
-    Ok(Some(Geometry { srid, dims, shape: Shape::collect(all.into_iter().map(|g| g.shape).collect()) }))
+    let is_composite = matches!(first.shape, Shape::Collection(..));
+    let members = all.into_iter().map(|g| g.shape).collect();
+    let shape = if is_composite {
+        Shape::Collection(Kind::GeometryCollection, members)
+    } else {
+        Shape::collect(members)
+    };
+    Ok(Some(Geometry { srid, dims, shape }))
 }
 
 /// The simplest form: at most one member for each kind, and no collection of one.

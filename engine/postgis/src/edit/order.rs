@@ -1,7 +1,7 @@
 //! The direction of lines and rings, and the order of members.
 
 use crate::calls::error;
-use crate::curves::linearized;
+use crate::curves::{linearized, without_surfaces};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
@@ -29,7 +29,11 @@ pub(super) fn define(x: &mut Definition) {
         "st_normalize(geom geometry) geometry",
         scalar!(|g: Geometry| {
             edited(
-                Geometry { srid: g.srid, dims: Dims { m: false, ..g.dims }, shape: linearized(g.shape)? },
+                Geometry {
+                    srid: g.srid,
+                    dims: Dims { m: false, ..g.dims },
+                    shape: without_surfaces(linearized(g.shape)?),
+                },
                 normalize,
             )
         }),
@@ -58,27 +62,33 @@ fn runs_against(ring: &[Coord], clockwise: bool) -> bool {
     if clockwise { area > 0.0 } else { area < 0.0 }
 }
 
-/// Holes run against their shell.
+/// Holes run against their shell. The faces of solids keep their sides.
 fn orient(shape: &mut Shape, clockwise: bool) {
-    shape.edit_leaves(&mut |leaf| {
-        let rings = match leaf {
-            Shape::Polygon(rings) => &mut rings[..],
-            Shape::Triangle(ring) => std::slice::from_mut(ring),
-            _ => return,
-        };
-        rings
-            .iter_mut()
-            .enumerate()
-            .filter(|(at, ring)| runs_against(ring, clockwise == (*at == 0)))
-            .for_each(|(_, ring)| ring.reverse());
-    });
+    let rings = match shape {
+        Shape::Polygon(rings) => &mut rings[..],
+        Shape::Triangle(ring) => std::slice::from_mut(ring),
+        Shape::Collection(Kind::MultiPolygon | Kind::GeometryCollection, members) => {
+            return members.iter_mut().for_each(|member| orient(member, clockwise));
+        }
+        _ => return,
+    };
+    for (at, ring) in rings.iter_mut().enumerate() {
+        if runs_against(ring, clockwise == (at == 0)) {
+            ring.reverse();
+        }
+    }
 }
 
 fn is_oriented(shape: &Shape, clockwise: bool) -> bool {
-    let surfaces = shape.leaves().filter(|leaf| matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_)));
-    !surfaces
-        .flat_map(|surface| surface.paths().enumerate())
-        .any(|(at, ring)| runs_against(ring, clockwise == (at == 0)))
+    match shape.kind() {
+        Kind::Polygon | Kind::Triangle => {
+            shape.paths().enumerate().all(|(at, ring)| runs_against(ring, clockwise != (at == 0)))
+        }
+        Kind::MultiPolygon | Kind::GeometryCollection => {
+            shape.members().iter().all(|member| is_oriented(member, clockwise))
+        }
+        _ => true,
+    }
 }
 
 /// Paths begin at their least position, shells run clockwise, and holes and members descend.
@@ -93,7 +103,7 @@ fn normalize(shape: &mut Shape) {
         }
     };
     match shape {
-        Shape::LineString(path) | Shape::Triangle(path) if is_closed(path) => normalize_ring(path, true),
+        Shape::LineString(path) if is_closed(path) => normalize_ring(path, true),
         Shape::LineString(path)
             if first_difference(path.iter(), path.iter().rev(), compare_coords).is_gt() =>
         {
@@ -147,11 +157,12 @@ fn begin_at(ring: &mut Vec<Coord>, start: usize) {
 
 fn scrolled(mut g: Geometry, start: Stored<'_>) -> PgResult<Geometry> {
     let Shape::LineString(ring) = &mut g.shape else { return Err(error("First argument must be a line")) };
+    let dims = start.dims;
     let start = start.point().ok_or_else(|| error("Second argument must be a point"))?;
     if !is_closed(ring) {
         return Err(error("ptarray_scroll_in_place: input POINTARRAY is not closed"));
     }
-    let at = ring.iter().position(|at| at.ordinates(g.dims).eq(start.ordinates(g.dims)));
+    let at = ring.iter().position(|at| at.ordinates(g.dims).zip(start.ordinates(dims)).all(|(a, b)| a == b));
     begin_at(
         ring,
         at.ok_or_else(|| {

@@ -133,10 +133,10 @@ fn thin_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
     path.push(end);
 }
 
-/// In the order of Y and X. A point's rivals lie in the nine cells around it.
+/// In the order of X and Y. A point's rivals lie in the nine cells around it.
 fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
     let (mut sorted, mut kept) = (Vec::from_iter(points.iter().flat_map(Shape::coords)), Vec::new());
-    sorted.sort_by(|a, b| a.x.total_cmp(&b.x).then(a.y.total_cmp(&b.y)));
+    sorted.sort_by(|a, b| a.y.total_cmp(&b.y).then(a.x.total_cmp(&b.x)));
     let mut cells = HashMap::<_, Vec<Coord>>::new();
     let index = |value: f64, step: f64| {
         (if tolerance > 0.0 { (value / tolerance).floor() } else { value } + step).to_bits()
@@ -155,7 +155,7 @@ fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
             kept.push(at);
         }
     }
-    kept.sort_by(|a, b| a.y.total_cmp(&b.y));
+    kept.sort_by(|a, b| a.x.total_cmp(&b.x));
     Ok(kept.into_iter().map(|at| Shape::Point(Some(at))).collect())
 }
 
@@ -207,6 +207,12 @@ fn shorten(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
             rings.iter_mut().for_each(|ring| shorten_path(ring, 4));
             let has_shell = rings.first().is_some_and(|shell| !shell.is_empty());
             rings.retain(|ring| has_shell && !ring.is_empty());
+        }
+        Shape::Collection(Kind::CurvePolygon, rings) => {
+            rings.iter_mut().for_each(|ring| shorten(ring, edit));
+            let is_ring = |ring: &Shape| ring.coords().count() > 2 + usize::from(!ring.has_arc());
+            let has_shell = rings.first().is_some_and(is_ring);
+            rings.retain(|ring| has_shell && is_ring(ring));
         }
         Shape::Collection(_, members) => members.retain_mut(|member| {
             shorten(member, edit);

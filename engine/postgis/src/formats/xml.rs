@@ -1,7 +1,8 @@
-//! What GML and KML need of XML. Nothing outside the text is read, and no entity is expanded.
+//! What GML and KML need of XML. Nothing outside the text is read, and no declared entity is expanded.
 
 use crate::model::{Coord, Dims, MAX_DEPTH};
 use quick_xml::NsReader;
+use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::name::ResolveResult;
 use redoubt_error::PgResult;
@@ -57,7 +58,10 @@ impl Element {
         let attributes = start
             .attributes()
             .with_checks(false)
-            .map(|one| one.ok().map(|one| (text(one.key.local_name().as_ref()), text(&one.value))))
+            .map(|one| {
+                let one = one.ok()?;
+                Some((text(one.key.local_name().as_ref()), unescape(&text(&one.value)).ok()?.into_owned()))
+            })
             .collect::<Option<_>>()?;
         Some(Element { name: text(start.local_name().as_ref()), attributes, ..Element::default() })
     }

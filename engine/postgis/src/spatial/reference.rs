@@ -85,6 +85,18 @@ pub fn is_geographic(env: &dyn Env, srid: i32) -> PgResult<bool> {
     Ok(srid == WGS84 || system(env, srid)?.is_geographic())
 }
 
+/// Whether a system's first axis is the latitude or the northing. WKT 1 of such a system usually names no axes.
+pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
+    let row = row(env, srid)?;
+    let Some(wkt) = row.as_ref().and_then(|row| row.wkt.as_ref()).filter(|wkt| !wkt.is_empty()) else {
+        return is_geographic(env, srid);
+    };
+    let own = wkt.split_once("PROJECTION[").map_or(wkt.as_str(), |(_, own)| own);
+    Ok(own
+        .split_once("AXIS[\"")
+        .is_none_or(|(_, name)| ["Lat", "Northing", "X\",NORTH"].iter().any(|start| name.starts_with(start))))
+}
+
 /// Who has defined a system, and under which code.
 pub fn authority(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
     Ok(row(env, srid)?.and_then(|row| row.authority.clone()))

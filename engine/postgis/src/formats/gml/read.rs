@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
             if !is_known || spatial::authority(self.env, scope.srid)?.is_none() {
                 return Err(error("unknown spatial reference system"));
             }
-            scope.is_latitude_first = is_urn && spatial::is_geographic(self.env, scope.srid)?;
+            scope.is_latitude_first = is_urn && spatial::is_north_first(self.env, scope.srid)?;
             if self.srid == 0 {
                 self.srid = scope.srid;
             }
@@ -119,7 +119,7 @@ impl<'a> Reader<'a> {
         };
         let mut members = self.members(element, holders, scope)?;
         let shape = match (&*element.name, kind) {
-            ("Curve", _) => joined(members),
+            ("Curve", _) => joined(members, self.dims),
             ("Surface", _) => members.pop().filter(|patch| members.is_empty() && patch.kind() == kind),
             ("LinearRing", _) => {
                 let ring = self.path(element, scope)?;
@@ -227,12 +227,12 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
 }
 
 /// One line of segments that each begin where the one before ends.
-fn joined(segments: Vec<Shape>) -> Option<Shape> {
+fn joined(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
     let mut path: Vec<Coord> = Vec::new();
     for segment in segments {
         let Shape::LineString(next) = segment else { return None };
         let first = *next.first()?;
-        if path.pop().is_some_and(|last| last != first) {
+        if path.pop().is_some_and(|last| !last.same_xy(first) || dims.z && last.z != first.z) {
             return None;
         }
         path.extend(next);
