@@ -27,6 +27,7 @@ mod queries;
 mod ratchet;
 mod scripts;
 mod sequences;
+mod shapes;
 mod spatial;
 mod temporary;
 mod unsupported_18;
