@@ -3,6 +3,7 @@
 use super::check_store;
 use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore};
+use redoubt_conformance::say_skipped;
 use redoubt_metadata::{Kubernetes, ServiceAccount};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -32,9 +33,10 @@ fn noise(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "make test-kubernetes runs it, inside its bed"]
 fn a_real_api_server() {
-    assert_eq!(std::env::var("KUBECONFIG").as_deref(), Ok("/mnt/kubeconfig"), "this is not the bed");
+    if std::env::var("KUBECONFIG").as_deref() != Ok("/mnt/kubeconfig") {
+        return say_skipped("a real API server of Kubernetes", "make test-kubernetes has one");
+    }
     let folder = tempfile::tempdir().expect("a directory");
     let shell = |script: &str| {
         let status = Command::new("sh").args(["-ec", script]).current_dir(&folder).status();
