@@ -30,8 +30,8 @@ fn what_is_damaged_too_deep_or_not_built_is_refused() {
         (r"ST_GeomFromTWKB('\x0200ffffffffffffffff7f')", "does not match expected size"),
         ("ST_LineFromEncodedPolyline('_p~iF~ps')", "invalid encoded polyline"),
         ("ST_CurveToLine('CIRCULARSTRING(0 0,1 1,2 0)', 1e-300, 2)", "more than 10000000 segments"),
-        ("ST_Letters('a')", "st_letters"),
-        ("ST_AsGeobuf(t) FROM (SELECT ST_Point(1, 2)) t", "st_asgeobuf"),
+        ("ST_Letters('a')", "is not supported"),
+        ("ST_AsGeobuf(t) FROM (SELECT ST_Point(1, 2)) t", "st_asgeobuf is not supported"),
     ] {
         let error = server.try_psql(&format!("SELECT {value}")).expect_err(value);
         assert!(error.contains(message), "{value}: {error}");
