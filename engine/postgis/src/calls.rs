@@ -5,7 +5,9 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_extensions::calls::{array, record};
 use redoubt_extensions::definition::{Aggregate, Definition};
 use redoubt_functions::extension::{Code, FromDatum, IntoDatum};
-use redoubt_functions::{AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn};
+use redoubt_functions::{
+    AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn, types,
+};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// A `ScalarFn` of a closure with typed arguments: `scalar!(|g: Geometry| ...)`, or `scalar!(ctx, |g: Geometry| ...)`.
@@ -107,9 +109,12 @@ pub fn result_array(
     array(info.elem, elements)
 }
 
-/// The result of a function that returns a composite type.
+/// The result of a function that returns a composite type or has OUT arguments.
 pub fn result_row(ctx: &CallContext<'_>, fields: Vec<Datum>) -> PgResult<Datum> {
-    Ok(record(ctx.result_type, &ctx.env.composite_desc(ctx.result_type)?, fields))
+    Ok(match ctx.result_desc {
+        Some(desc) if ctx.result_type == types::RECORD => record(types::RECORD, desc, fields),
+        _ => record(ctx.result_type, &ctx.env.composite_desc(ctx.result_type)?, fields),
+    })
 }
 
 /// Declares an aggregate with a state of its own, and its two functions. Overloads may share them by name.
