@@ -3,11 +3,11 @@
 use super::COST;
 use super::epsg;
 use super::system::System;
-use crate::calls::{error, guard, result_row};
+use crate::calls::{error, guard};
 use crate::model::{Geometry, WGS84};
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::rows;
+use redoubt_extensions::calls::{record, rows};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::{arg, cached};
 use redoubt_functions::{CallContext, Datum, Env, RegKind, Rows, ScalarFn};
@@ -202,9 +202,11 @@ fn dump_condition() -> String {
 }
 
 fn built_in_systems(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = ctx.result_desc.ok_or_else(|| error("this function can be called only in FROM"))?;
     rows(epsg::rows().into_iter().map(|(srid, authority, code, wkt, proj)| {
-        result_row(
-            ctx,
+        record(
+            ctx.result_type,
+            desc,
             vec![
                 Datum::Int4(srid),
                 Datum::text(authority),
