@@ -39,15 +39,15 @@ pub const PLANAR: Questions = &[
             "ST_Intersects(a, b), ST_Disjoint(a, b), ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b)",
             "ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)",
             "ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
-            "ST_DWithin(a, b, 1.2345), ST_DFullyWithin(ST_Points(a), ST_Points(b), 7.89)",
+            "ST_DWithin(a, b, 1.2345), ST_DFullyWithin(a, ST_Translate(b, 20, 3), 25.67)",
         ],
     ),
     (
         Number(1e-9),
         &[
             "ST_Distance(a, b)",
-            // PostGIS 3.3.2 finds no greatest distance for some lines and polygons that meet.
-            "ST_MaxDistance(ST_Points(a), ST_Points(b))",
+            // PostGIS 3.3.2 finds no greatest distance for some shapes whose boxes meet.
+            "ST_MaxDistance(a, ST_Translate(b, 20, 3))",
             "ST_HausdorffDistance(a, b)",
             "ST_Area(a)",
             "ST_Length(a) + ST_Perimeter(b)",
@@ -76,11 +76,12 @@ pub const PLANAR: Questions = &[
 pub const WITHOUT_TIES: Questions = &[(
     PointSet(1e-9),
     &[
-        "ST_LongestLine(ST_Points(a), ST_Points(b))",
+        "ST_LongestLine(a, ST_Translate(b, 20, 3))",
         "CASE WHEN ST_Disjoint(a, b) THEN ST_ShortestLine(a, b) END",
         "ST_PointOnSurface(ST_CollectionExtract(a, 3))",
         "ST_Simplify(a, 0.7)",
-        "ST_DelaunayTriangles(ST_Collect(a, b))",
+        // PostGIS loses thin triangles along the hull, so the points get a frame.
+        "ST_DelaunayTriangles(ST_Collect(ARRAY[a, b, ST_Expand(ST_Collect(a, b), 3)]), 0, 1)",
         "ST_VoronoiLines(a)",
         "ST_Union(ST_CollectionExtract(a, 3), ST_CollectionExtract(b, 3), 0.001)",
         "ST_Polygonize(ARRAY[ST_Union(ST_Boundary(a), ST_Boundary(b))])",
