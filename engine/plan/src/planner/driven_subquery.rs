@@ -17,6 +17,8 @@ use std::rc::Rc;
 const MIN_COST: f64 = 40.0;
 /// A scan that costs less and has fewer rows is not worth a second driver.
 const FEW_ROWS: f64 = 20.0;
+/// Only the relations with the fewest rows are tried as drivers, alone and then in pairs.
+const MAX_SINGLE_DRIVERS: usize = 4;
 /// So many plans are tried for any other.
 const MIN_PLANS: usize = 2;
 /// A further one is tried for this much of the subquery's cost per range-table entry, so planning stays a small part of it.
@@ -70,7 +72,12 @@ impl LevelPlanner<'_, '_> {
         }
         let places = self.builder.places_of(&unplanned.query);
         let mut plans_left = MIN_PLANS + (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
-        for outer in self.drivers(range) {
+        let mut singles = self.drivers(range);
+        singles.sort_by(|a, b| self.loops_under(a).total_cmp(&self.loops_under(b)));
+        singles.truncate(MAX_SINGLE_DRIVERS);
+        let mut drivers = super::drivers::with_pairs(&singles);
+        drivers.sort_by_key(|outer| !singles.contains(outer));
+        for outer in drivers {
             let is_served = |path: &Rc<Path>| {
                 path.outer.is_subset_of(&outer) && path.total < MIN_COST && path.rows < FEW_ROWS
             };

@@ -11,7 +11,7 @@ use std::rc::Rc;
 const MAX_DRIVERS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
-    /// The sets of relations that one or two conditions join a relation with.
+    /// The sets of relations that single conditions join a relation with.
     pub(super) fn drivers(&self, range: usize) -> Vec<RelSet> {
         let own = RelSet::single(range);
         let clauses = self.bases[&range].join_clauses.iter();
@@ -26,7 +26,7 @@ impl LevelPlanner<'_, '_> {
         let by_class = classes.flat_map(|class| &class.members).map(|member| member.relids.clone());
         let is_elsewhere =
             |set: &RelSet| !set.is_empty() && !set.contains(range) && set.is_subset_of(&self.from);
-        with_pairs(by_clause.chain(by_class).filter(is_elsewhere))
+        first_distinct(by_clause.chain(by_class).filter(is_elsewhere))
     }
 
     /// The conditions that can be tested in a relation's scan once these relations' rows are known.
@@ -48,20 +48,18 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// The distinct sets and then their pairs, as far as they are worth trying.
-pub(super) fn with_pairs(singles: impl Iterator<Item = RelSet>) -> Vec<RelSet> {
+/// Each set followed by its pairs with later ones, as far as they are worth trying. Where many relations share a key, this
+/// leaves few single drivers, and must: a path for each would make the join search twenty times as long.
+pub(super) fn with_pairs(singles: &[RelSet]) -> Vec<RelSet> {
+    let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
+    first_distinct((0..singles.len()).flat_map(with_later))
+}
+
+fn first_distinct(all: impl Iterator<Item = RelSet>) -> Vec<RelSet> {
     let mut sets = Vec::new();
-    let add = |sets: &mut Vec<RelSet>, set| {
+    for set in all {
         if sets.len() < MAX_DRIVERS && !sets.contains(&set) {
             sets.push(set);
-        }
-    };
-    singles.for_each(|set| add(&mut sets, set));
-    let count = sets.len();
-    for first in 0..count {
-        for second in first + 1..count {
-            let pair = sets[first].union(&sets[second]);
-            add(&mut sets, pair);
         }
     }
     sets

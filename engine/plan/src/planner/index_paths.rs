@@ -280,7 +280,7 @@ impl LevelPlanner<'_, '_> {
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let others = |condition: &IndexClause| condition.clause.relids.difference(&RelSet::single(range));
-        for outer in with_pairs(joins.iter().map(others)) {
+        for outer in with_pairs(&Vec::from_iter(joins.iter().map(others))) {
             let mut conditions = own.to_vec();
             conditions.extend(joins.iter().filter(|join| others(join).is_subset_of(&outer)).cloned());
             conditions.sort_by_key(|condition| condition.column);

@@ -299,7 +299,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Scans driven by other relations' rows, where an index of some table can use them.
     fn append_driven(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
-        for outer in self.drivers(range) {
+        for outer in super::drivers::with_pairs(&self.drivers(range)) {
             let tested = self.clauses_under(range, &outer)?;
             let mut children = Vec::with_capacity(live.len());
             let mut indexed = false;
