@@ -1,4 +1,4 @@
-"""Each field of Cluster and Snapshot, on clusters with one copy."""
+"""Each field of Cluster and Snapshot, on small clusters."""
 
 import json
 import re
@@ -81,6 +81,23 @@ class Changes(Tenant):
         self.assertEqual(cluster.settled().objects("pods"), pods)
         self.assertIn("copies cannot change", self.kubectl("events", "--types=Warning"))
 
+    def test_a_claim_grows_and_a_lost_one_is_replaced(self):
+        def allow_expansion(is_allowed):
+            self.kubectl("patch", "storageclass", "standard", "-p", json.dumps({"allowVolumeExpansion": is_allowed}))
+
+        allow_expansion(True)
+        self.addCleanup(allow_expansion, False)
+        cluster = Cluster(self, "grown", readers=1).settled()
+        cluster.change(storage={"size": "2Gi", "instanceSize": "20Gi"}).settled()
+        claim = self.get("pvc", "data-grown-instance-1")
+        self.kubectl("delete", "pv", claim["spec"]["volumeName"], "--wait=false")
+        self.kubectl("patch", "pv", claim["spec"]["volumeName"], "-p", json.dumps({"metadata": {"finalizers": None}}))
+        wait_for("its member is replaced", lambda: "RemoveInstance" in self.kubectl("events", "--for", cluster.resource))
+        self.assertNotIn(claim["metadata"]["uid"], cluster.settled().objects("pvc"))
+        sizes = [self.get("pvc", f"data-grown-{name}")["spec"]["resources"]["requests"]["storage"] for name in ("node-a-0", "instance-1")]
+        self.assertEqual(sizes, ["2Gi", "20Gi"])
+        cluster.delete()
+
     def test_the_schema_refuses_what_it_can(self):
         for saying, name, spec in [
             ("no dot", "a.b", {}),
@@ -154,6 +171,22 @@ class Backups(Tenant):
         for cluster in (found, by_lsn):
             self.assertEqual((cluster.settled().sql("TABLE t"), cluster.status()["postgresVersion"]), ("1", 18))
             cluster.delete()
+
+    def test_three_copies_get_an_archive_later_and_a_deleted_clone_lets_it_go(self):
+        archive = self.start_s3()
+        late = Cluster(self, "late", copies=3, readers=1).settled()
+        late.sql("CREATE TABLE t AS SELECT 1")
+        self.apply("Snapshot", "early", spec={"cluster": "late"})
+        self.condition("snapshot/early", "Ready", "Refused", "has no archive")
+        late.change(archive=archive, deletionPolicy="DeleteAll").settled()
+        self.condition("snapshot/early", "Ready")
+        brief = Cluster(self, "brief", source={"clone": {"cluster": "late"}}, zones=[], deletionPolicy="DeleteVolumes").settled()
+        self.assertEqual(brief.sql("TABLE t"), "1")
+        self.assertIn("clone-", late.run("redoubt", "ctl", "backup", "list", "-D", "/var/lib/redoubt/data"))
+        late.delete("--wait=false")
+        self.condition(late.resource, "Settled", "Refused", "brief still needs the archive")
+        brief.delete()
+        wait_for("the archive is destroyed", lambda: "late" not in self.kubectl("get", "clusters,snapshots"))
 
     def check_dashboard(self, cluster):
         address = self.get("pod", cluster.status()["writer"])["status"]["podIP"]

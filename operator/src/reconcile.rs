@@ -90,6 +90,7 @@ impl Pass<'_> {
             steps.push(self.tend_members().await);
             steps.push(self.resize_claims(&self.record.spec.storage.clone(), false).await);
             steps.push(self.upgrade_postgres().await);
+            steps.push(self.note_origin_snapshot().await);
             if let Some(writer) = self.serving_writer() {
                 steps.push(self.apply_roles(&writer).await);
                 steps.push(self.renew_secrets(&writer).await);

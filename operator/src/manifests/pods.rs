@@ -77,14 +77,14 @@ impl Manifests<'_> {
     }
 
     pub fn destroy_archive_task(&self) -> Option<Value> {
-        let mut pod = self.pod(Kind::Instance, &["redoubt", "ctl", "backup", "destroy"]);
-        pod.option("from", self.record.archive_location());
-        pod.reach(self.record.spec.archive.as_ref()?);
-        self.give_keys(&mut pod);
-        let mut task = self.task("destroy-archive", pod);
-        // A deletion in the foreground would end a pod that the Cluster owns.
-        task["metadata"]["ownerReferences"] = json!([]);
-        Some(task)
+        let archive = self.record.spec.archive.as_ref()?;
+        Some(self.final_task("destroy-archive", &["backup", "destroy"], archive, &self.record.archive_folder))
+    }
+
+    pub fn release_origin_task(&self) -> Option<Value> {
+        let (archive, folder) = self.record.origin.as_ref()?;
+        let snapshot = self.record.progress.origin_snapshot.as_ref()?;
+        Some(self.final_task("release-origin", &["snapshot", "drop", snapshot], archive, folder))
     }
 
     pub(super) fn node(&self, zone: usize) -> Value {
@@ -237,6 +237,17 @@ impl Manifests<'_> {
         let mut task = self.owned("v1", "Pod", suffix, json!({ "spec": pod.finish() }));
         task["metadata"]["labels"] = self.labels("task");
         task["metadata"]["annotations"] = json!({ REVISION: digest(task["spec"].to_string()) });
+        task
+    }
+
+    /// A command of `ctl` on an archive. The pod has no owner, because a deletion in the foreground would end it.
+    fn final_task(&self, suffix: &str, words: &[&str], archive: &Archive, folder: &str) -> Value {
+        let mut pod = self.pod(Kind::Instance, &[&["redoubt", "ctl"], words].concat());
+        pod.option("from", Some(archive.location(folder)));
+        pod.reach(archive);
+        self.give_keys(&mut pod);
+        let mut task = self.task(suffix, pod);
+        task["metadata"]["ownerReferences"] = json!([]);
         task
     }
 

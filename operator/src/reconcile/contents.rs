@@ -5,11 +5,11 @@ use crate::api::{Import, Role, Snapshot};
 use crate::decide::Kind;
 use crate::error::{Error, Result};
 use crate::kubernetes::{COMMAND_LIMIT, LONG_COMMAND_LIMIT, exclusive_command, redoubt_command};
-use crate::manifests::{CLUSTER, KEYS_FOLDER, TLS_FOLDER};
+use crate::manifests::{CLUSTER, DATA, KEYS_FOLDER, TLS_FOLDER};
 use crate::record::{ImportStage, digest};
 use crate::{schedule, sql};
 use kube::ResourceExt;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The label of the snapshots that a schedule has made, and will delete.
@@ -77,6 +77,19 @@ impl Pass<'_> {
             if self.record.progress.secrets.insert(entry.into(), wanted).is_some() {
                 self.event("Renewed", &format!("the new {entry} of the Secret {secret} is in use")).await;
             }
+        }
+        Ok(())
+    }
+
+    /// A clone of a snapshot needs no other. The name has to be known after the last member has gone.
+    pub(super) async fn note_origin_snapshot(&mut self) -> Result {
+        let spec = &self.record.spec;
+        let has_one = spec.is_clone() && spec.origin().is_some_and(|origin| origin.snapshot.is_none());
+        if has_one && self.record.progress.origin_snapshot.is_none() {
+            let command = ["cat", &format!("{DATA}/machine.json")];
+            let text = self.namespace.exec(&self.any_member()?, &command, None, COMMAND_LIMIT).await?;
+            let number = serde_json::from_str::<Value>(&text)?["cluster"].as_u64();
+            self.record.progress.origin_snapshot = number.map(|number| format!("clone-{number:016x}"));
         }
         Ok(())
     }

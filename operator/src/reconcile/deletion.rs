@@ -20,7 +20,8 @@ impl Pass<'_> {
         {
             return self.write_status(&[("Settled", Err(error))]).await.map(|()| false);
         }
-        if let Some(task) = self.facts.pods.get(&self.cluster.child("destroy-archive")) {
+        for name in ["destroy-archive", "release-origin"] {
+            let Some(task) = self.facts.pods.get(&self.cluster.child(name)) else { continue };
             self.namespace.delete(task).await?;
         }
         self.namespace.set_finalizer(self.cluster, false).await.map(|()| true)
@@ -48,6 +49,13 @@ impl Pass<'_> {
         }
         for claim in self.facts.claims.values() {
             self.namespace.delete(claim).await?;
+        }
+        if let Some(task) = self.manifests().release_origin_task() {
+            match self.namespace.run_task(&task).await {
+                // The source's archive may be gone, which must not keep this Cluster for ever.
+                Err(Error::Refused(why)) => self.event("SnapshotLeft", &why).await,
+                outcome => drop(outcome?),
+            }
         }
         let own =
             ListParams::default().labels(&format!("{},{MANAGED_BY}={MANAGER}", self.cluster.selector()));
