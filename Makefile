@@ -104,7 +104,7 @@ test-upgrade: build
 	@tools/install-client
 	@tools/install-test-tools
 	old=$$(tools/build-release $(LAST_RELEASE)); \
-	REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --ignored --test-threads=1 release
+	REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release
 
 advisories:
 	@tools/check-dependencies --fetch

@@ -411,9 +411,11 @@ fn long_tests_are_integration_tests_that_exist() {
 #[test]
 fn heaps_are_opened_in_one_place() {
     // System catalogs keep their storage, and a reader's part of a query runs under its leader's locks.
-    const ALLOWED: [&str; 3] = [
+    // A new writer recovers sequences by their storage, before any session changes one.
+    const ALLOWED: [&str; 4] = [
         "engine/catalog/src/pages.rs",
         "engine/columnar/src/distributed/codec.rs",
+        "engine/session/src/logged_ahead.rs",
         "engine/statement/src/open.rs",
     ];
     let opens = |path: &PathBuf| {

@@ -14,8 +14,12 @@ const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
 
-pub fn last_release() -> PathBuf {
-    std::env::var_os("REDOUBT_LAST_RELEASE").expect("make test-upgrade sets REDOUBT_LAST_RELEASE").into()
+pub fn last_release() -> Option<PathBuf> {
+    let binary = std::env::var_os("REDOUBT_LAST_RELEASE");
+    if binary.is_none() {
+        eprintln!("SKIPPED: upgrades from the last release, which make test-upgrade runs");
+    }
+    binary.map(PathBuf::from)
 }
 
 fn check_documents(mut client: Client) {
@@ -23,13 +27,13 @@ fn check_documents(mut client: Client) {
 }
 
 #[test]
-#[ignore = "needs the last release"]
 fn every_layout_is_upgraded_under_load() {
+    let Some(old) = last_release() else { return };
     for (mode, readers_offset) in [(&[][..], 0), (&["--processes"], 0), (&["--processes", "--readers=1"], 1)]
     {
         let (home, (port, _reserved)) = (scratch_dir("release"), reserve_ports());
         let (binary, dir) = (home.join("redoubt"), home.join("data"));
-        install(&last_release(), &binary);
+        install(&old, &binary);
         let mut command = Command::new(&binary);
         command.args(Server::command(&dir, port, mode).get_args());
         command.args([
@@ -49,7 +53,7 @@ fn every_layout_is_upgraded_under_load() {
         check_documents(Client::connect(port + readers_offset));
         ctl(&["backup", "drill"]).expect("the archive is whole");
         server.assert_integrity();
-        install(&last_release(), &binary);
+        install(&old, &binary);
         assert!(ctl(&["upgrade"]).is_err_and(|error| error.contains("the new binary has directory 4")));
         assert_eq!(server.stop(), Some(0));
         let start_old = || {
@@ -67,11 +71,11 @@ fn every_layout_is_upgraded_under_load() {
 }
 
 #[test]
-#[ignore = "needs the last release"]
 fn no_old_reader_follows_a_new_writer() {
+    let Some(old) = last_release() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
-    install(&last_release(), &binary);
+    install(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 2, |_| Vec::new());
     let is_new = |reader: &serde_json::Value| {
         runs_from(&members::pid(&cluster.server.dir, &format!("instance-{}", reader["id"])), &binary)

@@ -182,9 +182,9 @@ fn all_machines_are_upgraded_from_a_node_s() {
 }
 
 #[test]
-#[ignore = "needs the last release"]
 fn all_machines_are_upgraded_from_the_last_release() {
-    check_upgrade(Machines::start_from(&crate::releases::last_release(), ""));
+    let Some(old) = crate::releases::last_release() else { return };
+    check_upgrade(Machines::start_from(&old, ""));
 }
 
 fn check_upgrade(mut all: Machines) {

@@ -73,7 +73,8 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
 
 #[test]
 fn only_commits_of_temporary_tables_do_not_wait() {
-    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    // A reader that lags would keep the vacuum from removing rows.
+    let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
         .writer()
         .after("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
