@@ -9,7 +9,7 @@ mod random;
 use super::{Generator, Servers};
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, SideBySide, compare, rows};
-use crate::{Tally, start_postgis};
+use crate::{Tally, Target, copy_with_postgis, scratch_dir, unused_port};
 use questions::{Agreement, Questions};
 use random::{Space, shape};
 
@@ -19,7 +19,9 @@ pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
 const CASES_PER_PROBE: usize = 10;
 
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
-    let postgis = start_postgis()?;
+    let home = scratch_dir("postgis");
+    let mut postgis = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
+    postgis.start_fresh()?;
     let both = SideBySide::new(&Servers { their_port: postgis.port, ..*servers }, questions::SET_UP)?;
     let mut run = Run { both, dice: Dice::new(seed), tally: Tally::default() };
     for _ in 0..cases {
@@ -37,6 +39,8 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     for _ in 0..cases / CASES_PER_PROBE {
         run.search()?;
     }
+    drop(postgis);
+    std::fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
     Ok(run.tally)
 }
 
