@@ -30,7 +30,7 @@ fn a_live_postgis_database_is_imported() {
         "INSERT INTO places (shape) VALUES ('POINT EMPTY'), ('SRID=3857;CIRCULARSTRING ZM (0 0 1 2, 1 1 1 2, 2 0 1 2)');
          UPDATE places SET at = 'POINT(-179.9 60)' WHERE id = 1",
     );
-    println!("{said}{}", servers.succeeds(&["--cutover", "--way-back"], &[]));
+    servers.succeeds(&["--cutover", "--way-back"], &[]);
     for sql in [
         "SELECT md5(string_agg(p::text, '' ORDER BY id)) FROM places p",
         "SELECT id FROM places WHERE ST_DWithin(at, 'POINT(180 60)', 100000) ORDER BY 1",
