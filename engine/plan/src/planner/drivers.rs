@@ -49,7 +49,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Each set followed by its pairs with later ones, as far as they are worth trying. Where many relations share a key, this
-/// leaves few single drivers, and must: a path for each would make the join search twenty times as long.
+/// leaves few single drivers, and must: a path for each would make the join search several times as long.
 pub(super) fn with_pairs(singles: &[RelSet]) -> Vec<RelSet> {
     let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
     first_distinct((0..singles.len()).flat_map(with_later))
