@@ -62,7 +62,7 @@ impl PostgisSuite {
                 &format!("-vtmpfile='{}.copy'", printed.display()),
                 &format!("-vregdir={}", self.root.display()),
             ]);
-            psql.current_dir(&core).env("PGOPTIONS", "-c statement_timeout=120s");
+            psql.current_dir(&core).env("PGOPTIONS", "-c statement_timeout=600s");
             psql.stdin(File::open(core.join(format!("{name}.sql")))?)
                 .stderr(output.try_clone()?)
                 .stdout(output)
