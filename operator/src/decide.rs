@@ -122,10 +122,8 @@ pub enum Step {
 }
 
 pub fn decide(wanted: Wanted, observed: &Observed) -> Decision {
-    // Rule 7.
     if observed.seats.iter().any(|seat| seat.pod.is_some_and(|pod| pod.revision == Revision::OtherFormats)) {
-        let runs_nodes = observed.of(Kind::Instance).any(|seat| seat.pod.is_some());
-        return Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) };
+        return stop_all(wanted, observed);
     }
     let instance_replicas = instance_replicas(wanted, observed);
     let step = replace_idle(wanted, observed)
@@ -167,6 +165,18 @@ impl Seat {
     fn needs_new_pod(&self) -> bool {
         self.pod.is_some_and(|pod| pod.revision != Revision::Current || self.claim == Claim::Terminating)
     }
+}
+
+/// Rule 7, within rule 5: a deleted claim goes as soon as its pod stops.
+fn stop_all(wanted: Wanted, observed: &Observed) -> Decision {
+    let kept = observed.of(Kind::Node).filter(|seat| seat.claim == Claim::Present).count();
+    let doomed = observed.of(Kind::Node).find(|seat| seat.claim == Claim::Terminating && seat.pod.is_some());
+    if let Some(node) = doomed.filter(|_| kept <= wanted.copies / 2) {
+        let step = Step::Wait(format!("you: the deleted claim of {} holds a copy that is needed", node.name));
+        return Decision { runs_nodes: true, instance_replicas: observed.instance_replicas, step };
+    }
+    let runs_nodes = observed.of(Kind::Instance).any(|seat| seat.pod.is_some());
+    Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
 }
 
 /// Rule 4.

@@ -1,9 +1,10 @@
 //! Requests to Kubernetes within one namespace, commands in members' pods among them.
 
+use crate::api::{Cluster, ClusterSpec};
 use crate::error::{Error, Result, refuse_if};
 use crate::manifests::{CLUSTER, CONTAINER, DATA, MANAGER, RECORD_ENTRY, REVISION};
 use crate::observe::{container, last_lines, trouble};
-use crate::record::Record;
+use crate::record::{Record, is_within};
 use crate::sql;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, ObjectReference, Pod, Secret};
@@ -128,13 +129,17 @@ impl Namespace {
         text.map(|text| Ok((serde_json::from_str(text)?, state.resource_version()))).transpose()
     }
 
-    /// The clusters of this namespace, retained ones too, that still read from a folder of an archive.
-    pub async fn dependents(&self, folder: &str) -> Result<Vec<(String, Record)>> {
+    /// The clusters of this namespace, retained ones too, that read from the folder of the cluster `source`, or are about to.
+    pub async fn dependents(&self, source: &str, folder: &str) -> Result<Vec<(String, ClusterSpec)>> {
         let dependent = |state: ConfigMap| {
             let record: Record = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
-            (record.origin.as_ref()?.1 == folder).then_some((state.labels().get(CLUSTER)?.clone(), record))
+            is_within(&record.origin?.1, folder)
+                .then_some((state.labels().get(CLUSTER)?.clone(), record.spec))
         };
-        Ok(self.list(CLUSTER).await?.into_iter().filter_map(dependent).collect())
+        let mut coming = self.list::<Cluster>("").await?;
+        coming.retain(|cluster| cluster.will_read(source, folder));
+        let coming = coming.into_iter().map(|cluster| (cluster.name_any(), cluster.spec));
+        Ok(self.list(CLUSTER).await?.into_iter().filter_map(dependent).chain(coming).collect())
     }
 
     pub async fn event(&self, about: &ObjectReference, type_: EventType, reason: &str, note: &str) {

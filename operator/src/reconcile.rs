@@ -56,9 +56,7 @@ pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<
         return Ok(Action::await_change());
     };
     let (uid, stored) = (cluster.uid().unwrap_or_default(), namespace.record(&cluster.name_any()).await?);
-    let folder = format!("{}.{}.{uid:.8}", namespace.name, cluster.name_any());
-    let record =
-        stored.clone().map_or_else(|| Record::new(cluster.spec.clone(), folder), |(record, _)| record);
+    let record = stored.clone().map_or_else(|| Record::first(cluster), |(record, _)| record);
     let mut memory = operator.take_memory(&uid);
     let mut pass = Pass {
         operator: &operator,

@@ -24,8 +24,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
     }
     for (index, rule) in spec.access_rules.iter().enumerate() {
         let refuse = |is_wrong, what| refuse_if(is_wrong, format!("accessRules[{index}] {what}"));
-        let unquoted = rule.replace('"', "");
-        let words = Vec::from_iter(unquoted.split([' ', '\t', ',', '#']).filter(|word| !word.is_empty()));
+        let words = words_of(rule);
         let is_host_rule = words.first().is_some_and(|kind| kind.starts_with("host"));
         refuse(rule.contains(['\n', '\r']) || rule.trim_end().ends_with('\\'), "must be one line")?;
         refuse(!is_host_rule, "must begin with host, hostssl or hostnossl")?;
@@ -33,6 +32,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
             words.iter().skip(4).any(|word| *word == "trust"),
             "has the method trust, which is not allowed",
         )?;
+        refuse(words.iter().any(|word| word.starts_with('@')), "must not read a file with @")?;
         refuse(words[0] == "hostssl" && spec.tls_secret.is_none(), "needs tlsSecret")?;
     }
     for role in spec.all_roles() {
@@ -84,8 +84,17 @@ pub fn check_change(record: &Record, new: &ClusterSpec) -> Result {
     Ok(())
 }
 
-/// Both are what `redoubt formats` prints.
-pub fn check_formats(running: &str, new: &str, allows_downtime: bool) -> Result {
+/// Where the record was lost, only the nodes' claims tell how many copies there are.
+pub fn check_found_claims(count: usize, spec: &ClusterSpec) -> Result {
+    refuse_if(
+        count > spec.copies as usize,
+        format!("copies is {}, but {count} storage nodes of this name have claims", spec.copies),
+    )
+}
+
+/// Returns the formats that an image writes: the first line of what `redoubt formats --all` has `printed` in it.
+pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Result<String> {
+    let new = printed.lines().next().unwrap_or_default();
     let directory =
         |formats: &str| formats.strip_prefix("directory ")?.split(',').next()?.parse::<u32>().ok();
     refuse_if(directory(new).is_none(), format!("the image does not tell its formats: {new:?}"))?;
@@ -96,7 +105,18 @@ pub fn check_formats(running: &str, new: &str, allows_downtime: bool) -> Result 
     refuse_if(
         !running.is_empty() && running != new && !allows_downtime,
         format!("the image ({new}) cannot run beside the present one ({running}); set allowDowntime"),
-    )
+    )?;
+    Ok(new.into())
+}
+
+/// Of an access rule, without their quotes.
+fn words_of(rule: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let ends_word = |letter: char| {
+        is_quoted ^= letter == '"';
+        !is_quoted && (letter.is_whitespace() || ",#".contains(letter))
+    };
+    rule.split(ends_word).filter(|word| !word.is_empty()).map(|word| word.replace('"', "")).collect()
 }
 
 /// A source can be corrected until it has been read, and left out once the cluster no longer depends on it.
@@ -121,7 +141,7 @@ mod tests {
 
     /// An empty `reason` stands for acceptance.
     #[track_caller]
-    fn expect(outcome: Result, reason: &str) {
+    fn expect<T>(outcome: Result<T>, reason: &str) {
         let said = outcome.err().map(|error| error.to_string()).unwrap_or_default();
         assert!(said.contains(reason) && said.is_empty() == reason.is_empty(), "{said:?}, not {reason:?}");
     }
@@ -137,6 +157,8 @@ mod tests {
             ("accessRules: ['host all all all trust#']", "method trust"),
             (r#"accessRules: ['host all all 10.0.0.0 255.0.0.0 "trust"']"#, "method trust"),
             (r"accessRules: ['host all all all \']", "one line"),
+            (r#"accessRules: ['host " " all all trust']"#, "method trust"),
+            ("accessRules: ['host all all all @method']", "must not read a file"),
             ("accessRules: ['include other']", "must begin with"),
             ("accessRules: ['']", "must begin with"),
             ("accessRules: ['hostssl all all all md5']", "needs tlsSecret"),
@@ -177,11 +199,19 @@ mod tests {
     #[test]
     fn formats() {
         let (nine, ten) = ("directory 9, catalog 1", "directory 10, catalog 1");
-        expect(check_formats("", nine, false), "");
-        expect(check_formats(nine, nine, false), "");
-        expect(check_formats(nine, ten, false), "set allowDowntime");
-        expect(check_formats(nine, ten, true), "");
-        expect(check_formats(ten, nine, true), "too old");
-        expect(check_formats("", "", true), "does not tell");
+        expect(accept_formats("", nine, false), "");
+        expect(accept_formats(nine, nine, false), "");
+        expect(accept_formats(nine, ten, false), "set allowDowntime");
+        expect(accept_formats(nine, ten, true), "");
+        expect(accept_formats(ten, nine, true), "too old");
+        expect(accept_formats("", "", true), "does not tell");
+        assert_eq!(accept_formats(ten, &format!("{ten}\n{nine}"), false).unwrap(), ten);
+    }
+
+    #[test]
+    fn a_lost_record_does_not_let_nodes_be_scaled_away() {
+        expect(check_found_claims(6, &spec_with("copies: 3")), "6 storage nodes");
+        expect(check_found_claims(6, &spec_with("")), "");
+        expect(check_found_claims(0, &spec_with("copies: 1")), "");
     }
 }

@@ -93,8 +93,8 @@ async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
     let Some(cluster) = namespace.get(&snapshot.spec.cluster).await?.filter(is_in_use) else { return Ok(()) };
     let archive = Access { namespace, cluster: &cluster, name: snapshot.name_any() };
     let folder = cluster.status.as_ref().and_then(|status| status.archive_folder.as_deref());
-    for (clone, record) in namespace.dependents(folder.unwrap_or_default()).await? {
-        let is_needed = record.spec.origin().is_some_and(|origin| origin.snapshot == snapshot.metadata.name);
+    for (clone, spec) in namespace.dependents(&snapshot.spec.cluster, folder.unwrap_or_default()).await? {
+        let is_needed = spec.origin().is_some_and(|origin| origin.snapshot == snapshot.metadata.name);
         refuse_if(is_needed, format!("the Cluster {clone} still needs it"))?;
     }
     let taken_at = snapshot.status.as_ref().and_then(|status| status.time.clone());

@@ -142,6 +142,9 @@ fn other_formats_stop_instances_and_then_nodes() {
     for (deviations, expected) in [
         ("n other-formats", (true, 0)),
         ("n5 other-formats, i gone", (false, 0)),
+        ("n5 other-formats deleted, i gone", (false, 0)),
+        ("n other-formats deleted", (true, 2)),
+        ("n other-formats deleted, i gone", (true, 0)),
         ("n gone, i gone", (true, 2)),
     ] {
         let decision = decide(wanting(1), &observed(2, deviations));

@@ -33,9 +33,10 @@ impl Manifests<'_> {
         annotations
     }
 
-    /// Shows that the image can be pulled and run, and tells its formats.
+    /// Shows that the image can be pulled and run, and tells its formats. Without `--all`, a server names those of release 0.3.0.
     pub fn image_task(&self) -> Value {
-        self.task("image", self.pod(Kind::Instance, &["sh", "-c", "redoubt formats >/dev/termination-log"]))
+        let script = "redoubt formats --all >/dev/termination-log";
+        self.task("image", self.pod(Kind::Instance, &["sh", "-c", script]))
     }
 
     pub fn init_task(&self) -> Value {

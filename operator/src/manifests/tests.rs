@@ -52,3 +52,8 @@ fn the_budget_leaves_a_write_quorum() {
         assert_eq!(budget["spec"]["maxUnavailable"], expected);
     }
 }
+
+#[test]
+fn an_image_is_asked_for_the_formats_that_it_writes() {
+    assert!(with(&record(""), |manifests| manifests.image_task()).to_string().contains("formats --all"));
+}

@@ -27,10 +27,13 @@ impl Pass<'_> {
             (Record { spec: self.wanted_spec(), ..self.record.clone() }, self.stored.is_none());
         if !is_first && new == self.record {
             self.record.credentials_digest = self.credentials_digest(&new).await?;
+            self.record.cluster_uid = self.cluster.uid();
             return Ok(());
         }
         refusals::check_spec(&new.spec)?;
         if is_first {
+            let claims = self.facts.claims.values().filter(|claim| kind_of(*claim) == Some(Kind::Node));
+            refusals::check_found_claims(claims.count(), &new.spec)?;
             new.zones = self.find_zones(&new.spec).await?;
         } else {
             refusals::check_change(&self.record, &new.spec)?;
@@ -48,8 +51,8 @@ impl Pass<'_> {
         }
         self.resize_claims(&new.spec.storage, true).await?;
         if is_first || new.spec.image != self.record.spec.image {
-            new.formats = self.namespace.run_task(&manifests.image_task()).await?;
-            refusals::check_formats(&self.record.formats, &new.formats, new.spec.allow_downtime)?;
+            let printed = self.namespace.run_task(&manifests.image_task()).await?;
+            new.formats = refusals::accept_formats(&self.record.formats, &printed, new.spec.allow_downtime)?;
         }
         if let (Some(version), None) = (new.pending_upgrade(), self.record.pending_upgrade()) {
             refuse_if(
@@ -66,7 +69,8 @@ impl Pass<'_> {
             self.restore_configuration().await?;
             self.publish(&new).await?;
         }
-        self.record = Record { progress: self.record.progress.clone(), ..new };
+        self.record =
+            Record { progress: self.record.progress.clone(), cluster_uid: self.cluster.uid(), ..new };
         self.save().await
     }
 

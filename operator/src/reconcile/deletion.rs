@@ -14,11 +14,12 @@ impl Pass<'_> {
     /// Returns whether the Cluster can go.
     pub(super) async fn finalize(&mut self) -> Result<bool> {
         self.list_members().await?;
-        if self.cluster.spec.deletion_policy != DeletionPolicy::Retain
-            && self.stored.is_some()
-            && let Err(error) = self.delete_data().await
-        {
-            return self.write_status(&[("Settled", Err(error))]).await.map(|()| false);
+        if self.cluster.spec.deletion_policy != DeletionPolicy::Retain && self.stored.is_some() {
+            if !self.record.belongs_to(self.cluster) {
+                self.event("Retained", "the volumes and the archive stay: they are another Cluster's").await;
+            } else if let Err(error) = self.delete_data().await {
+                return self.write_status(&[("Settled", Err(error))]).await.map(|()| false);
+            }
         }
         for name in ["destroy-archive", "release-origin"] {
             let Some(task) = self.facts.pods.get(&self.cluster.child(name)) else { continue };
@@ -35,7 +36,9 @@ impl Pass<'_> {
             return Err(Error::Waiting("waiting for all members to stop".into()));
         }
         if self.cluster.spec.deletion_policy == DeletionPolicy::DeleteAll {
-            if let Some((clone, _)) = self.namespace.dependents(&self.record.archive_folder).await?.first() {
+            let dependents =
+                self.namespace.dependents(&self.cluster.name_any(), &self.record.archive_folder).await?;
+            if let Some((clone, _)) = dependents.first() {
                 return Err(Error::Refused(format!("the Cluster {clone} still needs the archive")));
             }
             if let Some(task) = self.manifests().destroy_archive_task() {
