@@ -1,4 +1,4 @@
-//! What the script `postgis_types` cannot compare with PostGIS's output: limits and dumps.
+//! What the script `postgis_types` cannot compare with PostGIS's output: limits, mixed collections and dumps.
 
 use redoubt_conformance::{Server, Suite, say_skipped, scratch_dir, start_postgis, unused_port};
 
@@ -35,6 +35,28 @@ fn what_is_damaged_too_deep_or_not_built_is_refused() {
     ] {
         let error = server.try_psql(&format!("SELECT {value}")).expect_err(value);
         assert!(error.contains(message), "{value}: {error}");
+    }
+}
+
+#[test]
+fn each_member_of_a_collection_is_related_in_its_own_dimension() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    let mixed = "GEOMETRYCOLLECTION(MULTIPOINT(5 5,9 9),LINESTRING(1 1,6 1),POLYGON((0 0,2 0,2 2,0 2,0 0)))";
+    for (other, matrix) in [
+        ("LINESTRING(5 5,9 9)", "F02FF11F2"),
+        ("LINESTRING(4 1,4 3)", "F02FF1102"),
+        ("LINESTRING(1 1,5 1)", "1020F1FF2"),
+        ("POLYGON((5 5,9 5,9 9,5 5))", "F02FF1212"),
+        ("POLYGON((3 0,4 0,4 2,3 2,3 0))", "102FF1212"),
+        ("POLYGON((0 0,2 0,2 2,0 2,0 0))", "2F1F10FF2"),
+        ("MULTIPOINT(1 1,4 1,5 5)", "0F2FF1FF2"),
+        ("POINT EMPTY", "FF2FF1FF2"),
+        (mixed, "2FFF1FFF2"),
+    ] {
+        let transposed = String::from_iter([0, 3, 6, 1, 4, 7, 2, 5, 8].map(|at| &matrix[at..=at]));
+        let both = format!("SELECT ST_Relate('{mixed}', '{other}') || ST_Relate('{other}', '{mixed}')");
+        assert_eq!(server.psql(&both).trim(), format!("{matrix}{transposed}"), "{other}");
     }
 }
 

@@ -13,6 +13,7 @@ mod noding;
 mod overlay;
 mod parts;
 mod prepared;
+mod relate;
 mod repair;
 mod segments;
 mod simplify;

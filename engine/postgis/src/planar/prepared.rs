@@ -1,12 +1,10 @@
 //! A statement's last few arguments of predicates and distances, with their indexes. A join or a scan passes one
 //! geometry again and again.
 
-use super::noding::check_crossings;
-use super::overlay::{Operation, overlay, union_polygons};
 use super::parts::{Indexed, Parts};
+use super::relate::{Layer, layers};
 use crate::model::Kind;
 use crate::stored::Stored;
-use geo::PreparedGeometry;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::{FromDatum, cached};
 use redoubt_functions::{Datum, Env};
@@ -84,7 +82,7 @@ impl<'a> Operand<'a> {
         let is_collection =
             matches!(self.stored.kind, Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface);
         let may_overlap = is_collection && (indexed.parts.polygons.len() > 1 || indexed.parts.is_mixed());
-        Ok(Rc::new(Prepared { indexed, may_overlap, has_arc: shape.has_arc(), graph: OnceCell::new() }))
+        Ok(Rc::new(Prepared { indexed, may_overlap, has_arc: shape.has_arc(), layers: OnceCell::new() }))
     }
 }
 
@@ -93,21 +91,16 @@ pub struct Prepared {
     /// Whether it is a collection whose members may hide each other's boundaries.
     pub may_overlap: bool,
     has_arc: bool,
-    graph: OnceCell<PreparedGeometry<'static, geo::Geometry>>,
+    layers: OnceCell<Vec<Layer>>,
 }
 
 impl Prepared {
-    /// What `geo` relates. A collection stands for the union of its members.
-    pub fn graph(&self) -> PgResult<&PreparedGeometry<'static, geo::Geometry>> {
-        if let Some(graph) = self.graph.get() {
-            return Ok(graph);
+    /// What `geo` relates.
+    pub fn layers(&self) -> PgResult<&[Layer]> {
+        if let Some(known) = self.layers.get() {
+            return Ok(known);
         }
-        check_crossings(&self.indexed, &self.indexed)?;
-        let mut parts = self.indexed.parts.clone();
-        if self.may_overlap {
-            let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
-            parts = overlay(&parts, &area, Operation::Union)?;
-        }
-        Ok(self.graph.get_or_init(|| parts.into_geo().into()))
+        let made = layers(self)?;
+        Ok(self.layers.get_or_init(|| made))
     }
 }

@@ -4,15 +4,14 @@ use super::{PAIR, require};
 use crate::calls::error;
 use crate::model::Geometry;
 use crate::planar::convert::{flat, line_of};
-use crate::planar::noding::check_crossings;
 use crate::planar::parts::{Indexed, Parts};
 use crate::planar::prepared::{Operand, Prepared, of_operands};
+use crate::planar::relate;
 use crate::planar::segments::{turn, window};
 use crate::scalar;
 use geo::coordinate_position::CoordPos;
-use geo::dimensions::Dimensions;
 use geo::relate::IntersectionMatrix;
-use geo::{Intersects, Line, Orientation, Relate};
+use geo::{Intersects, Line, Orientation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::{ScalarFn, interrupts};
@@ -132,22 +131,13 @@ fn equals(a: Operand, b: Operand) -> PgResult<bool> {
 }
 
 fn relate(a: Operand, b: Operand) -> PgResult<IntersectionMatrix> {
-    let (a, b) = (a.prepared()?, b.prepared()?);
-    check_crossings(&a.indexed, &b.indexed)?;
-    Ok(a.graph()?.relate(b.graph()?))
+    relate::matrix(&*a.prepared()?, &*b.prepared()?)
 }
 
 fn matrix_text(a: Operand, b: Operand) -> PgResult<String> {
-    const PLACES: [CoordPos; 3] = [CoordPos::Inside, CoordPos::OnBoundary, CoordPos::Outside];
     a.stored.check_same_srid(&b.stored, "relate_full")?;
     let matrix = relate(a, b)?;
-    let letter = |of_a, of_b| match matrix.get(of_a, of_b) {
-        Dimensions::Empty => 'F',
-        Dimensions::ZeroDimensional => '0',
-        Dimensions::OneDimensional => '1',
-        Dimensions::TwoDimensional => '2',
-    };
-    Ok(PLACES.into_iter().flat_map(|of_a| PLACES.map(|of_b| letter(of_a, of_b))).collect())
+    Ok(relate::text(|in_a, in_b| matrix.get(in_a, in_b)))
 }
 
 fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
