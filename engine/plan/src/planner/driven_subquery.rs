@@ -2,14 +2,16 @@
 //! it, the subquery is planned once more with the join's conditions inside, so that outer rows find theirs by index.
 
 use super::clause::Clause;
+use super::equivalence::strip_relabel;
 use super::inspect;
 use super::level::{BaseRel, LevelPlanner};
 use super::path::{self, Path};
 use super::pullup::is_plain;
 use super::pushdown::{Pushed, is_plain_union_all, push_down};
+use super::relset::RelSet;
 use crate::facts::Rewrite;
 use crate::flatten::any_level;
-use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
+use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -114,15 +116,30 @@ impl LevelPlanner<'_, '_> {
 
     /// A copy of the subquery that tests some of these conditions.
     fn with_joins(&self, written: &Query, range: usize, joins: &[Rc<Clause>]) -> PgResult<Option<Query>> {
-        // Users count on other kinds of subqueries to filter their rows before a join's condition can fail on them.
-        let takes_any = is_plain_union_all(written)
+        // Users count on a subquery to filter its rows before a join's condition can fail on them.
+        let is_simple = is_plain_union_all(written)
             || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
         let (mut query, mut has_moved) = (written.clone(), false);
         for join in joins.iter().filter(|join| join.relids.contains(range)) {
-            if takes_any || join.equality.is_some() || self.builder.is_leakproof(&join.expr) {
+            if is_simple && tests_bare_columns(&join.expr, &RelSet::single(range))
+                || join.equality.is_some()
+                || self.builder.is_leakproof(&join.expr)
+            {
                 has_moved |= push_down(self.builder, &mut query, range, &join.expr)? != Pushed::Nowhere;
             }
         }
         Ok(has_moved.then_some(query))
+    }
+}
+
+/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
+fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
+    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
+    match condition {
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
+        Expr::Call(call) => call.args.iter().all(is_bare),
+        Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
+        Expr::IsNull { arg, .. } => is_bare(arg),
+        other => is_bare(other),
     }
 }

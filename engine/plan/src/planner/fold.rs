@@ -41,6 +41,11 @@ impl Builder<'_> {
         for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
             self.fold_option(expr)?;
         }
+        // A row that is a key of grouping sets becomes NULL, and its columns do not.
+        if query.grouping_sets.is_none() {
+            let targets = query.target_list.iter_mut().map(|entry| &mut entry.expr);
+            targets.chain(&mut query.having).for_each(fields_to_columns);
+        }
         for window in &mut query.windows {
             for bound in [&mut window.frame.start, &mut window.frame.end] {
                 if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
@@ -167,6 +172,7 @@ impl Builder<'_> {
     /// Folds a condition of WHERE or ON, where NULL is as good as false. NOT moves inward.
     pub(crate) fn fold_condition(&self, condition: &mut Expr) -> PgResult<()> {
         self.fold(condition)?;
+        fields_to_columns(condition);
         if self.simplify_condition(condition)? {
             self.fold(condition)?;
         }
@@ -528,16 +534,26 @@ fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
     )
 }
 
-/// A field of a constant row, or of one that is made of columns, as a view's is.
+/// Takes fields out of rows that are made of columns, as a view's whole row is.
+fn fields_to_columns(expr: &mut Expr) {
+    visit::rewrite(expr, 0, &mut |node, depth| {
+        if let (Expr::FieldSelect { arg: row, field, ty, .. }, 0) = (&*node, depth)
+            && let Expr::Row { fields, .. } = &**row
+            && let Some(column @ Expr::Var(_)) = fields.get(*field as usize - 1)
+            && column.ty() == *ty
+            && !super::inspect::is_volatile(row)
+            && !super::inspect::returns_set(row)
+            && !super::inspect::has_aggregate(row)
+            && !super::inspect::has_window(row)
+        {
+            *node = column.clone();
+        }
+        depth == 0
+    });
+}
+
+/// A field of a constant row.
 fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
-    if let Expr::Row { fields, .. } = row
-        && !super::inspect::is_volatile(row)
-        && !super::inspect::returns_set(row)
-        && !super::inspect::has_aggregate(row)
-        && !super::inspect::has_window(row)
-    {
-        return fields.get(at).filter(|field| matches!(field, Expr::Var(_)) && field.ty() == ty).cloned();
-    }
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
     record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
 }

@@ -187,6 +187,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub from: RelSet,
     /// Ranges that some outer join may null-extend.
     pub nullable: RelSet,
+    /// Columns, by range and number, that are read in too many places to become placeholders.
+    pub much_copied: Vec<(usize, i16)>,
     /// As [`Level::witnesses`].
     pub witnesses: RelSet,
     pub special: Vec<SpecialJoin>,

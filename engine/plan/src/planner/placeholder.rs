@@ -14,12 +14,15 @@ use crate::program::{Program, Step};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_functions::Datum;
+use std::collections::BTreeMap;
 
 /// The attribute number of the presence column.
 pub(crate) const PRESENCE: i16 = -100;
 /// A placeholder is computed wherever it is used, for each joined row. It may cost so many operators, which is less than
 /// a subquery or a call of a user's function does.
 const MAX_OPERATORS: f64 = 50.0;
+/// Nested views that each read a column twice would double its copies at every level.
+const MAX_COPIES: usize = 16;
 
 /// The presence column of a relation.
 pub(super) fn presence(witness: usize) -> Expr {
@@ -60,6 +63,23 @@ impl LevelPlanner<'_, '_> {
     pub(super) fn fits_placeholder(&self, value: &Expr) -> bool {
         let max_cost = MAX_OPERATORS * self.builder.ctx.settings.cpu_operator_cost;
         !super::pullup::has_level_up(value) && self.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
+    }
+
+    /// Notes the columns of a dissolved subquery's relations that now have too many copies.
+    pub(super) fn count_copies(&mut self, tree: &mut JoinTree, of: &RelSet) {
+        let mut copies = BTreeMap::<_, usize>::new();
+        let mut count = |node: &Expr, _| {
+            if let Expr::Var(var) = node
+                && of.contains(var.rt)
+            {
+                *copies.entry((var.rt, var.attno)).or_default() += 1;
+            }
+            true
+        };
+        visit::visit_query(&self.query, 0, &mut count);
+        super::pullup::each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
+        copies.retain(|_, count| *count > MAX_COPIES);
+        self.much_copied.extend(copies.into_keys());
     }
 
     /// Replaces placeholders by their values wherever no outer join has been done that could lack the witness. Indexes and

@@ -277,6 +277,7 @@ impl LevelPlanner<'_, '_> {
         let has_sets = self.query.grouping_sets.is_some();
         // A value that becomes NULL where it is no key of a grouping set has to be a column.
         let may_compute = !has_sets
+            && !self.much_copied.contains(&(range, 0))
             && (!nullable
                 || self.builder.allows(Rewrite::Placeholders) && placeholder::witness_of(query).is_some());
         if !may_compute && (used.contains(&0) || self.witnesses.contains(range)) {
@@ -298,6 +299,7 @@ impl LevelPlanner<'_, '_> {
                 return false;
             }
             seen.push(&target.expr);
+            let may_compute = may_compute && !self.much_copied.contains(&(range, attno));
             if !(self.is_column_of(&target.expr, &from) || may_compute && self.fits_placeholder(&target.expr))
             {
                 return false;
@@ -370,6 +372,9 @@ impl LevelPlanner<'_, '_> {
             true
         };
         visit::rewrite_query(&mut self.query, 0, &mut replace_node);
+        if witness.is_some() {
+            self.count_copies(tree, &from);
+        }
         Ok(())
     }
 }

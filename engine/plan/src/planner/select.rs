@@ -24,6 +24,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             locals: RelSet::new(),
             from: RelSet::new(),
             nullable: RelSet::new(),
+            much_copied: Vec::new(),
             witnesses: RelSet::new(),
             special: Vec::new(),
             classes: Vec::new(),
