@@ -3,7 +3,7 @@
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
 use crate::{Client, Cluster, WHO, reserve_ports, wait};
-use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
+use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -13,6 +13,8 @@ const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d0 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 0);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
+
+const TOO_NEW: &str = "which this program does not support";
 
 pub fn last_release() -> Option<PathBuf> {
     let binary = std::env::var_os("REDOUBT_LAST_RELEASE");
@@ -64,7 +66,7 @@ fn every_layout_is_upgraded_under_load() {
         if mode.is_empty() {
             // As on a machine that has missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
-            assert!(start_old().contains("the catalogs are of version 4"));
+            assert!(start_old().contains(TOO_NEW));
         }
         fs::remove_dir_all(home).expect("removed");
     }
@@ -96,4 +98,35 @@ fn no_old_reader_follows_a_new_writer() {
         cluster.run("ctl upgrade")
     }));
     fs::remove_file(&binary).expect("removed");
+}
+
+#[test]
+fn an_old_standby_stops_at_its_primary_s_upgrade() {
+    let Some(old) = last_release() else { return };
+    let home = scratch_dir("release");
+    let [primary_dir, standby_dir] = ["primary", "standby"].map(|name| home.join(name));
+    let archived = ["-carchive_mode=on", "-credoubt.archive_location=../archive"];
+    let start_old = |dir, arguments: &[&str]| {
+        let (mut command, port) = (Command::new(&old), unused_port());
+        command.args(Server::command(dir, port, arguments).get_args());
+        Server::start_by(command, dir, port)
+    };
+    let primary = start_old(&primary_dir, &archived);
+    primary.psql(DOCUMENTS);
+    primary.psql("SELECT pg_switch_wal()");
+    output(
+        Command::new(&old)
+            .args(["restore", "--standby", "--from", "primary", "-D", "standby"])
+            .current_dir(&home),
+    )
+    .expect("made");
+    let standby = start_old(&standby_dir, &[]);
+    assert_eq!(primary.stop(), Some(0));
+    let primary = Server::start_with(&primary_dir, unused_port(), &archived);
+    primary.psql("SELECT pg_switch_wal()");
+    wait("it stops", || !members::is_running(standby.pid()));
+    assert!(Server::log(&standby_dir).contains(TOO_NEW));
+    drop(standby);
+    let standby = Server::start(&standby_dir);
+    check_documents(Client::connect(standby.port));
 }

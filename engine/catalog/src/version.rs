@@ -10,6 +10,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Xid, XidState};
 use redoubt_version::PostgresVersion;
 
+/// Added to the lowest byte from format 5 on. A standby of release 0.3.0 ignores the catalog version, and would misread newer
+/// indexes. It does stop at a PostgreSQL version that it does not know.
+const SINCE_FORMAT_5: u8 = 0x80;
+
 /// The version of a volume, or nothing while it has no catalogs. Every instance asks at its start, and a standby after each replay.
 ///
 /// # Errors
@@ -26,7 +30,7 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     }
     let [before, after, ..] = register.to_le_bytes();
     let upgrade = engine.txns().state_blocking(Xid::new(register >> 16))?;
-    let major = if matches!(upgrade, XidState::Committed(_)) { after } else { before };
+    let major = if matches!(upgrade, XidState::Committed(_)) { after } else { before & !SINCE_FORMAT_5 };
     PostgresVersion::from_major(major.into()).map(Some).ok_or_else(|| {
         let message = format!("the cluster is of PostgreSQL {major}, which this program does not support");
         PgError::new(code::FEATURE_NOT_SUPPORTED, message)
@@ -35,7 +39,7 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
 
 /// Notes that the volume is of version `to` once this transaction has committed.
 pub(crate) fn announce_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
-    let versions = PostgresVersion::current().major() | to.major() << 8;
+    let versions = PostgresVersion::current().major() | u32::from(SINCE_FORMAT_5) | to.major() << 8;
     engine.space().set_register(Register::PostgresVersion, xid.get() << 16 | u64::from(versions))
 }
 
@@ -43,8 +47,9 @@ pub(crate) fn announce_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -
 pub(crate) fn settle(engine: &Engine) -> PgResult<()> {
     let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);
     version.make_current();
-    if engine.space().register(Register::PostgresVersion) == u64::from(version.major()) {
+    let settled = u64::from(version.major()) | u64::from(SINCE_FORMAT_5);
+    if engine.space().register(Register::PostgresVersion) == settled {
         return Ok(());
     }
-    engine.space().set_register(Register::PostgresVersion, version.major().into())
+    engine.space().set_register(Register::PostgresVersion, settled)
 }
