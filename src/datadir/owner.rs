@@ -31,7 +31,7 @@ pub(crate) struct Description {
     pub(crate) run: u64,
     /// What members are started from.
     pub(crate) binary: PathBuf,
-    /// What `redoubt formats` prints.
+    /// The first line of `redoubt formats --all`.
     pub(crate) formats: String,
     /// Those of the command line.
     pub(crate) settings: Vec<String>,

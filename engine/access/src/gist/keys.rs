@@ -109,16 +109,16 @@ pub(super) fn united(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
 /// Whether a stored key is a shorter form of a row's key, as an older release has made it: a search that would find the
 /// one finds the other.
 pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> bool {
-    let widens =
-        |((class, stored), own): ((&&dyn GistClass, Option<&[u8]>), Option<&[u8]>)| match (stored, own) {
-            (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
-                let mut both = own.to_vec();
-                class.unite(&mut both, stored);
-                both == stored
-            }
-            _ => stored == own,
-        };
-    columns.iter().zip(parts(stored)).zip(parts(key)).filter(|part| widens(*part)).count() == columns.len()
+    let widens = |class: &dyn GistClass, stored: Option<&[u8]>, own: Option<&[u8]>| match (stored, own) {
+        (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
+            let mut both = own.to_vec();
+            class.unite(&mut both, stored);
+            both == stored
+        }
+        _ => stored == own,
+    };
+    let pairs = columns.iter().zip(parts(stored)).zip(parts(key));
+    pairs.filter(|((class, stored), own)| widens(**class, *stored, *own)).count() == columns.len()
 }
 
 /// The key that stands for all of these.
