@@ -242,7 +242,7 @@ impl Session {
             && !values.is_empty()
             && self.tx().plans_for_values(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
         let pays = |generic: &CachedPlan| match prepared.analysis {
-            Some(_) => generic.planned.is_costly() || generic.loses_to_custom(),
+            Some(_) => generic.is_worth_replanning() || generic.loses_to_custom(),
             // The unnamed statement.
             None => generic.planned.needs_values(),
         };

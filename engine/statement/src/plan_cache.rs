@@ -23,6 +23,8 @@ const MAX_COST: f64 = 1000.0;
 pub(crate) const MAX_PARTITIONS: usize = 8;
 /// So many custom plans are made before a generic one that rests on a guess is weighed against them, as in PostgreSQL.
 pub const FIRST_CUSTOM_PLANS: u64 = 5;
+/// Up to this cost a plan is kept if values have made no difference to it. Without statistics, short ranges cost that much.
+const MAX_UNCHANGING_COST: f64 = 10.0 * MAX_COST;
 /// What planning is taken to cost for each range-table entry.
 const PLANNING_COST: f64 = 5.0;
 
@@ -88,8 +90,16 @@ pub struct CachedPlan {
     allowed: Mutex<Option<(Oid, CatalogState)>>,
     /// The start of the one transaction that it is good in.
     only_at_us: Option<i64>,
-    /// How many custom plans were made in its place, and their costs together.
-    custom: Mutex<(u64, f64)>,
+    custom: Mutex<CustomPlans>,
+}
+
+/// The custom plans that were made in the place of a generic one.
+#[derive(Clone, Copy, Default)]
+struct CustomPlans {
+    count: u64,
+    /// With those of planning.
+    costs: f64,
+    has_other_cost: bool,
 }
 
 impl CachedPlan {
@@ -108,15 +118,27 @@ impl CachedPlan {
         if !self.planned.plan.guesses_values {
             return self.planned.reads_many_partitions();
         }
-        let (count, costs) = *self.custom.lock();
-        self.planned.is_costly() || count < FIRST_CUSTOM_PLANS || costs / (count as f64) < self.planned.cost()
+        let CustomPlans { count, costs, .. } = *self.custom.lock();
+        self.is_worth_replanning()
+            || count < FIRST_CUSTOM_PLANS
+            || costs / (count as f64) < self.planned.cost()
+    }
+
+    /// Whether it is costly, and the first custom plans have not all come out like it.
+    pub fn is_worth_replanning(&self) -> bool {
+        let may_differ = |custom: CustomPlans| custom.count < FIRST_CUSTOM_PLANS || custom.has_other_cost;
+        self.planned.is_costly()
+            && (self.planned.reads_many_partitions()
+                || self.planned.cost() > MAX_UNCHANGING_COST
+                || may_differ(*self.custom.lock()))
     }
 
     /// Counts a custom plan that was made in its place.
     pub fn note_custom(&self, custom: &Planned) {
-        let (count, costs) = &mut *self.custom.lock();
-        *count += 1;
-        *costs += custom.cost() + PLANNING_COST * custom.plan.ranges.len() as f64;
+        let mut made = self.custom.lock();
+        made.count += 1;
+        made.costs += custom.cost() + PLANNING_COST * custom.plan.ranges.len() as f64;
+        made.has_other_cost |= (custom.cost() - self.planned.cost()).abs() > self.planned.cost() / 100.0;
     }
 
     /// For a statement that is prepared once: constants such as `date 'today'` keep their values in later transactions.
