@@ -278,7 +278,7 @@ fn the_file_cache_spares_storage_and_is_never_believed() {
     check(1, 1, "a byte has rotted");
     file.set_len(0).expect("cut");
     check(1, 50, "the file has lost everything");
-    let mut older = vec![0; 50 * 256];
+    let mut older = vec![0; 13 * 1024];
     for _ in 0..2 {
         patches.read_at(&mut older, 0).expect("read");
         ids.iter().for_each(|id| add_one(&pool, *id));
