@@ -60,7 +60,7 @@ impl Cluster {
                 )
             }
             Some(id) => format!("start --processes --node {id}"),
-            None => format!("start --processes --writer -p {port}"),
+            None => format!("start --processes --writer -p {port} -cunix_socket_directories="),
         };
         self.members.insert(
             member.into(),
