@@ -24,6 +24,7 @@ mod fetch_ahead;
 mod file;
 mod filtered;
 mod inspect;
+mod prefetch;
 mod replay;
 mod unread;
 

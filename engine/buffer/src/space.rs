@@ -272,6 +272,12 @@ impl Space {
         relation.page_of(&self.pool, block)
     }
 
+    /// [`BufferPool::prefetch_items`] by block and slot.
+    pub fn prefetch_items(&self, relation: &Relation, items: impl Iterator<Item = (BlockNo, u16)>) {
+        self.pool
+            .prefetch_items(items.map_while(|(block, slot)| Some((relation.known_page_of(block)?, slot))));
+    }
+
     /// Pins a block if neither it nor the map that leads to it has to be fetched. Never blocks.
     pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
         self.pool.pin_cached(relation.known_page_of(block)?, Access::Normal)

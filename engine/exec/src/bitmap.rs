@@ -39,6 +39,14 @@ impl Bitmap {
         self.pages.keys().copied()
     }
 
+    /// The same, each with its first slot.
+    pub(crate) fn first_rows(&self) -> impl ExactSizeIterator<Item = (u32, u16)> {
+        self.pages.iter().map(|(block, page)| match page {
+            Page::Exact(words) => (*block, slots(words).next().unwrap_or(0)),
+            Page::Lossy => (*block, 0),
+        })
+    }
+
     /// Adds a row.
     pub(crate) fn insert(&mut self, tid: Tid) {
         let (word, bit) = (usize::from(tid.slot / WORD_BITS), tid.slot % WORD_BITS);

@@ -18,6 +18,11 @@ impl Heap {
         self.space.read_ahead(&self.main, blocks, access);
     }
 
+    /// Brings the first of these rows, by block and slot, from cached pages into the processor's cache.
+    pub fn prefetch_rows(&self, rows: impl Iterator<Item = (BlockNo, u16)>) {
+        self.space.prefetch_items(&self.main, rows);
+    }
+
     pub(crate) fn pages_of(&self, blocks: Vec<BlockNo>) -> impl Iterator<Item = PageId> {
         self.space.pages_of(&self.main, blocks)
     }

@@ -10,7 +10,7 @@ use redoubt_access::{
     BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Lookups,
     Skip,
 };
-use redoubt_buffer::{Access, ReadAhead};
+use redoubt_buffer::{Access, BufferPool, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinLayout, BrinTest};
 use redoubt_functions::{Datum, GinClass};
@@ -63,6 +63,12 @@ impl BitmapScanState {
                 self.slots.extend(slots(&words));
                 self.rows.fetch(heap, (block, &self.slots), &x.ctx.storage.snapshot, &mut self.buf)?;
                 heap.fetch_after_miss(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks));
+                if let Some(next) = self.bitmap.as_ref().map(Bitmap::first_rows)
+                    && next.len() > 0
+                    && next.len().is_multiple_of(BufferPool::PREFETCH_PAGES)
+                {
+                    heap.prefetch_rows(next);
+                }
             }
             Page::Lossy => {
                 let heap = self.table.as_ref().expect("open").table.heap.clone();
