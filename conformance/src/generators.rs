@@ -3,6 +3,7 @@
 mod changes;
 mod interleavings;
 mod migrations;
+mod partitions;
 mod rephrased;
 mod schemas;
 mod session;
@@ -23,6 +24,7 @@ pub const ALL: &[Generator] = &[
     Generator { name: "queries", cases: 400, run: queries },
     Generator { name: "ordered", cases: 3000, run: ordered },
     Generator { name: "views", cases: 600, run: views },
+    partitions::GENERATOR,
     types::GENERATOR,
     changes::GENERATOR,
     interleavings::GENERATOR,

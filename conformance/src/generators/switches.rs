@@ -7,6 +7,9 @@ use crate::side_by_side::rows;
 /// The settings that switch rewrites. The server is asked, so that a new one is tested at once.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
+/// These are switched on whenever others may be off.
+const OFF_BY_DEFAULT: [&str; 2] = ["enable_partitionwise_join", "enable_partitionwise_aggregate"];
+
 /// It has dice of its own, so that a seed keeps its statements when a switch is added.
 pub(super) struct Switches {
     pub names: Vec<String>,
@@ -25,11 +28,18 @@ impl Switches {
     pub(super) fn draw(&mut self) -> String {
         let percent = *self.dice.pick(&[0, 0, 20, 60]);
         let off = self.names.iter().filter(|_| self.dice.in_hundred(percent));
-        off.map(|name| format!("SET {name} = off; ")).collect()
+        let off = String::from_iter(off.map(|name| format!("SET {name} = off; ")));
+        let on = OFF_BY_DEFAULT.iter().filter(|_| percent > 0);
+        off + &String::from_iter(on.map(|name| format!("SET {name} = on; ")))
     }
 
-    /// Statements that switch all on again.
+    /// Statements that bring back the defaults.
     pub(super) fn reset(&self) -> String {
-        self.names.iter().map(|name| format!("RESET {name}; ")).collect()
+        self.names
+            .iter()
+            .map(String::as_str)
+            .chain(OFF_BY_DEFAULT)
+            .map(|name| format!("RESET {name}; "))
+            .collect()
     }
 }

@@ -22,6 +22,11 @@ fn views() {
 }
 
 #[test]
+fn partitions() {
+    check("partitions");
+}
+
+#[test]
 fn types() {
     check("types");
 }

@@ -43,11 +43,12 @@ impl PlanState {
         PlanState::around(plan, id, build(plan, id))
     }
 
-    /// The same with scans that deliver the execution's candidates.
-    pub(crate) fn for_recheck(plan: &Plan, id: NodeId, recheck: &Recheck) -> PlanState {
+    /// The same with scans that deliver the execution's candidates, but for those of the `searched` items.
+    pub(crate) fn for_recheck(plan: &Plan, id: NodeId, recheck: &Recheck, searched: &[usize]) -> PlanState {
         let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
-            Some(range) => Box::new(CandidateScan::new(id, range)),
-            None => build_over(plan, id, &|child| PlanState::for_recheck(plan, child, recheck)),
+            Some(range) if searched.contains(&range) => build(plan, id),
+            Some(range) => Box::new(CandidateScan::new(plan, id, range, recheck)),
+            None => build_over(plan, id, &|child| PlanState::for_recheck(plan, child, recheck, searched)),
         };
         PlanState::around(plan, id, state)
     }

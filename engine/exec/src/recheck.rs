@@ -5,18 +5,22 @@
 //! once more with new node states, and each FROM item of the statement delivers just one row: the newest
 //! version for the locked table, the row that it was joined with for all others. Subqueries in expressions
 //! and WITH queries that do not depend on those rows keep their results.
+//!
+//! PostgreSQL keeps no row of a UNION ALL and scans it again. Here its marked row is tried first, so that a row with several
+//! partners does not get the first of them several times.
 
 use crate::cte::CteState;
 use crate::exec::Exec;
-use crate::node::{Node, PlanState};
+use crate::node::{Node, PlanState, build};
 use crate::subplan::SubPlanState;
 use crate::table::deliver_row;
 use redoubt_access::{FetchBuf, Tid};
+use redoubt_analyze::equal::same_datum;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::modify::{MarkedRow, Recheck, SourceMark};
 use redoubt_plan::range::RangeKind;
-use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// The one row that a FROM item delivers. An item that was null-extended by an outer join has none.
@@ -70,7 +74,7 @@ impl<'a> Exec<'a> {
         let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
         let outer = (self.candidates.replace(candidates.into()), self.meter.take());
         let kept = self.set_aside(&recheck.written);
-        let found = PlanState::for_recheck(self.plan, input, recheck).next(self);
+        let found = self.join_candidates(input, recheck);
         (self.candidates, self.meter) = outer;
         self.put_back(kept);
         let row = found?.then(|| self.read_live(input));
@@ -79,6 +83,23 @@ impl<'a> Exec<'a> {
         original.get_or_insert_with(|| self.read_live(input));
         self.write_live(input, row);
         Ok(true)
+    }
+
+    /// Whether the candidates make a row of `input`, with other rows of the unions where theirs do not join.
+    fn join_candidates(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
+        let found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
+        let is_missed = |mark: &&SourceMark| mark.is_searchable && (!found || self.get(mark.table).is_null());
+        let searched = Vec::from_iter(recheck.marks.iter().filter(is_missed).map(|mark| mark.range));
+        if searched.is_empty() {
+            return Ok(found);
+        }
+        let first_results = self.set_aside(&recheck.written);
+        let found = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
+        // Who has run in either round must be seen to have run.
+        for (at, state) in first_results.ctes {
+            self.ctes[at] = self.ctes[at].take().or(state);
+        }
+        found
     }
 
     /// Puts another version of one table's row into the current row of `input`, whatever the conditions say.
@@ -183,21 +204,39 @@ pub(crate) struct CandidateScan {
     id: NodeId,
     range: usize,
     is_done: bool,
+    /// A union that reads the other items' columns: it may not have its marked row any more.
+    lateral: Option<Box<dyn Node>>,
 }
 
 impl CandidateScan {
-    pub(crate) fn new(id: NodeId, range: usize) -> Self {
-        CandidateScan { id, range, is_done: false }
+    pub(crate) fn new(plan: &Plan, id: NodeId, range: usize, recheck: &Recheck) -> Self {
+        let is_lateral = recheck.marks.iter().any(|mark| mark.range == range && mark.is_searchable)
+            && plan.nodes[id.index()].external.intersects(&recheck.written);
+        CandidateScan { id, range, is_done: false, lateral: is_lateral.then(|| build(plan, id)) }
     }
 }
 
 impl Node for CandidateScan {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        Ok(!std::mem::replace(&mut self.is_done, true) && x.deliver_candidate(self.id, self.range)?)
+        if std::mem::replace(&mut self.is_done, true) || !x.deliver_candidate(self.id, self.range)? {
+            return Ok(false);
+        }
+        let Some(union) = &mut self.lateral else { return Ok(true) };
+        let marked =
+            Vec::from_iter(x.plan.ranges[self.range].columns.iter().zip(1..).filter_map(|(ty, attno)| {
+                let slot = *x.plan.column_slots.get(&(self.range, attno))?;
+                Some((ty.type_oid, slot, x.get(slot).clone()))
+            }));
+        while union.next(x)? {
+            if marked.iter().all(|(type_oid, slot, value)| same_datum(*type_oid, x.get(*slot), value)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
+    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.is_done = false;
-        Ok(())
+        self.lateral.iter_mut().try_for_each(|union| union.rescan(x, changed))
     }
 }

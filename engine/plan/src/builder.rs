@@ -71,6 +71,8 @@ pub(crate) struct Builder<'a> {
     pub planned_sublinks: BTreeMap<Identity, Vec<(SubLink, SubPlanId)>>,
     /// Rows may be checked again after a concurrent update, so that every FROM item must have a node.
     pub rechecks: bool,
+    /// The subqueries that are a bare UNION ALL and give the same rows when they run again.
+    pub repeatable_unions: RelSet,
     /// Something changes data or locks rows.
     pub writes: bool,
     /// The subqueries around this place that are being planned once more, with join conditions in them: whose rows drive
@@ -196,6 +198,7 @@ impl<'a> Builder<'a> {
             param_numbers: 0,
             trails: vec![Vec::new()],
             rechecks: false,
+            repeatable_unions: RelSet::new(),
             writes: false,
             replanning: Vec::new(),
             prunable_partitions: Cell::new(0),

@@ -266,6 +266,8 @@ pub struct SourceMark {
     pub table: Slot,
     /// The row.
     pub row: MarkedRow,
+    /// The item is a UNION ALL, which is searched for another row if the marked one no longer joins.
+    pub is_searchable: bool,
 }
 
 /// What identifies a row. Where an outer join has no row of the item, the ctid or the mark's table is NULL.
@@ -308,7 +310,7 @@ impl Recheck {
 
 impl NodeKind {
     /// The range-table entry that a scan reads.
-    pub(crate) fn scanned_range(&self) -> Option<usize> {
+    pub fn scanned_range(&self) -> Option<usize> {
         match self {
             NodeKind::SeqScan(node) => Some(node.scan.range),
             NodeKind::IndexScan(node) => Some(node.scan.range),

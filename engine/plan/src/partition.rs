@@ -313,6 +313,31 @@ impl PartitionTable {
         found.or(self.default)
     }
 
+    /// The pairs of partitions, of this table and of one with a like key, that may have equal keys other than NULL. Some come
+    /// several times. Nothing for hash moduli of which neither divides the other.
+    pub(crate) fn meeting(&self, other: &PartitionTable) -> Option<Vec<(usize, usize)>> {
+        let mut pairs = Vec::from_iter(self.default.zip(other.default));
+        for (value, _) in self.values.iter().chain(&other.values) {
+            let key = std::slice::from_ref(value);
+            pairs.extend(self.find(key, 0).zip(other.find(key, 0)));
+        }
+        for end in self.ranges.iter().chain(&other.ranges).flat_map(|(from, to, _)| [from, to]) {
+            pairs.extend(self.following(end).zip(other.following(end)));
+        }
+        let moduli = [self, other].map(|table| table.remainders.len() as u64);
+        let greatest = moduli[0].max(moduli[1]);
+        pairs.extend((0..greatest).filter_map(|hash| self.find(&[], hash).zip(other.find(&[], hash))));
+        moduli.iter().all(|modulus| greatest.is_multiple_of(*modulus)).then_some(pairs)
+    }
+
+    /// The partition of the first keys from one end of a range on.
+    fn following(&self, end: &[RangeEnd]) -> Option<usize> {
+        let begun = self.ranges.partition_point(|(from, ..)| compare_ends(&self.types, from, end).is_le());
+        let last =
+            self.ranges[..begun].last().filter(|(_, to, _)| compare_ends(&self.types, end, to).is_lt());
+        last.map(|(.., at)| *at).or(self.default)
+    }
+
     /// A partition that has rows which `bound` claims, too.
     pub fn overlapping(&self, bound: &PartitionBound) -> Option<usize> {
         match bound {

@@ -54,6 +54,7 @@ mod or_restrictions;
 mod order;
 mod outer_joins;
 mod partial_index;
+mod partitionwise;
 pub(crate) mod path;
 mod pattern_selectivity;
 pub(crate) mod placeholder;
@@ -181,8 +182,8 @@ impl<'a> Builder<'a> {
             })
             .collect();
         let first_column = self.new_slots(columns.len());
-        // A plain column's scan writes straight into the result row.
-        for (index, &at) in visible.iter().enumerate() {
+        // A plain column's scan writes straight into the result row. A grouping delivers columns of its own.
+        for (index, &at) in visible.iter().enumerate().filter(|_| query.group_by.is_empty()) {
             if let Expr::Var(var) = &query.target_list[at].expr {
                 self.columns.entry((var.rt, var.attno)).or_insert(first_column.plus(index));
             }

@@ -91,6 +91,8 @@ impl<'s> Transaction<'s> {
             enable_incremental_sort: settings.bool(P::EnableIncrementalSort),
             enable_mergejoin: settings.bool(P::EnableMergejoin),
             enable_hashjoin: settings.bool(P::EnableHashjoin),
+            enable_partitionwise_join: settings.bool(P::EnablePartitionwiseJoin),
+            enable_partitionwise_aggregate: settings.bool(P::EnablePartitionwiseAggregate),
             enable_partition_pruning: settings.bool(P::EnablePartitionPruning),
             constraint_exclusion: match settings.text(P::ConstraintExclusion) {
                 "on" => ConstraintExclusion::On,

@@ -185,7 +185,7 @@ impl Printer<'_> {
             return self.subplan(id, prefix);
         }
         let column = match var.attno {
-            0 => return Ok(format!("{}.*", quote_identifier(&self.names.aliases[var.rt]))),
+            0 => return Ok(format!("{}.*", quote_identifier(self.names.qualifier(var.rt)))),
             placeholder::PRESENCE => return Ok("true".to_owned()),
             -1 => "ctid".to_owned(),
             -2 => "xmin".to_owned(),
@@ -203,7 +203,7 @@ impl Printer<'_> {
             Prefix::ByPlan | Prefix::Aggregate => self.names.prefix || self.verbose,
             Prefix::Except(own) => self.verbose || var.rt != own,
         };
-        let alias = &self.names.aliases[var.rt];
+        let alias = self.names.qualifier(var.rt);
         Ok(if prefixed && !alias.is_empty() {
             format!("{}.{column}", quote_identifier(alias))
         } else {

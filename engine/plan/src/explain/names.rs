@@ -1,10 +1,11 @@
 //! What FROM items are called in an explanation: their aliases, made different from each other.
 
 use super::ExplainContext;
-use crate::node::{NodeKind, Plan};
+use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::range::RangeKind;
 use redoubt_error::PgResult;
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// Names of the plan's range-table entries.
@@ -15,6 +16,8 @@ pub(super) struct Names {
     pub prefix: bool,
     /// The ranges that some node reads.
     pub used: HashSet<usize>,
+    /// For the items of which the node that is being explained reads one table: that table.
+    members: RefCell<HashMap<usize, Option<usize>>>,
 }
 
 /// What a scan of a table is of.
@@ -29,6 +32,9 @@ impl Names {
         for node in &plan.nodes {
             used.extend(range_of(&node.kind));
         }
+        // Above a partitionwise join, an item needs its name though no Append reads it.
+        let (mut seen, items) = (HashSet::new(), used.iter().filter_map(|range| plan.ranges[*range].parent));
+        used.extend(Vec::from_iter(items.filter(|item| !seen.insert(*item))));
         let mut taken: HashSet<String> = HashSet::new();
         let mut aliases = Vec::with_capacity(plan.ranges.len());
         let mut entries = 0;
@@ -46,7 +52,29 @@ impl Names {
             }
             aliases.push(name);
         }
-        Ok(Names { aliases, used, prefix: entries > 1 })
+        Ok(Names { aliases, used, prefix: entries > 1, members: RefCell::default() })
+    }
+
+    /// What qualifies an entry's columns.
+    pub(super) fn qualifier(&self, range: usize) -> &str {
+        &self.aliases[self.members.borrow().get(&range).copied().flatten().unwrap_or(range)]
+    }
+
+    /// Explains an input of an Append, where an item's columns are those of its only table in that input.
+    pub(super) fn within<T>(&self, plan: &Plan, input: NodeId, explain: impl FnOnce() -> T) -> T {
+        let (mut members, mut open) = (HashMap::new(), vec![input]);
+        while let Some(id) = open.pop() {
+            let kind = &plan.nodes[id.index()].kind;
+            if let Some(item) = kind.scanned_range().and_then(|range| plan.ranges[range].parent) {
+                members.entry(item).and_modify(|only| *only = None).or_insert(kind.scanned_range());
+            }
+            open.extend(children(kind));
+        }
+        let around = self.members.borrow().clone();
+        self.members.borrow_mut().extend(members);
+        let explained = explain();
+        self.members.replace(around);
+        explained
     }
 }
 

@@ -198,6 +198,8 @@ impl<'a> Explainer<'a> {
             // A subquery scan starts a level of its own.
             let child = if matches!(node.kind, NodeKind::SubqueryScan { .. }) {
                 self.level(child, Some(relationship))?
+            } else if append {
+                self.names.within(self.plan, child, || self.node(child, Some(relationship)))?
             } else {
                 self.node(child, Some(relationship))?
             };

@@ -36,6 +36,8 @@ pub struct PlannerSettings {
     pub enable_hashjoin: bool,
     /// Partitions without wanted rows are left out.
     pub enable_partition_pruning: bool,
+    pub enable_partitionwise_join: bool,
+    pub enable_partitionwise_aggregate: bool,
     pub constraint_exclusion: ConstraintExclusion,
     /// Correlated aggregates become joins with their groups, where they can.
     pub groups_subqueries: bool,
@@ -137,6 +139,8 @@ impl Default for PlannerSettings {
             enable_mergejoin: true,
             enable_hashjoin: true,
             enable_partition_pruning: true,
+            enable_partitionwise_join: false,
+            enable_partitionwise_aggregate: false,
             constraint_exclusion: ConstraintExclusion::Partition,
             groups_subqueries: false,
             filters_probes: false,

@@ -6,7 +6,7 @@ use super::inspect::may_have_effects;
 use super::level::{BaseKind, BaseRel, LevelPlanner, PlannedLevel};
 use super::order::DISABLE_COST;
 use super::path::{self, Path, PathKey, PathKind};
-use super::pushdown::{Pushed, push_down};
+use super::pushdown::{Pushed, is_plain_union_all, push_down};
 use super::relset::RelSet;
 use crate::facts::ConstraintExclusion;
 use redoubt_analyze::query::*;
@@ -105,6 +105,9 @@ impl LevelPlanner<'_, '_> {
         }
         base.unique_column = unique_column(&query);
         if self.is_repeatable(base, &mut query) {
+            if is_plain_union_all(&query) && query.sort.is_empty() {
+                self.builder.repeatable_unions.insert(range);
+            }
             if base.lateral.is_empty() {
                 base.unplanned = self.keep_unplanned(&query).filter(|_| !is_barrier);
             } else {

@@ -141,9 +141,17 @@ impl LevelPlanner<'_, '_> {
         paths: Vec<Rc<Path>>,
         values: Vec<Expr>,
     ) -> PgResult<(Vec<Rc<Path>>, usize)> {
-        let cost = self.exprs_cost(&values)?;
-        let width: i32 = values.iter().map(|value| cost::type_width(value.ty())).sum();
         let range = self.new_computed_range(values)?;
+        Ok((self.computing(paths, range)?, range))
+    }
+
+    /// The paths with the values of a computed range added to their rows.
+    pub(super) fn computing(&self, paths: Vec<Rc<Path>>, range: usize) -> PgResult<Vec<Rc<Path>>> {
+        let crate::range::RangeKind::Computed(values) = &self.builder.ranges[range].kind else {
+            return Err(PgError::internal("a projection computes a computed range"));
+        };
+        let cost = self.exprs_cost(values)?;
+        let width: i32 = values.iter().map(|value| cost::type_width(value.ty())).sum();
         let paths = paths
             .into_iter()
             .map(|sub| {
@@ -159,7 +167,7 @@ impl LevelPlanner<'_, '_> {
                 })
             })
             .collect();
-        Ok((paths, range))
+        Ok(paths)
     }
 
     /// Expands set-returning calls in the target list; nested ones level by level.

@@ -22,9 +22,11 @@ impl LevelPlanner<'_, '_> {
         let computed: Vec<Expr> = keys.iter().filter(|key| !matches!(key, Expr::Var(_))).cloned().collect();
         let mut inputs = keys.clone();
         let mut targets = self.query.target_list.clone();
+        let mut parts = self.parts_to_group(&group_by, &keys)?;
         if !computed.is_empty() {
             let (with_keys, range) = self.compute(paths, computed)?;
             paths = with_keys;
+            parts = parts.into_iter().map(|part| self.computing(part, range)).collect::<PgResult<_>>()?;
             let replaced =
                 inputs.iter_mut().zip(&group_by).filter(|(input, _)| !matches!(input, Expr::Var(_)));
             for (at, (input, key)) in replaced.enumerate() {
@@ -40,11 +42,12 @@ impl LevelPlanner<'_, '_> {
         let rows = path::cheapest_total(&paths).map_or(1.0, |path| path.rows);
         let groups = self.group_count(&keys, rows)?;
         let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
-        let result = self.group_paths(paths, &spec, order.as_deref())?;
+        let mut result = self.group_paths(paths, &spec, order.as_deref())?;
         if result.is_empty() {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
                 .detail("Some of the datatypes only support hashing, while others only support sorting."));
         }
+        self.add_partitionwise_grouping(parts, &spec, order.as_deref(), &mut result)?;
         Ok(result)
     }
 
@@ -230,7 +233,7 @@ impl LevelPlanner<'_, '_> {
         carried
     }
 
-    fn group_paths(
+    pub(super) fn group_paths(
         &mut self,
         paths: Vec<Rc<Path>>,
         spec: &Rc<AggregateSpec>,

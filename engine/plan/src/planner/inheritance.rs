@@ -118,18 +118,20 @@ impl LevelPlanner<'_, '_> {
         if rows > 0.0 {
             base.width = (widths / rows).round() as i32;
         }
-        let mut paths = Vec::new();
-        if live.is_empty() {
-            paths.push(self.no_rows(range));
-        } else {
-            self.append_cheapest(range, &live, &mut paths)?;
-            if self.builder.allows(Rewrite::OrderedAppend) {
-                self.append_ordered(range, &live, &mut paths)?;
-            }
-            self.append_driven(range, &live, &mut paths)?;
-        }
+        let paths = if live.is_empty() { vec![self.no_rows(range)] } else { self.tree_paths(range, &live)? };
         self.bases.get_mut(&range).expect("registered").paths = paths;
-        Ok(())
+        self.divide_table(range, &live)
+    }
+
+    /// The ways to read these tables of an item.
+    pub(super) fn tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
+        let mut paths = Vec::new();
+        self.append_cheapest(range, live, &mut paths)?;
+        if self.builder.allows(Rewrite::OrderedAppend) {
+            self.append_ordered(range, live, &mut paths)?;
+        }
+        self.append_driven(range, live, &mut paths)?;
+        Ok(paths)
     }
 
     /// A relation without a row.
@@ -361,7 +363,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The rows of each path in turn (`cost_append`).
-    fn appended(
+    pub(super) fn appended(
         &self,
         range: usize,
         children: Vec<Rc<Path>>,
@@ -396,6 +398,17 @@ impl LevelPlanner<'_, '_> {
         if children.len() == 1 {
             return Ok(self.appended(range, children, RelSet::new(), order, Vec::new()));
         }
+        self.merged_as(RelSet::single(range), range, children, order)
+    }
+
+    /// The same for several paths that deliver the columns of `relids`.
+    pub(super) fn merged_as(
+        &self,
+        relids: RelSet,
+        range: usize,
+        children: Vec<Rc<Path>>,
+        order: Vec<PathKey>,
+    ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
         let comparison = 2.0 * settings.cpu_operator_cost;
         let count = children.len() as f64;
@@ -403,9 +416,9 @@ impl LevelPlanner<'_, '_> {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
         let startup = comparison * count * levels;
         let run = rows * (comparison * levels + 0.5 * settings.cpu_tuple_cost);
-        let keys = self.sort_items(&order, &RelSet::single(range))?;
+        let keys = self.sort_items(&order, &relids)?;
         Ok(Path {
-            relids: RelSet::single(range),
+            relids,
             outer: RelSet::new(),
             rows,
             startup: startup + children.iter().map(|child| child.startup).sum::<f64>(),

@@ -29,6 +29,8 @@ struct Pair<'s> {
     inner: &'s RelSet,
     outer_paths: Vec<Rc<Path>>,
     inner_paths: Vec<Rc<Path>>,
+    /// What the inputs of a full join refer to laterally. It has no nested loop, so it hashes or merges for each row of those.
+    lateral: RelSet,
     /// Conditions tested while matching.
     clauses: Vec<Rc<Clause>>,
     /// Conditions tested after null extension.
@@ -49,7 +51,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let joined = left.union(right);
         let (left, right) = if legal.reversed { (right, left) } else { (left, right) };
-        let join = legal.special.as_ref().map_or(JoinType::Inner, |special| special.join);
+        let join = legal.join();
         let clauses = self.clauses_between(left, right)?;
         if !self.join_rels.contains_key(&joined) {
             let (left_rel, right_rel) = (&self.join_rels[left], &self.join_rels[right]);
@@ -58,24 +60,37 @@ impl LevelPlanner<'_, '_> {
             let rows = self.join_rows(join, input_rows, (left, right), &clauses)?;
             self.join_rels.insert(joined.clone(), JoinRel { rows, width, paths: Vec::new() });
         }
+        self.add_both_ways(left, right, legal, &clauses)?;
+        self.add_partitionwise_join([left, right], legal, &clauses)
+    }
+
+    /// Joins the paths that two sets have, with either as the outer side. `right` is that of a special join.
+    pub(super) fn add_both_ways(
+        &mut self,
+        left: &RelSet,
+        right: &RelSet,
+        legal: &LegalJoin,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<()> {
+        let join = legal.join();
         match join {
             JoinType::Inner => {
-                self.add_pair(left, right, JoinType::Inner, &clauses)?;
-                self.add_pair(right, left, JoinType::Inner, &clauses)
+                self.add_pair(left, right, JoinType::Inner, clauses)?;
+                self.add_pair(right, left, JoinType::Inner, clauses)
             }
             JoinType::Left => {
-                self.add_pair(left, right, JoinType::Left, &clauses)?;
-                self.add_pair(right, left, JoinType::Right, &clauses)
+                self.add_pair(left, right, JoinType::Left, clauses)?;
+                self.add_pair(right, left, JoinType::Right, clauses)
             }
             JoinType::Full => {
-                self.add_pair(left, right, JoinType::Full, &clauses)?;
-                self.add_pair(right, left, JoinType::Full, &clauses)
+                self.add_pair(left, right, JoinType::Full, clauses)?;
+                self.add_pair(right, left, JoinType::Full, clauses)
             }
             JoinType::Semi => {
                 let special = legal.special.as_ref().expect("a semi join is special");
-                self.add_semi_paths(left, right, special, &clauses)
+                self.add_semi_paths(left, right, special, clauses)
             }
-            _ => self.add_pair(left, right, join, &clauses),
+            _ => self.add_pair(left, right, join, clauses),
         }
     }
 
@@ -206,6 +221,7 @@ impl LevelPlanner<'_, '_> {
             inner,
             outer_paths,
             inner_paths,
+            lateral: if join == JoinType::Full { self.lateral_of(&joined) } else { RelSet::new() },
             clauses: own,
             filter,
             rows,
@@ -407,9 +423,9 @@ impl LevelPlanner<'_, '_> {
         if keys.is_empty() {
             return Ok(());
         }
-        let Some(inner) = path::cheapest_total(&pair.inner_paths) else { return Ok(()) };
+        let Some(inner) = path::cheapest_under(&pair.inner_paths, &pair.lateral) else { return Ok(()) };
         let mut outers: Vec<&Rc<Path>> = Vec::new();
-        outers.extend(path::cheapest_total(&pair.outer_paths));
+        outers.extend(path::cheapest_under(&pair.outer_paths, &pair.lateral));
         if self.fraction > 0.0 {
             outers.extend(path::cheapest_startup(&pair.outer_paths));
         }

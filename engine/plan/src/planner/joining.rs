@@ -24,6 +24,12 @@ pub(crate) struct LegalJoin {
     pub reversed: bool,
 }
 
+impl LegalJoin {
+    pub(crate) fn join(&self) -> JoinType {
+        self.special.as_ref().map_or(JoinType::Inner, |special| special.join)
+    }
+}
+
 impl LevelPlanner<'_, '_> {
     /// Plans all base relations and joins them.
     pub(crate) fn plan_joins(&mut self, items: Vec<JoinItem>) -> PgResult<Vec<Rc<Path>>> {

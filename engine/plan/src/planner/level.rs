@@ -166,7 +166,7 @@ pub(crate) enum BaseKind {
 }
 
 /// A join relation under construction.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct JoinRel {
     pub rows: f64,
     pub width: i32,
@@ -209,4 +209,6 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub demanded_order: Vec<SortGroup>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
+    /// The relations that can be computed in parts, if a setting asks for that.
+    pub partitioned: FxHashMap<RelSet, Rc<super::partitionwise::Partitioned>>,
 }

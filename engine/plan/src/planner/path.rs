@@ -289,7 +289,7 @@ pub(crate) enum BitmapKind {
 
 /// What an aggregation computes. Its outputs are a computed range: keys, then carried columns,
 /// then calls, then GROUPING() masks.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct AggregateSpec {
     pub range: usize,
     pub keys: Vec<SortItem>,
@@ -479,7 +479,12 @@ fn match_equal_costs(
 
 /// The cheapest path by total cost among those that need no outer row (or, failing that, all).
 pub(crate) fn cheapest_total(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
-    let free = paths.iter().filter(|path| path.outer.is_empty());
+    cheapest_under(paths, &RelSet::new())
+}
+
+/// The same among those that need no other rows than these relations'.
+pub(crate) fn cheapest_under<'p>(paths: &'p [Rc<Path>], outer: &RelSet) -> Option<&'p Rc<Path>> {
+    let free = paths.iter().filter(|path| path.outer.is_subset_of(outer));
     free.min_by(|a, b| a.total.total_cmp(&b.total).then(a.startup.total_cmp(&b.startup)))
 }
 

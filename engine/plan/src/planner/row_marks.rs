@@ -4,7 +4,9 @@ use super::children;
 use super::inspect::is_volatile;
 use super::level::Level;
 use super::modify_tree::TABLEOID;
+use super::relset::RelSet;
 use crate::builder::Builder;
+use crate::join::JoinType;
 use crate::modify::{MarkedRow, Recheck, SourceMark};
 use crate::node::{NodeId, NodeKind};
 use crate::program::{Program, Step};
@@ -18,21 +20,56 @@ const CTID: i16 = -1;
 /// A scan node and its range-table entry.
 type Scan = (NodeId, usize);
 
+/// Where a node is among the outer and anti joins.
+#[derive(Clone, Copy, PartialEq)]
+enum Side {
+    Preserved,
+    Nullable,
+    /// Preserved within a nullable side. Any row but the marked one would seem to have no match, since a recheck hides those.
+    Fixed,
+}
+
+impl Side {
+    fn of_input(self, kind: &NodeKind, place: usize) -> Side {
+        let join = match kind {
+            NodeKind::NestedLoop(node) => node.join,
+            NodeKind::HashJoin(node) => node.join,
+            NodeKind::MergeJoin(node) => node.join,
+            _ => return self,
+        };
+        match (self, join, place) {
+            (_, JoinType::Inner | JoinType::Semi, _) => self,
+            (Side::Fixed, ..) | (_, JoinType::Full, _) => Side::Fixed,
+            (_, JoinType::Left | JoinType::Anti, 1) | (_, JoinType::Right, 0) => Side::Nullable,
+            (Side::Nullable, ..) => Side::Fixed,
+            (Side::Preserved, ..) => Side::Preserved,
+        }
+    }
+}
+
 impl Builder<'_> {
     /// Marks the rows of every FROM item that `input` scans.
     pub(super) fn mark_rows(&mut self, level: &Level, input: NodeId) -> Recheck {
         let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
-        let mut open = vec![input];
-        while let Some(id) = open.pop() {
+        let mut searchable = RelSet::new();
+        // MERGE acts once for each row of its source.
+        let mut open = vec![(input, if level.merge.is_empty() { Side::Preserved } else { Side::Fixed })];
+        while let Some((id, side)) = open.pop() {
             let kind = &self.nodes[id.index()].kind;
-            match kind.scanned_range().filter(|_| !self.is_run_again(level, kind)) {
-                Some(range) => {
-                    items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range))
-                }
-                None => open.extend(children(kind)),
+            let Some(range) = kind.scanned_range().filter(|_| !self.is_run_again(level, kind)) else {
+                let inputs = children(kind).into_iter().enumerate();
+                open.extend(inputs.map(|(place, input)| (input, side.of_input(kind, place))));
+                continue;
+            };
+            items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range));
+            if side != Side::Fixed && self.repeatable_unions.contains(range) {
+                searchable.insert(range);
             }
         }
-        let marks = items.into_iter().map(|(item, scans)| self.mark_item(item, &scans)).collect();
+        let marks = items
+            .iter()
+            .map(|(&item, scans)| self.mark_item(item, scans, searchable.contains(item)))
+            .collect();
         Recheck { marks, written: Default::default(), is_forced: self.ctx.settings.rechecks_all_rows }
     }
 
@@ -74,14 +111,19 @@ impl Builder<'_> {
         }
     }
 
-    fn mark_item(&mut self, item: usize, scans: &[Scan]) -> SourceMark {
+    fn mark_item(&mut self, item: usize, scans: &[Scan], is_searchable: bool) -> SourceMark {
         let has_heap = |(_, range): &Scan| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
         if scans.iter().all(has_heap) {
             let table = match scans {
                 [(_, only)] => self.constant(Datum::Oid(self.scanned_table(*only))),
                 _ => self.column(item, TABLEOID),
             };
-            return SourceMark { range: item, table, row: MarkedRow::Place(self.column(item, CTID)) };
+            return SourceMark {
+                range: item,
+                table,
+                row: MarkedRow::Place(self.column(item, CTID)),
+                is_searchable,
+            };
         }
         // The columns alone cannot tell a row of NULLs from no row.
         let table = self.new_slot();
@@ -92,7 +134,7 @@ impl Builder<'_> {
         let own = self.columns.iter().filter(|((range, _), _)| *range == item);
         let mut slots = Vec::from_iter(own.map(|(_, slot)| *slot));
         slots.sort_unstable();
-        SourceMark { range: item, table, row: MarkedRow::Values(slots) }
+        SourceMark { range: item, table, row: MarkedRow::Values(slots), is_searchable }
     }
 
     fn scanned_table(&self, range: usize) -> Oid {

@@ -36,6 +36,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             extremes: Vec::new(),
             demanded_order: Vec::new(),
             join_rels: FxHashMap::default(),
+            partitioned: FxHashMap::default(),
         }
     }
 
@@ -72,6 +73,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         if self.constants.is_empty() || self.from.is_empty() {
             return Ok(paths);
         }
+        // The parts do not test these.
+        self.partitioned.clear();
         let conditions = std::mem::take(&mut self.constants);
         let cost = self.exprs_cost(&conditions)?;
         // What is false for all rows need not look at any.

@@ -152,8 +152,8 @@ parameters! {
     EnableParallelAppend "enable_parallel_append" Kind::Bool, "on", User, [Explain Inert], "Query Tuning / Planner Method Configuration", NO_WORKERS;
     EnableParallelHash "enable_parallel_hash" Kind::Bool, "on", User, [Explain Inert], "Query Tuning / Planner Method Configuration", NO_WORKERS;
     EnablePartitionPruning "enable_partition_pruning" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner leave out partitions that have no wanted rows.";
-    EnablePartitionwiseAggregate "enable_partitionwise_aggregate" Kind::Bool, "off", User, [Explain Inert], "Query Tuning / Planner Method Configuration", NO_PLAN;
-    EnablePartitionwiseJoin "enable_partitionwise_join" Kind::Bool, "off", User, [Explain Inert], "Query Tuning / Planner Method Configuration", NO_PLAN;
+    EnablePartitionwiseAggregate "enable_partitionwise_aggregate" Kind::Bool, "off", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner group each partition by itself.";
+    EnablePartitionwiseJoin "enable_partitionwise_join" Kind::Bool, "off", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner join tables partition by partition.";
     EnableSeqscan "enable_seqscan" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner read tables from end to end.";
     EnableSort "enable_sort" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner sort.";
     EnableTidscan "enable_tidscan" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner read rows by ctid.";

@@ -46,8 +46,8 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let (Some(outer), Some(inner)) = (
-            path::cheapest_total(&pair.outer_paths).cloned(),
-            path::cheapest_total(&pair.inner_paths).cloned(),
+            path::cheapest_under(&pair.outer_paths, &pair.lateral).cloned(),
+            path::cheapest_under(&pair.inner_paths, &pair.lateral).cloned(),
         ) else {
             return Ok(());
         };
@@ -144,9 +144,6 @@ impl LevelPlanner<'_, '_> {
         keys: &[(PathKey, Rc<Clause>)],
         found: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        if !outer.outer.is_empty() || !inner.outer.is_empty() {
-            return Ok(());
-        }
         let settings = self.builder.ctx.settings;
         let clauses: Vec<Rc<Clause>> = keys.iter().map(|(_, clause)| clause.clone()).collect();
         let mut order: Vec<PathKey> = Vec::new();
@@ -190,7 +187,7 @@ impl LevelPlanner<'_, '_> {
         };
         found.push(Rc::new(Path {
             relids: pair.outer.union(pair.inner),
-            outer: RelSet::new(),
+            outer: outer.outer.union(&inner.outer),
             rows: pair.rows,
             startup: cost.startup,
             total: cost.total,

@@ -85,7 +85,12 @@ fn grouping(strategy: AggStrategy, key_out: Slot) -> NodeKind {
 }
 
 fn locking(child: u32, is_marked: bool) -> NodeKind {
-    let mark = is_marked.then(|| SourceMark { range: 0, table: MARK, row: MarkedRow::Values(Vec::new()) });
+    let mark = is_marked.then(|| SourceMark {
+        range: 0,
+        table: MARK,
+        row: MarkedRow::Values(Vec::new()),
+        is_searchable: false,
+    });
     let recheck = Recheck { marks: Vec::from_iter(mark), ..Recheck::default() };
     NodeKind::LockRows(LockRows { child: NodeId(child), locks: Vec::new(), recheck })
 }

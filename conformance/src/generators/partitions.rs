@@ -1,0 +1,159 @@
+//! Joins, groupings and changes over tables with random bounds. Redoubt mostly works partition by partition; PostgreSQL never does.
+
+use super::{Generator, Servers};
+use crate::Tally;
+use crate::dice::Dice;
+use crate::raw_client::RawClient;
+use crate::side_by_side::{SideBySide, compare, rows};
+
+pub(super) const GENERATOR: Generator = Generator { name: "partitions", cases: 600, run };
+
+const QUERIES_PER_SCHEMA: usize = 40;
+const TABLES: [&str; 3] = ["p", "q", "r"];
+/// Keys are below this.
+const KEYS: usize = 12;
+const SETTINGS: [(&str, usize); 9] = [
+    ("enable_partitionwise_join = on", 90),
+    ("enable_partitionwise_aggregate = on", 80),
+    ("enable_hashjoin = off", 30),
+    ("enable_mergejoin = off", 30),
+    ("enable_hashagg = off", 30),
+    ("enable_seqscan = off", 20),
+    ("random_page_cost = 0", 30),
+    ("redoubt.recheck_all_rows = on", 50),
+    ("redoubt.datafusion_above_cost = 0", 15),
+];
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let (mut both, dice) = (SideBySide::new(servers, "SELECT")?, &mut Dice::new(seed));
+    let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
+    let (mut tally, mut schema, mut key) = (Tally::default(), String::new(), "");
+    for number in 0..cases {
+        if number % QUERIES_PER_SCHEMA == 0 {
+            let strategy = *dice.pick(&["RANGE", "RANGE", "LIST", "HASH"]);
+            key = *dice.pick(&["@a", "@a", "@a", "abs(@a)", "coalesce(@a, 0)"]);
+            let is_pair = strategy != "LIST" && dice.in_hundred(25);
+            schema = TABLES.map(|name| table(dice, name, strategy, key, is_pair)).concat();
+            both.execute(&schema)?;
+        }
+        let drawn = SETTINGS.iter().filter(|(_, percent)| dice.in_hundred(*percent));
+        let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")));
+        let query = statement(dice, key);
+        let answers = compare(&theirs.query(&query), &ours.query(&format!("{settings}{query}")), rows);
+        tally.record(&format!("{schema}\n{settings}{query}"), answers);
+    }
+    Ok(tally)
+}
+
+/// Makes a table anew, with the rows for which it has a partition.
+fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, is_pair: bool) -> String {
+    let key = key.replace('@', "") + if is_pair { ", b" } else { "" };
+    let mut text = format!(
+        "DROP TABLE IF EXISTS {name}; CREATE TABLE {name} (a int, b int, c int) PARTITION BY {strategy} ({key}); "
+    );
+    for (at, bound) in bounds(dice, strategy, is_pair).iter().enumerate() {
+        let own = format!("{name}{at}");
+        text += &match dice.roll(8) {
+            0 => continue,
+            1 => format!(
+                "CREATE TABLE {own} (c int, b int, a int); ALTER TABLE {name} ATTACH PARTITION {own} {bound}; "
+            ),
+            2 => format!(
+                "CREATE TABLE {own} PARTITION OF {name} {bound} PARTITION BY LIST (b); \
+                 CREATE TABLE {own}x PARTITION OF {own} FOR VALUES IN (1); CREATE TABLE {own}y PARTITION OF {own} DEFAULT; "
+            ),
+            _ => format!("CREATE TABLE {own} PARTITION OF {name} {bound}; "),
+        };
+    }
+    let (salt, indexed) = (dice.roll(1000), dice.pick(&["a", "a, b", "c"]));
+    text + &format!(
+        "DO $$BEGIN FOR i IN 1..30 LOOP BEGIN \
+         INSERT INTO {name} VALUES (nullif(abs(hashint4(i + {salt})) % ({KEYS} + 1), {KEYS}), nullif(i % 4, 3), i); \
+         EXCEPTION WHEN check_violation THEN END; END LOOP; END$$; CREATE INDEX ON {name} ({indexed}); ANALYZE {name}; "
+    )
+}
+
+fn bounds(dice: &mut Dice, strategy: &str, is_pair: bool) -> Vec<String> {
+    let step = *dice.pick(&[2, 4, 4, 4, 3, 6]);
+    if strategy == "HASH" {
+        return (0..step).map(|at| format!("FOR VALUES WITH (MODULUS {step}, REMAINDER {at})")).collect();
+    }
+    let second = if is_pair { *dice.pick(&[", 1", ", 1", ", MINVALUE", ", MAXVALUE"]) } else { "" };
+    let with_null = dice.roll(KEYS / 2) * step;
+    let bounded = (0..KEYS).step_by(step).map(|from| {
+        if strategy == "RANGE" {
+            return format!("FOR VALUES FROM ({from}{second}) TO ({}{second})", from + step);
+        }
+        let values = Vec::from_iter((from..from + step).map(|value| value.to_string())).join(", ");
+        format!("FOR VALUES IN ({values}{})", if from == with_null { ", NULL" } else { "" })
+    });
+    bounded.chain(dice.in_hundred(50).then(|| "DEFAULT".into())).collect()
+}
+
+/// Its order decides the place of every row.
+fn statement(dice: &mut Dice, key: &str) -> String {
+    let (mut from, mut names) = (format!("{} x", item(dice)), vec!["x"]);
+    for name in &["y", "z"][..*dice.pick(&[0, 1, 1, 1, 2, 2])] {
+        let (join, near) =
+            (*dice.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]), *dice.pick(&names));
+        from = format!("{from} {join} JOIN {} {name} ON {}", item(dice), equated(dice, key, near, name));
+        names.push(name);
+    }
+    let [one, other, third] = [(); 3].map(|()| *dice.pick(&names));
+    let (table, to_table) = (*dice.pick(&TABLES), equated(dice, key, third, "t"));
+    let condition = match dice.roll(8) {
+        0 => format!("EXISTS (SELECT FROM {table} t WHERE {to_table})"),
+        1 => format!("NOT EXISTS (SELECT FROM {table} t WHERE {to_table})"),
+        2..5 => filter(dice, third),
+        _ => "true".into(),
+    };
+    let (from, key) = (format!("{from} WHERE {condition}"), key.replace('@', &format!("{one}.")));
+    match dice.roll(10) {
+        0 | 1 => format!("SELECT {key}, count(*), sum({other}.c) FROM {from} GROUP BY 1 ORDER BY 1"),
+        2 => format!(
+            "SELECT {key}, {one}.b, count(DISTINCT {other}.c) FROM {from} GROUP BY 2, 1 HAVING min({other}.c) > (SELECT 3) ORDER BY 1 DESC, 2"
+        ),
+        3 => format!("SELECT DISTINCT {key}, {other}.b FROM {from} GROUP BY 1, 2, {other}.c ORDER BY 1, 2"),
+        4 => format!("SELECT {key} FROM {from} ORDER BY 1 LIMIT 9"),
+        5 => format!(
+            "SELECT ARRAY(SELECT count(*) FROM {from} AND {other}.b <> i GROUP BY {key} ORDER BY 1) FROM generate_series(0, 2) i"
+        ),
+        6 => format!(
+            "WITH u AS (UPDATE {table} t SET c = t.c FROM {from} AND {to_table} RETURNING t.c) TABLE u ORDER BY 1"
+        ),
+        _ => format!("SELECT {key}, ({}, 0)::text COLLATE \"C\" FROM {from} ORDER BY 1, 2", names.join(", ")),
+    }
+}
+
+fn item(dice: &mut Dice) -> String {
+    let table = *dice.pick(&TABLES);
+    match dice.roll(4) {
+        0 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", filter(dice, table)),
+        _ => table.into(),
+    }
+}
+
+fn equated(dice: &mut Dice, key: &str, one: &str, other: &str) -> String {
+    let keys = [one, other].map(|name| key.replace('@', &format!("{name}."))).join(" = ");
+    match dice.roll(10) {
+        0 => format!("{one}.a = {other}.b"),
+        1..5 => format!("{keys} AND {one}.b = {other}.b"),
+        5 => format!("{keys} AND {}", filter(dice, other)),
+        6 => format!("{keys} AND {one}.c > (SELECT {other}.c)"),
+        _ => keys,
+    }
+}
+
+fn filter(dice: &mut Dice, name: &str) -> String {
+    let forms = [
+        "@a < #",
+        "@a > #",
+        "@a IN (1, #, 10)",
+        "(@a IS NULL OR @a > #)",
+        "@a > (SELECT #)",
+        "@c > #",
+        "@b = 1",
+        "(SELECT #) > 3",
+    ];
+    dice.pick(&forms).replace('@', &format!("{name}.")).replace('#', &dice.roll(KEYS).to_string())
+}

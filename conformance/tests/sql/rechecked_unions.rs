@@ -1,0 +1,63 @@
+//! A row that is joined to UNION ALL, and changed by another transaction while the statement waits for it.
+
+use crate::isolation::Expect::{Blocks, Ends};
+use crate::isolation::check;
+use redoubt_conformance::{Server, scratch_dir};
+
+const TABLES: &str = "CREATE TABLE t (k int, n int);
+    CREATE TABLE a AS SELECT i k, i * 10 v FROM generate_series(1, 3999, 2) i; CREATE INDEX ON a (k);
+    CREATE TABLE b AS SELECT k + 1 k, v + 10 v FROM a; CREATE INDEX ON b (k);
+    CREATE VIEW u AS TABLE a UNION ALL TABLE b; INSERT INTO t VALUES (1, 0); ANALYZE t, a, b";
+
+const PLANS: [&str; 3] = [
+    "RESET ALL",
+    "SET enable_nestloop = off; SET enable_mergejoin = off",
+    "SET enable_nestloop = off; SET enable_hashjoin = off",
+];
+
+/// Statements, and PostgreSQL's answers if `t.k` changes from 1 to 2.
+const CASES: &[(&str, &str)] = &[
+    ("SELECT t.k, v FROM t LEFT JOIN u USING (k) FOR UPDATE OF t", "2|20"),
+    ("SELECT t.k, v FROM t LEFT JOIN u ON u.k = t.k - 1 FOR UPDATE OF t", "2|10"),
+    ("SELECT t.k, v FROM t LEFT JOIN u ON u.k = 2 - t.k FOR UPDATE OF t", "2|"),
+    (
+        "SELECT t.k, c FROM t LEFT JOIN (SELECT k, coalesce(v, 0) c FROM u) s USING (k) FOR UPDATE OF t",
+        "2|20",
+    ),
+    (
+        "SELECT t.k, v FROM t, LATERAL (SELECT v FROM a WHERE k = t.k UNION ALL SELECT v FROM b WHERE k = t.k) s FOR UPDATE OF t",
+        "2|20",
+    ),
+    ("UPDATE t SET n = v FROM u WHERE u.k = t.k RETURNING n", "20"),
+    ("DELETE FROM t WHERE k IN (SELECT k FROM u) RETURNING k", "2"),
+    ("DELETE FROM t WHERE NOT EXISTS (SELECT FROM u WHERE u.k = t.k - 1) RETURNING k", ""),
+    // Tables and other subqueries keep their row.
+    (
+        "SELECT t.k, c FROM t LEFT JOIN (SELECT k, coalesce(v, 0) c FROM a) s ON s.k = t.k * 2 - 1 FOR UPDATE OF t",
+        "2|",
+    ),
+    ("SELECT t.k, v FROM t LEFT JOIN (TABLE a UNION TABLE b) s USING (k) FOR UPDATE OF t", "2|"),
+];
+
+/// PostgreSQL gives the first partner twice.
+const SEVERAL_PARTNERS: &[(&str, &str)] = &[
+    ("SELECT v FROM t JOIN u ON u.k / 2 = t.n + 1 ORDER BY v FOR UPDATE OF t", "20 30"),
+    ("SELECT v FROM t, LATERAL (SELECT n UNION ALL SELECT n + 1) s(v) FOR UPDATE OF t", "0 1"),
+];
+
+#[test]
+fn a_changed_key_finds_its_new_partner() {
+    let server = Server::start(&scratch_dir("rechecked-unions").join("data"));
+    server.psql(TABLES);
+    for plan in PLANS {
+        let mut steps = vec![(1, plan, Ends(""), None)];
+        for &(statement, answer) in CASES.iter().chain(SEVERAL_PARTNERS) {
+            steps.extend([
+                (0, "DELETE FROM t; INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET k = 2", Ends(""), None),
+                (1, statement, Blocks, None),
+                (0, "COMMIT", Ends(""), Some((1, answer))),
+            ]);
+        }
+        check(plan, &server, "SELECT", &steps);
+    }
+}
