@@ -42,6 +42,41 @@ fn plans_outlive_what_they_do_not_use() {
     }
 }
 
+#[test]
+fn custom_plans_are_made_while_they_pay() {
+    const RUNS: u64 = 40;
+    let port = unused_port();
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let server =
+        start("plans-weighed", &["-c", &address, "-c", "autovacuum=off", "-c", "redoubt.executor=row"]);
+    let plans = || metrics(port, ["redoubt_plans_total"]).expect("metrics")[0] as u64;
+    server.psql(
+        "CREATE TABLE fresh AS SELECT i id, i * 7919 % 10000 n, (i < 4)::int status FROM generate_series(1, 10000) i;
+         CREATE TABLE known AS TABLE fresh; CREATE INDEX ON fresh (id);
+         CREATE INDEX ON known (id); CREATE INDEX ON known (n); CREATE INDEX ON known (status); ANALYZE known",
+    );
+    // Dear rows make the costs those of large tables.
+    for (row_cost, rest, [low, high], pays) in [
+        (30, "fresh WHERE id BETWEEN $1 AND $2", [5, 6], false),
+        (3000, "fresh WHERE id BETWEEN $1 AND $2", [5, 6], false),
+        (30, "known WHERE n BETWEEN $1 AND $2", [5, 6], false),
+        (3000, "known WHERE id BETWEEN $1 AND $2", [5, 6], false),
+        (30, "known WHERE n BETWEEN $1 AND $2", [0, 10000], true),
+        (300, "known WHERE status = $1 AND n <> $2 ORDER BY id DESC LIMIT 20", [1, 0], true),
+    ] {
+        let client = &mut RawClient::session(server.port);
+        let query = format!("SELECT status FROM {rest}");
+        assert_eq!(ask(client, &format!("SET cpu_tuple_cost = {row_cost}; PREPARE q AS {query}")), "");
+        let text = query.replace("$1", &low.to_string()).replace("$2", &high.to_string());
+        for run in [format!("EXECUTE q({low}, {high})"), text] {
+            let before = plans();
+            (0..RUNS).for_each(|_| assert!(client.query(&run).iter().all(|message| message.kind != b'E')));
+            let made = plans() - before;
+            assert!(if pays { made >= RUNS - 1 } else { made <= 12 }, "{made} plans for {run} of {query}");
+        }
+    }
+}
+
 const SCHEMA: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREATE SCHEMA b;
     CREATE TABLE b.t AS SELECT 1 n; CREATE VIEW b.v AS TABLE t; CREATE TYPE b.pair AS (x int);
     CREATE DOMAIN b.d AS int; CREATE FUNCTION b.f() RETURNS int LANGUAGE sql AS 'SELECT 1';

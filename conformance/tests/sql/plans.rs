@@ -71,18 +71,3 @@ fn blocks(server: &Server, settings: &str, query: &str) -> u64 {
         .map(|name| plans[0]["Plan"][name].as_u64().unwrap())
         .sum()
 }
-
-#[test]
-fn a_plan_that_values_do_not_change_is_kept() {
-    let server = Server::start(&scratch_dir("plans").join("data"));
-    server.psql(
-        "CREATE TABLE t (id int PRIMARY KEY, pad char(200)) WITH (autovacuum_enabled = off);
-         INSERT INTO t SELECT i, 'x' FROM generate_series(1, 100000) i",
-    );
-    let runs = "EXECUTE short(500, 499);".repeat(40);
-    let said = server.psql(&format!(
-        "PREPARE short(int, int) AS SELECT pad FROM t WHERE id BETWEEN $1 AND $2; {runs}
-         SELECT generic_plans >= 25 FROM pg_prepared_statements"
-    ));
-    assert_eq!(said.lines().last(), Some("t"));
-}

@@ -242,9 +242,9 @@ impl Session {
             && !values.is_empty()
             && self.tx().plans_for_values(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
         let pays = |generic: &CachedPlan| match prepared.analysis {
-            Some(_) => generic.is_worth_replanning() || generic.loses_to_custom(),
+            Some(_) => generic.loses_to_custom(),
             // The unnamed statement.
-            None => generic.planned.needs_values(),
+            None => generic.planned.needs_values() || generic.is_on_trial(),
         };
         let needs_values = is_new
             || match &*prepared.planned.lock() {

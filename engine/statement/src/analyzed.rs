@@ -48,9 +48,6 @@ impl KeptAnalysis {
             visit::params_to_constants(&mut query, values);
             query
         };
-        if values.is_empty() {
-            scope.facts().shared.measures.planning();
-        }
         let planned =
             scope.tx.plan_query(scope, query(), &Params::fixed(analyzed.param_types.clone()), 0.0, || {
                 Ok(query())

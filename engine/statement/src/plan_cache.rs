@@ -1,6 +1,11 @@
 //! Plans that are used again. One is good while what it uses of the catalogs, the search path and the settings are as they
 //! were when it was made.
 
+mod weighing;
+
+pub use weighing::FIRST_CUSTOM_PLANS;
+pub(crate) use weighing::MAX_PARTITIONS;
+
 use crate::run::Planned;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -11,22 +16,11 @@ use redoubt_catalog::{CatalogState, Dependencies, Recording};
 use redoubt_error::{PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_page::Lsn;
-use redoubt_plan::{FactsCache, Plan};
+use redoubt_plan::FactsCache;
 use redoubt_txn::CommandId;
 use std::cell::RefCell;
 use std::sync::Arc;
-
-/// Plans with parameters are kept for statements up to this cost. About what planning itself costs, in the
-/// planner's unit of one page read in order.
-const MAX_COST: f64 = 1000.0;
-/// And for statements that read up to this many partitions.
-pub(crate) const MAX_PARTITIONS: usize = 8;
-/// So many custom plans are made before a generic one that rests on a guess is weighed against them, as in PostgreSQL.
-pub const FIRST_CUSTOM_PLANS: u64 = 5;
-/// Up to this cost a plan is kept if values have made no difference to it. Without statistics, short ranges cost that much.
-const MAX_UNCHANGING_COST: f64 = 10.0 * MAX_COST;
-/// What planning is taken to cost for each range-table entry.
-const PLANNING_COST: f64 = 5.0;
+use weighing::CustomPlans;
 
 /// What a plan was made under. Equal circumstances make equal plans.
 #[derive(Clone)]
@@ -93,15 +87,6 @@ pub struct CachedPlan {
     custom: Mutex<CustomPlans>,
 }
 
-/// The custom plans that were made in the place of a generic one.
-#[derive(Clone, Copy, Default)]
-struct CustomPlans {
-    count: u64,
-    /// With those of planning.
-    costs: f64,
-    has_other_cost: bool,
-}
-
 impl CachedPlan {
     pub(crate) fn new(made_under: Circumstances, planned: Planned) -> CachedPlan {
         CachedPlan {
@@ -111,34 +96,6 @@ impl CachedPlan {
             allowed: Mutex::default(),
             custom: Mutex::default(),
         }
-    }
-
-    /// Whether a statement that is prepared once should get a custom plan instead of this one.
-    pub fn loses_to_custom(&self) -> bool {
-        if !self.planned.plan.guesses_values {
-            return self.planned.reads_many_partitions();
-        }
-        let CustomPlans { count, costs, .. } = *self.custom.lock();
-        self.is_worth_replanning()
-            || count < FIRST_CUSTOM_PLANS
-            || costs / (count as f64) < self.planned.cost()
-    }
-
-    /// Whether it is costly, and the first custom plans have not all come out like it.
-    pub fn is_worth_replanning(&self) -> bool {
-        let may_differ = |custom: CustomPlans| custom.count < FIRST_CUSTOM_PLANS || custom.has_other_cost;
-        self.planned.is_costly()
-            && (self.planned.reads_many_partitions()
-                || self.planned.cost() > MAX_UNCHANGING_COST
-                || may_differ(*self.custom.lock()))
-    }
-
-    /// Counts a custom plan that was made in its place.
-    pub fn note_custom(&self, custom: &Planned) {
-        let mut made = self.custom.lock();
-        made.count += 1;
-        made.costs += custom.cost() + PLANNING_COST * custom.plan.ranges.len() as f64;
-        made.has_other_cost |= (custom.cost() - self.planned.cost()).abs() > self.planned.cost() / 100.0;
     }
 
     /// For a statement that is prepared once: constants such as `date 'today'` keep their values in later transactions.
@@ -173,31 +130,6 @@ pub(crate) struct StatementCache {
     /// Statements that came as text, by their normalised form.
     pub(crate) texts: RefCell<TextCache>,
     pub(crate) facts: FactsCache,
-}
-
-impl Planned {
-    /// Whether the plan reads many partitions, among which the values of its parameters might choose.
-    pub fn reads_many_partitions(&self) -> bool {
-        self.plan.prunable_partitions > MAX_PARTITIONS
-    }
-
-    /// Whether planning costs little beside running it.
-    pub fn is_costly(&self) -> bool {
-        self.cost() > MAX_COST || self.reads_many_partitions()
-    }
-
-    /// Whether it cannot stand in for the custom plan that the client of an unprepared statement expects.
-    pub fn needs_values(&self) -> bool {
-        self.is_costly() || self.plan.guesses_values
-    }
-
-    /// With one run of each subquery.
-    fn cost(&self) -> f64 {
-        let Plan { root, subplans, ctes, nodes, .. } = &*self.plan;
-        let others =
-            subplans.iter().map(|subplan| subplan.root).chain(ctes.iter().flatten().map(|cte| cte.root));
-        others.chain([*root]).map(|root| nodes[root.index()].estimate.total).sum()
-    }
 }
 
 impl<'s> Transaction<'s> {

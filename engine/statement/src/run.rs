@@ -141,7 +141,6 @@ impl<'s> Transaction<'s> {
         fraction: f64,
         origin: Origin,
     ) -> PgResult<Planned> {
-        self.facts.shared.measures.planning();
         let env = scope.env();
         let analyzed = || {
             let context = AnalyzeContext {
@@ -230,6 +229,7 @@ impl<'s> Transaction<'s> {
         guarded_functions: Arc<[Oid]>,
         began: Instant,
     ) -> PgResult<Planned> {
+        self.facts.shared.measures.planning();
         plan.planning = Some(began..Instant::now()).into();
         let columns = output_columns(scope, &plan)?;
         let (plan, param_types) = (Arc::new(plan), params.types().into());

@@ -2,7 +2,7 @@
 //!
 //! A statement is known by its shape (`redoubt_sql::normalise`). The second time a shape is met, its parse tree says
 //! which literals become parameters (`redoubt_sql::lift_literals`). The shape and the other literals are the key of a
-//! plan, which serves if it is cheap for any values. Whatever fails on the way leaves the statement to be planned as it stands.
+//! plan, which serves if it suits any values. Whatever fails on the way leaves the statement to be planned as it stands.
 
 use crate::executor::Origin;
 use crate::plan_cache::{CachedPlan, Circumstances, MAX_PARTITIONS};
@@ -112,14 +112,25 @@ impl<'s> Transaction<'s> {
             }
         }
         let State::Planned(plan) = state else { return Ok(None) };
+        if plan.cached.is_on_trial() {
+            drop(scope);
+            let Some(statement) = self.parse_single(text) else { return Ok(None) };
+            let custom = self.plan(&statement, &Params::default())?;
+            plan.cached.note_custom(&custom);
+            return Ok(Some((custom, look()?, Vec::new())));
+        }
         let Some(scope) = self.revalidate(&plan.cached, scope, look)? else { return Ok(None) };
         let params = unless_failed(plan.bind(&scope, &literals))?;
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }
 
-    fn parse_lifted(self, text: &str, literals: &[LiteralToken]) -> Option<(DmlStatement, Vec<Lifted>)> {
+    fn parse_single(self, text: &str) -> Option<DmlStatement> {
         self.facts.shared.measures.parsing();
-        let mut statement = redoubt_sql::parse(text).ok()?.pop()?.kind.as_dml()?;
+        redoubt_sql::parse(text).ok()?.pop()?.kind.as_dml()
+    }
+
+    fn parse_lifted(self, text: &str, literals: &[LiteralToken]) -> Option<(DmlStatement, Vec<Lifted>)> {
+        let mut statement = self.parse_single(text)?;
         let lifted = redoubt_sql::lift_literals(&mut statement, literals);
         Some((statement, lifted))
     }

@@ -496,7 +496,10 @@ impl Expression {
 
     /// A custom plan would read a constant such as `'now'` anew.
     fn prefers_custom(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
-        generic.planned.dated_us.is_none() && machine.caller.tx.plans_for_values(generic.loses_to_custom())
+        let planned = &generic.planned;
+        let pays =
+            planned.reads_many_partitions() || planned.plan.guesses_values && generic.loses_to_custom();
+        planned.dated_us.is_none() && machine.caller.tx.plans_for_values(pays)
     }
 
     fn custom_plan(
