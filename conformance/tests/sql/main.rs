@@ -15,6 +15,7 @@ mod executors;
 mod extension_indexes;
 mod extensions;
 mod fuzz;
+mod gin_batches;
 mod index_methods;
 mod isolation;
 mod leniencies;

@@ -63,7 +63,7 @@ fn plan_and_rows(server: &Server, settings: &str, query: &str) -> (String, Vec<S
     (plan.into(), rows)
 }
 
-fn blocks(server: &Server, settings: &str, query: &str) -> u64 {
+pub(crate) fn blocks(server: &Server, settings: &str, query: &str) -> u64 {
     let output = server.psql(&format!("{settings} EXPLAIN (ANALYZE, BUFFERS, FORMAT json) {query}"));
     let plans: serde_json::Value = serde_json::from_str(&output).unwrap();
     ["Shared Hit Blocks", "Shared Read Blocks"]

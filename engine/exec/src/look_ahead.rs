@@ -4,7 +4,7 @@
 mod rules;
 mod scans;
 
-pub(crate) use rules::{has_no_subquery, is_order_free};
+pub(crate) use rules::{has_no_subquery, is_order_free, runs_no_other_statement};
 pub(crate) use scans::add_first_scans;
 
 use crate::exec::Exec;

@@ -21,6 +21,18 @@ pub(super) const WORTH_JUDGING: usize = 8;
 const SPARE_BYTES: usize = 256;
 /// Rows that are judged to decide whether all of a leaf's are.
 const SAMPLES: usize = 8;
+/// A posting list of more entries is long.
+const SHORT_LIST_ENTRIES: usize = 8;
+
+/// The kinds of a leaf's items, whose rows are sampled and judged apart.
+#[derive(Clone, Copy, PartialEq)]
+enum Class {
+    /// Single entries that share their key, and short posting lists. Updates and rollbacks leave these behind.
+    Duplicates,
+    Unique,
+    /// A leaf has thousands of rows in them, which a dead row elsewhere says nothing about.
+    LongLists,
+}
 
 /// How many passes of vacuum had ended before some entries were read. While it is the tree's, the places in these
 /// entries have not been given to other rows; README, rule 8.
@@ -56,11 +68,11 @@ impl BTree {
     ) -> PgResult<()> {
         let wanted = bytes + SPARE_BYTES;
         let has_room = || leaf.pin.read().fits(wanted);
-        let has_duplicates = items_of_class(Node::new(&leaf.pin.read())?, true).next().is_some();
-        // Entries with equal keys come first: updates leave them behind.
-        for duplicates in [true, false].into_iter().skip(usize::from(!has_duplicates)) {
-            if let Some(heap) = heap.filter(|_| !has_room()) {
-                self.delete_bottom_up(leaf, heap, duplicates)?;
+        let has_duplicates =
+            classified(Node::new(&leaf.pin.read())?).any(|(class, _)| class != Class::Unique);
+        for class in [Class::Duplicates, Class::LongLists, Class::Unique] {
+            if let Some(heap) = heap.filter(|_| (has_duplicates || class == Class::Unique) && !has_room()) {
+                self.delete_bottom_up(leaf, heap, class)?;
             }
         }
         if has_duplicates && !has_room() && self.deduplicates.load(Ordering::Relaxed) {
@@ -69,12 +81,12 @@ impl BTree {
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
     }
 
-    /// Deletes the dead ones among a leaf's entries that share their key, or that do not, if a sample has any. So the
+    /// Deletes the dead ones among a leaf's entries of one class, if a sample has any. So the
     /// work is in proportion to what it gains.
-    fn delete_bottom_up(&self, leaf: &Found, heap: &Heap, duplicates: bool) -> PgResult<()> {
+    fn delete_bottom_up(&self, leaf: &Found, heap: &Heap, class: Class) -> PgResult<()> {
         let mut sample: Vec<Tid> = {
             let page = leaf.pin.read();
-            let items: Vec<LeafItem<'_>> = items_of_class(Node::new(&page)?, duplicates).collect();
+            let items: Vec<LeafItem<'_>> = items_of_class(Node::new(&page)?, class).collect();
             let mut random = page.lsn().get();
             let mut below = |count: usize| {
                 random = random.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(1);
@@ -93,7 +105,7 @@ impl BTree {
         }
         let cycle = self.vacuum_cycle();
         let mut rows: Vec<Tid> =
-            items_of_class(Node::new(&leaf.pin.read())?, duplicates).flat_map(LeafItem::tids).collect();
+            items_of_class(Node::new(&leaf.pin.read())?, class).flat_map(LeafItem::tids).collect();
         heap.keep_dead(&mut rows, &horizon);
         self.delete_rows(leaf, &rows, cycle)
     }
@@ -130,8 +142,9 @@ impl BTree {
 
     /// `dead` ascends.
     fn delete_rows(&self, leaf: &Found, dead: &[Tid], cycle: VacuumCycle) -> PgResult<()> {
+        let Some(first) = dead.first() else { return Ok(()) };
         self.edit(leaf, |node| match self.vacuum_cycle() == cycle {
-            true => without(node, &mut |tid| dead.binary_search(&tid).is_ok()),
+            true => without(node, &mut |tid| tid >= *first && dead.binary_search(&tid).is_ok()),
             false => Edits::new(),
         })
     }
@@ -194,18 +207,21 @@ fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
     }
 }
 
-/// The items whose key several entries of the leaf have, or the others.
-fn items_of_class(node: Node<'_>, duplicates: bool) -> impl Iterator<Item = LeafItem<'_>> {
+fn items_of_class(node: Node<'_>, class: Class) -> impl Iterator<Item = LeafItem<'_>> {
+    classified(node).filter(move |(own, _)| *own == class).map(|(_, item)| item)
+}
+
+fn classified(node: Node<'_>) -> impl Iterator<Item = (Class, LeafItem<'_>)> {
     let (mut items, mut equals_last) = (node.leaf_items(FIRST).peekable(), false);
     std::iter::from_fn(move || {
-        loop {
-            let item = items.next()?;
-            let equals_next = items.peek().is_some_and(|next| next.key == item.key);
-            if (std::mem::replace(&mut equals_last, equals_next) || equals_next || item.is_list())
-                == duplicates
-            {
-                return Some(item);
-            }
-        }
+        let item = items.next()?;
+        let equals_next = items.peek().is_some_and(|next| next.key == item.key);
+        let shares_key = std::mem::replace(&mut equals_last, equals_next) || equals_next;
+        let class = match item.is_list() {
+            true if item.tids().nth(SHORT_LIST_ENTRIES).is_some() => Class::LongLists,
+            false if !shares_key => Class::Unique,
+            _ => Class::Duplicates,
+        };
+        Some((class, item))
     })
 }

@@ -50,6 +50,12 @@ pub(crate) fn is_order_free(x: &Exec<'_>) -> PgResult<bool> {
     are_calls_order_free(x, false)
 }
 
+/// Whether the plan changes one target, and none of its expressions can run SQL that would see the changes.
+pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
+    let changes = x.plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::ModifyTable(_)));
+    Ok(changes.count() == 1 && are_calls_order_free(x, true)?)
+}
+
 fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool> {
     // A trigger may change a setting, or ask for a sequence's last value.
     let has_triggers = x.plan.nodes.iter().any(|node| match &node.kind {

@@ -6,6 +6,7 @@ mod exclusion;
 mod feed;
 mod foreign;
 mod formed;
+mod gin_batch;
 mod index_entries;
 mod insert;
 mod lookups;
@@ -17,9 +18,10 @@ mod view;
 
 use crate::context::OpenIndex;
 use crate::exec::Exec;
-use crate::look_ahead::LookAhead;
+use crate::look_ahead::{LookAhead, runs_no_other_statement};
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
+use gin_batch::GinBatch;
 use redoubt_access::{FetchBuf, InsertOptions, Tid, TupleRef};
 use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
@@ -65,6 +67,8 @@ pub(crate) struct Target {
     key: Vec<u8>,
     /// Where what is stored along with them is.
     payload: Vec<u8>,
+    /// Where GIN entries wait, if they may.
+    gin_batch: Option<GinBatch>,
 }
 
 impl Target {
@@ -84,6 +88,7 @@ impl Target {
             old: FetchBuf::default(),
             key: Vec::new(),
             payload: Vec::new(),
+            gin_batch: None,
         })
     }
 
@@ -248,9 +253,23 @@ impl ModifyTableState {
             Some(target) => target,
             None => Target::open(x, node)?,
         };
+        // Without RETURNING, this call sees all rows.
+        if node.operation == CommandType::Insert
+            && !node.returning
+            && node.conflict.is_none()
+            && let Some(batch) = GinBatch::of(node, &target)
+            && !matches!(x.plan.nodes[node.child.index()].kind, NodeKind::Result { child: None, .. })
+            && runs_no_other_statement(x)?
+        {
+            target.gin_batch = Some(batch);
+        }
         loop {
             if !self.next_source_row(x)? {
+                target.flush_gin_batch(x, node)?;
                 return Ok(false);
+            }
+            if target.gin_batch.as_ref().is_some_and(GinBatch::is_full) {
+                target.flush_gin_batch(x, node)?;
             }
             if self.change_row(x, node, &mut target, node.operation)? && finish_row(x, node)? {
                 self.target = Some(target);

@@ -5,6 +5,7 @@
 //! latched and logged once for all the rows that it takes.
 
 use super::formed::FormedRows;
+use super::gin_batch::GinBatch;
 use super::routing::place_row;
 use super::{Target, exclusion, index_entries, modify_table};
 use crate::context::{ExecContext, OpenIndex};
@@ -110,6 +111,7 @@ impl Feed {
             return run_singly(&mut x, node, &mut child, source);
         }
         let mut target = Target::open(&x, node)?;
+        target.gin_batch = GinBatch::of(node, &target);
         // A trigger's queries tell rows apart by their commands, and a foreign key's check by their transaction.
         let freezes = self.freezes
             && node.rules.relation.triggers.iter().all(|trigger| !trigger.is_for(TriggerEvent::Insert));
@@ -318,6 +320,7 @@ impl Batch {
                 row_changed(x, node, Change::Inserted(self.tids[row]))?;
             }
         }
+        target.flush_gin_batch(x, node)?;
         if node.sets_tag {
             x.processed += self.rows as u64;
         }

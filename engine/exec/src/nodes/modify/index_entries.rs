@@ -70,6 +70,10 @@ pub(super) fn enter(
         OpenIndex::Nearest(index) => index.insert(key, tid)?,
         OpenIndex::Gist(tree, columns) => tree.insert(columns, &[key, payload].concat(), tid, 0)?,
         OpenIndex::Brin(brin) => brin.add(tid, key)?,
+        OpenIndex::Gin(_) if let Some(batch) = &mut target.gin_batch => {
+            batch.add(at, key, tid);
+            return Ok(None);
+        }
         OpenIndex::Gin(tree) => {
             for key in gin_entries(key) {
                 x.ctx.check_for_interrupts()?;

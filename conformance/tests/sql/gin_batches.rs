@@ -1,0 +1,31 @@
+//! Many rows at once into a GIN index.
+
+use crate::plans::blocks;
+use redoubt_conformance::{Server, scratch_dir};
+
+const ROWS: &str =
+    "INSERT INTO t SELECT ARRAY(SELECT k * 10 + i % 10 FROM generate_series(0, 9) k) FROM generate_series";
+
+#[test]
+fn entries_share_their_descents_and_are_there_for_whoever_looks() {
+    let server = Server::start(&scratch_dir("gin-batches").join("data"));
+    server.psql(&format!(
+        "CREATE TABLE t (a int[]) WITH (autovacuum_enabled = off); CREATE INDEX ON t USING gin (a); {ROWS}(1, 5000) i;
+         CREATE FUNCTION found(n int) RETURNS int LANGUAGE plpgsql SET enable_seqscan = off
+             AS 'BEGIN RETURN count(*) FROM t WHERE a @> ARRAY[n]; END'"
+    ));
+    assert_eq!(server.psql("SELECT DISTINCT found(k) FROM generate_series(0, 99) k"), "500");
+    // Each leaves dead entries for the next, beside long lists of live ones.
+    for _ in 0..4 {
+        let read = blocks(&server, "BEGIN;", &format!("{ROWS}(1, 300) i"));
+        assert!(read < 3000, "{read} blocks for 3,000 entries");
+    }
+    let seen = server.psql(
+        "INSERT INTO t SELECT ARRAY[-1, 100 + found(-1)] FROM generate_series(1, 3);
+         CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.a[2] = 100 + found(-1); RETURN NEW; END';
+         CREATE TRIGGER look BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION look();
+         INSERT INTO t VALUES ('{-1}'), ('{-1}');
+         SELECT array_agg(a[2] ORDER BY a) FROM t WHERE a[1] = -1",
+    );
+    assert_eq!(seen, "{100,101,102,103,104}");
+}

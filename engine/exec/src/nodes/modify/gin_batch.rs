@@ -1,0 +1,81 @@
+//! GIN entries of many rows, inserted in key order: a leaf is found, latched and logged once for all that it gets.
+
+use super::Target;
+use crate::context::OpenIndex;
+use crate::exec::Exec;
+use redoubt_access::{Tid, gin_entries};
+use redoubt_buffer::RelNode;
+use redoubt_error::PgResult;
+use redoubt_plan::facts::TriggerTiming;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_txn::Write;
+use std::ops::Range;
+
+/// A batch is inserted once it takes this much memory, which is too little to be counted.
+const MAX_BYTES: usize = 512 * 1024;
+
+/// Entries that are not in their indexes yet.
+#[derive(Default)]
+pub(super) struct GinBatch {
+    keys: Vec<u8>,
+    entries: Vec<Entry>,
+}
+
+struct Entry {
+    /// Among the target's.
+    index: usize,
+    key: Range<usize>,
+    tid: Tid,
+}
+
+impl GinBatch {
+    /// One for a target that has a GIN index, and no trigger that runs between its rows.
+    pub(super) fn of(node: &ModifyTable, target: &Target) -> Option<GinBatch> {
+        let mut triggers = node.rules.triggers.iter();
+        let is_of_use = target.indexes.iter().any(|index| matches!(index, OpenIndex::Gin(_)))
+            && triggers.all(|trigger| trigger.timing() == TriggerTiming::After && trigger.tgqual.is_none());
+        is_of_use.then(GinBatch::default)
+    }
+
+    pub(super) fn add(&mut self, index: usize, keys: &[u8], tid: Tid) {
+        for key in gin_entries(keys) {
+            self.entries.push(Entry { index, key: self.keys.len()..self.keys.len() + key.len(), tid });
+            self.keys.extend_from_slice(key);
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.keys.len() + size_of_val(&self.entries[..]) >= MAX_BYTES
+    }
+}
+
+impl Target {
+    /// Inserts the entries that wait. This must happen before anything can see their rows.
+    pub(super) fn flush_gin_batch(&mut self, x: &Exec<'_>, node: &ModifyTable) -> PgResult<()> {
+        let Some(GinBatch { keys, entries }) = &mut self.gin_batch else { return Ok(()) };
+        let (heap, key) = (&self.table.table.heap, |entry: &Entry| &keys[entry.key.clone()]);
+        entries.sort_by_key(|entry| (entry.index, key(entry)));
+        for own in entries.chunk_by(|a, b| a.index == b.index) {
+            let OpenIndex::Gin(tree) = &self.indexes[own[0].index] else {
+                unreachable!("only GIN adds entries")
+            };
+            let mut rest = own;
+            while let Some(first) = rest.first() {
+                x.ctx.check_for_interrupts()?;
+                let count =
+                    tree.insert_neighbours(rest.iter().map(|entry| (key(entry), entry.tid, &[][..])), false)?;
+                if count == 0 {
+                    tree.insert_row(heap, key(first), first.tid, &[])?;
+                }
+                rest = &rest[count.max(1)..];
+            }
+            let storage = RelNode(node.indexes[own[0].index].index.storage);
+            for equal in own.chunk_by(|a, b| key(a) == key(b)) {
+                x.ctx.storage.txn.note_write(heap.table(), Write::Key(storage, key(&equal[0])))?;
+            }
+        }
+        keys.clear();
+        entries.clear();
+        Ok(())
+    }
+}
