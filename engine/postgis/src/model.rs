@@ -347,6 +347,9 @@ impl Shape {
 
     /// The box around it, arcs included; none if it is empty.
     pub fn bounds(&self) -> Option<Bounds> {
+        if let Shape::Point(at) = self {
+            return at.map(Bounds::at);
+        }
         let of_leaf = |leaf: &Shape| match leaf {
             Shape::CircularString(path) if path.len() > 2 => path
                 .windows(3)

@@ -1,9 +1,9 @@
-//! Mapbox vector tiles: `ST_AsMVTGeom` and `ST_AsMVT`. `geozero` encodes them.
+//! Mapbox vector tiles: `ST_AsMVTGeom` and `ST_AsMVT`. `geozero` encodes the features and values, row by row.
 
 use super::cutting::clip;
 use super::require;
 use crate::boxes::BoxValue;
-use crate::calls::{aggregate, argument, error, gather};
+use crate::calls::{aggregate, argument, error, guard};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{flat_result, point};
 use crate::planar::overlay::{Operation, overlay_on_grid};
@@ -11,21 +11,36 @@ use crate::planar::parts::Parts;
 use crate::planar::segments::{Window, by_position};
 use crate::planar::simplify::simplify;
 use crate::planar::validity::find_flaw;
-use crate::{gathered, scalar};
+use crate::scalar;
 use geo::Orient;
 use geo::orient::Direction;
 use geozero::ToMvt;
-use geozero::mvt::{Message, Tile, TileValue, tile};
+use geozero::mvt::{Message, TileValue, tile};
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
-use redoubt_functions::extension::FromDatum;
-use redoubt_functions::{Attribute, Datum, Env, Jsonb, RecordValue, interrupts, io, types};
+use redoubt_functions::extension::{FromDatum, IntoDatum};
+use redoubt_functions::{
+    AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, RecordValue, io, types,
+};
 use rstar::Envelope;
 use rustc_hash::FxHashMap;
 use std::hash::Hash;
 
 const DEFAULT_EXTENT: i32 = 4096;
 const DEFAULT_BUFFER: i32 = 256;
+/// The command that moves to one point.
+const MOVE_TO_POINT: u32 = 9;
+
+/// Protobuf's tags for a tile's layers and for their fields.
+mod tag {
+    pub const LAYER: u8 = 3 << 3 | 2;
+    pub const NAME: u8 = 1 << 3 | 2;
+    pub const FEATURE: u8 = 2 << 3 | 2;
+    pub const KEY: u8 = 3 << 3 | 2;
+    pub const VALUE: u8 = 4 << 3 | 2;
+    pub const EXTENT: u8 = 5 << 3;
+    pub const VERSION: u8 = 15 << 3;
+}
 
 pub fn define(x: &mut Definition) {
     x.function(
@@ -41,8 +56,10 @@ pub fn define(x: &mut Definition) {
         aggregate(
             x,
             &format!("st_asmvt({}) bytea", arguments[..count].join(", ")),
-            ("pgis_asmvt_transfn", gather),
-            ("pgis_asmvt_finalfn", gathered!(ctx, |rows| encode(ctx.env, rows))),
+            ("pgis_asmvt_transfn", add_row),
+            ("pgis_asmvt_finalfn", |_, state, _| {
+                state.get::<Layer>().map_or(Vec::new(), Layer::tile).into_datum()
+            }),
         );
     }
 }
@@ -97,24 +114,20 @@ fn highest(parts: Parts) -> Parts {
     parts.only(dimension)
 }
 
-fn encode(env: &dyn Env, rows: &[Vec<Datum>]) -> PgResult<Vec<u8>> {
-    let mut layer = None;
-    for row in rows.iter().filter(|row| !row[0].is_null()) {
-        interrupts::check()?;
-        let record = <&RecordValue>::from_datum(&row[0])
-            .map_err(|_| error("pgis_asmvt_transfn: parameter row cannot be other than a rowtype"))?;
-        match &mut layer {
-            Some(layer) => layer,
-            None => layer.insert(Layer::new(env, &record.desc.attrs, row)?),
-        }
-        .add(env, record)?;
-    }
-    let layers = layer.map(Layer::finish).filter(|layer| !layer.features.is_empty());
-    Ok(Tile { layers: layers.into_iter().collect() }.encode_to_vec())
+fn add_row(ctx: &CallContext<'_>, state: &mut AggState, row: &[Datum]) -> PgResult<()> {
+    let record = argument::<Option<&RecordValue>>(row, 0)
+        .map_err(|_| error("pgis_asmvt_transfn: parameter row cannot be other than a rowtype"))?;
+    let Some(record) = record else { return Ok(()) };
+    guard(|| state.get_or_make(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add(ctx.env, record))
 }
 
+#[derive(Clone)]
 struct Layer {
-    encoded: tile::Layer,
+    name: String,
+    extent: usize,
+    features: Vec<u8>,
+    /// The last one, whose buffers serve the next.
+    feature: tile::Feature,
     geometry_column: usize,
     id_column: Option<usize>,
     /// The other columns, each with its key. One of type `jsonb` brings its own keys.
@@ -130,7 +143,7 @@ impl Layer {
         require(extent > 0, "mvt_agg_init_context: extent cannot be 0")?;
         let (geometry_name, id_name) = (text(3)?, text(4)?);
         let (mut geometry_column, mut id_column, mut properties) = (None, None, Vec::new());
-        let mut keys = Numbered(FxHashMap::default());
+        let mut keys = Numbered::new(|out, key: &String| put_bytes(out, tag::KEY, key.as_bytes()));
         for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.dropped) {
             let is_geometry = env.type_name(column.type_oid, -1)?.rsplit('.').next() == Some("geometry");
             let is_integer = [types::INT2, types::INT4, types::INT8].contains(&column.type_oid);
@@ -151,14 +164,18 @@ impl Layer {
             return Err(error(format!("mvt_agg_transfn: Could not find column '{name}' of integer type")));
         }
         let name = text(1)?.unwrap_or("default").into();
-        let encoded = tile::Layer { version: 2, name, extent: Some(extent as u32), ..Default::default() };
         Ok(Layer {
-            encoded,
+            name,
+            extent: extent as usize,
+            features: Vec::new(),
+            feature: tile::Feature::default(),
             geometry_column,
             id_column,
             properties,
             keys,
-            values: Numbered(FxHashMap::default()),
+            values: Numbered::new(|out, value: &TileValue| {
+                put_message(out, tag::VALUE, &tile::Value::from(value.clone()))
+            }),
         })
     }
 
@@ -166,14 +183,11 @@ impl Layer {
         let Some(g) = argument::<Option<Geometry>>(&record.fields, self.geometry_column)? else {
             return Ok(());
         };
-        let parts = highest(Parts::of(&g.shape)?);
-        if parts.is_empty() {
+        if g.is_empty() {
             return Ok(());
         }
-        let fits = parts.coords().all(|at| at.x.abs().max(at.y.abs()) < f64::from(1 << 30));
-        require(fits, "ST_AsMVT: a coordinate is too large for a tile")?;
-        let mut feature =
-            parts.into_geo().to_mvt_unscaled().map_err(|reason| error(format!("ST_AsMVT: {reason}")))?;
+        let feature = &mut self.feature;
+        start_feature(feature, &g.shape)?;
         feature.id = self.id_column.and_then(|column| integer(record.fields.get(column)?)?.try_into().ok());
         for &(column, key) in &self.properties {
             match (argument::<&Datum>(&record.fields, column)?, key) {
@@ -195,33 +209,94 @@ impl Layer {
                 }
             }
         }
-        self.encoded.features.push(feature);
+        put_message(&mut self.features, tag::FEATURE, feature);
         Ok(())
     }
 
-    fn finish(self) -> tile::Layer {
-        tile::Layer {
-            keys: self.keys.in_order().collect(),
-            values: self.values.in_order().map(Into::into).collect(),
-            ..self.encoded
+    fn tile(&self) -> Vec<u8> {
+        let (mut head, mut tail, mut tile) = (Vec::new(), Vec::new(), Vec::new());
+        if !self.features.is_empty() {
+            put_bytes(&mut head, tag::NAME, self.name.as_bytes());
+            put_number(&mut tail, tag::EXTENT, self.extent);
+            put_number(&mut tail, tag::VERSION, 2);
+            let fields = [&head[..], &self.features, &self.keys.encoded, &self.values.encoded, &tail];
+            put_bytes(&mut tile, tag::LAYER, &fields.concat());
         }
+        tile
     }
 }
 
-/// Distinct items, numbered as they come.
-struct Numbered<T>(FxHashMap<T, u32>);
+impl InternalState for Layer {
+    fn copy(&self) -> Box<dyn InternalState> {
+        Box::new(self.clone())
+    }
+
+    fn grown_bytes(&self) -> usize {
+        self.features.len() + self.keys.bytes() + self.values.bytes()
+    }
+}
+
+/// Leaves a feature with nothing but this shape. For a point, setting up `geozero`'s writer would be most of the work.
+fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
+    let fits = |at: &geo::Coord| at.x.abs() < f64::from(1 << 30) && at.y.abs() < f64::from(1 << 30);
+    if let Shape::Point(Some(at)) = *shape
+        && fits(&at.into())
+    {
+        let zigzag = |value: i32| (value << 1 ^ value >> 31) as u32;
+        feature.clear();
+        feature.set_type(tile::GeomType::Point);
+        feature.geometry.extend([MOVE_TO_POINT, zigzag(at.x as i32), zigzag(at.y as i32)]);
+        return Ok(());
+    }
+    let parts = highest(Parts::of(shape)?);
+    require(parts.coords().all(fits), "ST_AsMVT: a coordinate is too large for a tile")?;
+    *feature = parts.into_geo().to_mvt_unscaled().map_err(|reason| error(format!("ST_AsMVT: {reason}")))?;
+    Ok(())
+}
+
+/// Distinct items, numbered and encoded as they come.
+#[derive(Clone)]
+struct Numbered<T> {
+    numbers: FxHashMap<T, u32>,
+    encoded: Vec<u8>,
+    encode: fn(&mut Vec<u8>, &T),
+}
 
 impl<T: Eq + Hash> Numbered<T> {
-    fn number(&mut self, item: T) -> u32 {
-        let next = self.0.len() as u32;
-        *self.0.entry(item).or_insert(next)
+    fn new(encode: fn(&mut Vec<u8>, &T)) -> Self {
+        Numbered { numbers: FxHashMap::default(), encoded: Vec::new(), encode }
     }
 
-    fn in_order(self) -> impl Iterator<Item = T> {
-        let mut items = Vec::from_iter(self.0);
-        items.sort_unstable_by_key(|item| item.1);
-        items.into_iter().map(|item| item.0)
+    fn number(&mut self, item: T) -> u32 {
+        let next = self.numbers.len() as u32;
+        *self.numbers.entry(item).or_insert_with_key(|item| {
+            (self.encode)(&mut self.encoded, item);
+            next
+        })
     }
+
+    fn bytes(&self) -> usize {
+        2 * self.encoded.len() + self.numbers.capacity() * size_of::<(T, u32)>()
+    }
+}
+
+fn put_number(out: &mut Vec<u8>, tag: u8, mut number: usize) {
+    out.push(tag);
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+    put_number(out, tag, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+fn put_message(out: &mut Vec<u8>, tag: u8, message: &impl Message) {
+    out.push(tag);
+    message.encode_length_delimited(out).expect("a vector grows");
 }
 
 fn integer(field: &Datum) -> Option<i64> {
