@@ -1,7 +1,9 @@
 -- A column's kind, dimensions and SRID are in its type modifier or, in older schemas, in check constraints.
 
+-- The constant in "accessor(column) = constant". Quoted names are blanked first, since they may hold any text.
 CREATE FUNCTION _postgis_enforced(relation oid, attribute int2, accessor text) RETURNS text LANGUAGE sql STABLE STRICT AS $$
-    SELECT min(substring(pg_get_constraintdef(oid) FROM ('[(.]' || accessor || '[(].*[)] = ''?([[:alnum:]]+)')))
+    SELECT min(substring(regexp_replace(pg_get_constraintdef(oid), '"[^"]*"', '_', 'g') FROM ('[(.]' || accessor || '[(][a-z0-9_]+[)] = '
+        || CASE accessor WHEN 'geometrytype' THEN '''([A-Za-z]+)''::text[)]' ELSE '([0-9]{1,9})[)]' END)))
     FROM pg_catalog.pg_constraint WHERE conrelid = relation AND contype = 'c' AND conkey = ARRAY[attribute]
 $$;
 

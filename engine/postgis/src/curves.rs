@@ -1,5 +1,7 @@
 //! Between curves and straight segments.
 
+mod fitting;
+
 use crate::accessors::rings;
 use crate::boxes::circle_through;
 use crate::calls::error;
@@ -20,6 +22,10 @@ pub(crate) fn define(x: &mut Definition) {
         scalar!(|g: Geometry, tolerance: f64, meaning: i32, flags: i32| {
             Geometry { shape: Stroke { tolerance, meaning, flags }.shape(g.shape)?, ..g }
         }),
+    );
+    x.function(
+        "st_linetocurve(geometry geometry) geometry",
+        scalar!(|g: Geometry| g.with(fitting::with_arcs(&g.shape))),
     );
     x.function("st_forcecurve(geometry) geometry", scalar!(|g: Geometry| g.map(as_curve)));
     for version in ["", ", version text"] {

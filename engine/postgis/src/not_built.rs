@@ -25,17 +25,11 @@ const FUNCTIONS: &[&str] = &[
     "postgis_hasbbox(geometry) bool",
     "st_asmarc21(geom geometry, format text = 'hdddmmss') text",
     "st_asx3d(geom geometry, maxdecimaldigits int4 = 15, options int4 = 0) text",
-    "st_bdmpolyfromtext(text, int4) geometry",
-    "st_bdpolyfromtext(text, int4) geometry",
     "st_cleangeometry(geometry) geometry",
     "st_fromflatgeobuf(anyelement, bytea) setof anyelement",
     "st_fromflatgeobuftotable(text, text, bytea) void",
     "st_geomfrommarc21(marc21xml text) geometry",
     "st_letters(letters text, font json = NULL) geometry",
-    "st_linetocurve(geometry geometry) geometry",
-    "st_seteffectivearea(geometry, float8 = '-1', int4 = 1) geometry",
-    "st_simplifypolygonhull(geom geometry, vertex_fraction float8, is_outer bool = true) geometry",
-    "st_wrapx(geom geometry, wrap float8, move float8) geometry",
     "unlockrows(text) int4",
 ];
 

@@ -2,23 +2,28 @@
 
 mod arcs;
 mod buffer;
+mod concave;
 mod convert;
+mod corners;
 mod distance;
 mod distance_3d;
 mod fill;
 mod functions;
 mod graph;
 mod hulls;
+mod kmeans;
 mod noding;
 mod overlay;
 mod parts;
 mod prepared;
 mod relate;
 mod repair;
+mod runs;
 mod segments;
 mod simplify;
 mod validity;
 
+pub(crate) use distance_3d::measure_near;
 pub(crate) use functions::define;
 
 use redoubt_error::{PgError, PgResult, code};

@@ -11,7 +11,7 @@ pub(super) fn define(x: &mut Definition) {
     x.function(
         "st_collect(geom1 geometry, geom2 geometry) geometry",
         scalar!(|a: Option<Geometry>, b: Option<Geometry>| match (a, b) {
-            (Some(a), Some(b)) => collect(Geometries(vec![a, b]), "LWGEOM_collect")?,
+            (Some(a), Some(b)) => collect_two(a, b)?,
             (a, b) => a.or(b),
         }),
     )
@@ -65,14 +65,18 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
             return Err(error("Cannot ST_Collect geometries with differing dimensionality."));
         }
     }
-    let is_composite = matches!(first.shape, Shape::Collection(..));
-    let members = all.into_iter().map(|g| g.shape).collect();
-    let shape = if is_composite {
-        Shape::Collection(Kind::GeometryCollection, members)
-    } else {
-        Shape::collect(members)
-    };
+    let shape = Shape::collect(all.into_iter().map(|g| g.shape).collect());
     Ok(Some(Geometry { srid, dims, shape }))
+}
+
+/// Unlike an array of them, two compound curves or curve polygons make a plain collection.
+fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
+    let is_composite = matches!(a.shape, Shape::Collection(..));
+    let mut both = collect(Geometries(vec![a, b]), "LWGEOM_collect")?;
+    if is_composite && let Some(Geometry { shape: Shape::Collection(kind, _), .. }) = &mut both {
+        *kind = Kind::GeometryCollection;
+    }
+    Ok(both)
 }
 
 /// The simplest form: at most one member for each kind, and no collection of one.

@@ -4,9 +4,11 @@ use crate::model::{Coord, Dims, MAX_DEPTH};
 use quick_xml::NsReader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
-use quick_xml::name::ResolveResult;
+use quick_xml::name::{NamespaceResolver, QName, ResolveResult};
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
+
+const XLINK: &str = "http://www.w3.org/1999/xlink";
 
 /// An element. Names are without their prefixes.
 #[derive(Default)]
@@ -31,7 +33,7 @@ impl Element {
                 {
                     open.push(Element::default())
                 }
-                (_, Event::Start(start)) => open.push(Element::of(&start)?),
+                (_, Event::Start(start)) => open.push(Element::of(&start, reader.resolver(), namespace)?),
                 (_, Event::End(_)) => {
                     let closed = open.pop()?;
                     open.last_mut()?.children.push(closed);
@@ -53,11 +55,19 @@ impl Element {
         }
     }
 
-    fn of(start: &BytesStart<'_>) -> Option<Element> {
+    /// Attributes of other vocabularies are left out, except for links.
+    fn of(start: &BytesStart<'_>, resolver: &NamespaceResolver, namespace: &str) -> Option<Element> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let is_foreign = |name: QName<'_>| match resolver.resolve_attribute(name).0 {
+            ResolveResult::Bound(own) => {
+                ![namespace, XLINK].iter().any(|known| own.0.starts_with(known.as_bytes()))
+            }
+            _ => false,
+        };
         let attributes = start
             .attributes()
             .with_checks(false)
+            .filter(|one| !one.as_ref().is_ok_and(|one| is_foreign(one.key)))
             .map(|one| {
                 let one = one.ok()?;
                 Some((text(one.key.local_name().as_ref()), unescape(&text(&one.value)).ok()?.into_owned()))

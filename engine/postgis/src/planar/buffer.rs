@@ -11,10 +11,14 @@ use super::segments::{distance, magnitude, midpoint, segment_tree, segments, tur
 use super::{check_range, check_vertices};
 use geo::{BoundingRect, Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
 use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rustc_hash::FxHashMap;
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 
-/// An outline's detours may all cross each other. With more than so many, the path is buffered in pieces.
-const MAX_DETOURS: usize = 32;
+/// Up to so many detours of an outline may all cross each other.
+const FEW_DETOURS: usize = 32;
+/// Of more, so many may share a square of the buffer's width on average. Beyond that the path is buffered in pieces.
+const MAX_DETOUR_DENSITY: usize = 12;
 const PIECE_SEGMENTS: usize = 12;
 /// Offsets of two segments that end closer than this part of the width share one vertex.
 const NEGLIGIBLE_GAP: f64 = 1e-3;
@@ -59,7 +63,8 @@ impl Default for Style {
 
 pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>> {
     let width = if style.side == Side::Right { -width } else { width };
-    let pen = Pen { width: width.abs(), style };
+    let is_round = (style.cap, style.join, style.side) == (Cap::Round, Join::Round, Side::Both);
+    let pen = Pen { width: width.abs(), style, bridges_dents: is_round };
     let mut areas = Vec::new();
     for polygon in &parts.polygons {
         areas.extend(pen.around_polygon(polygon, width < 0.0)?);
@@ -83,7 +88,7 @@ pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>>
 
 /// The part of the buffer's boundary on the line's left, or for a negative width its right, in the line's direction.
 pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec<LineString>> {
-    let pen = Pen { width: width.abs(), style };
+    let pen = Pen { width: width.abs(), style, bridges_dents: false };
     let mut path = without_repeats(line).0;
     if path.len() < 2 {
         return Ok(Vec::new());
@@ -99,7 +104,7 @@ pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec
     let is_raw =
         |line: &Line| tree.locate_within_distance(midpoint(*line).into(), tolerance.powi(2)).count() > 0;
     let kept = segments(area.iter().flat_map(rings)).map(|segment| segment.line).filter(is_raw);
-    let mut curves = merge_lines(&Vec::from_iter(kept.map(LineString::from)), true);
+    let mut curves = merge_lines(&Vec::from_iter(kept.map(LineString::from)), true, |_| false);
     curves.iter_mut().filter(|_| width < 0.0).for_each(|curve| curve.0.reverse());
     Ok(curves)
 }
@@ -108,17 +113,45 @@ pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec
 struct Pen {
     width: f64,
     style: Style,
+    bridges_dents: bool,
 }
 
 impl Pen {
     fn outline(&self) -> Outline {
-        Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: 0 }
+        Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: Vec::new() }
+    }
+
+    /// Skips narrow dents in the left side of a long path. However deep they are, a bridge that is no longer than the
+    /// segment of an arc moves the outline by no more than that segment strays from its arc.
+    fn bridged(&self, path: &[Coord]) -> Vec<Coord> {
+        if !self.bridges_dents || path.len() <= FEW_DETOURS {
+            return path.to_vec();
+        }
+        let longest = self.width * FRAC_PI_2
+            / self.style.quadrant_segments.max(Style::default().quadrant_segments) as f64;
+        // The first corner and the last segment stay, for caps and for closing a ring.
+        let (mut kept, last) = (Vec::new(), path.len() - 1);
+        for &next in &path[..last] {
+            while let [_, _, .., before, at] = kept[..]
+                && distance(before, next) <= longest
+                && turn(before, at, next) == Orientation::CounterClockwise
+            {
+                kept.pop();
+            }
+            kept.push(next);
+        }
+        kept.push(path[last]);
+        kept
     }
 
     fn fill(&self, outlines: Vec<Outline>) -> PgResult<Vec<Polygon>> {
+        interrupts::check()?;
         let mut rings: Vec<LineString> = outlines.into_iter().map(|one| LineString(one.vertices)).collect();
         rings.iter_mut().for_each(LineString::close);
         check_range(rings.iter().flatten())?;
+        if matches!(&rings[..], [only] if is_convex(&only.0)) {
+            return Ok(vec![Polygon::new(rings.remove(0), Vec::new())]);
+        }
         enclosed(&rings, CLOCKWISE, Start::FirstVertex)
     }
 
@@ -152,7 +185,7 @@ impl Pen {
     fn around_open(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<Outline> {
         let mut outline = self.outline();
         for (side, cap) in [(path, last), (&reversed(path), first)] {
-            outline.joins(side)?;
+            outline.joins(&self.bridged(side))?;
             outline.cap(side[side.len() - 2], side[side.len() - 1], cap)?;
         }
         Ok(outline)
@@ -187,7 +220,7 @@ impl Pen {
 
     fn left_of_ring(&self, ring: &[Coord]) -> PgResult<Outline> {
         let mut outline = self.outline();
-        outline.joins(&[&[ring[ring.len() - 2]], ring].concat())?;
+        outline.joins(&self.bridged(&[&[ring[ring.len() - 2]], ring].concat()))?;
         Ok(outline)
     }
 
@@ -239,7 +272,20 @@ fn is_ring(path: &[Coord]) -> bool {
 }
 
 fn is_tangled(outlines: &[Outline]) -> bool {
-    outlines.iter().map(|outline| outline.detours).sum::<usize>() > MAX_DETOURS
+    let mut squares = FxHashMap::<_, usize>::default();
+    for at in outlines.iter().flat_map(|outline| outline.detours.iter().map(|at| *at / outline.width)) {
+        *squares.entry((at.x.floor() as i64, at.y.floor() as i64)).or_default() += 1;
+    }
+    let count: usize = squares.values().sum();
+    count > FEW_DETOURS && squares.values().map(|own| own * own).sum::<usize>() > count * MAX_DETOUR_DENSITY
+}
+
+/// Whether a closed path turns right at each vertex, and goes around once.
+fn is_convex(ring: &[Coord]) -> bool {
+    let corners =
+        || (1..ring.len()).map(|at| [ring[at - 1], ring[at], *ring.get(at + 1).unwrap_or(&ring[1])]);
+    corners().all(|[a, b, c]| turn(a, b, c) == Orientation::Clockwise)
+        && corners().filter(|[a, b, c]| a.x < b.x && b.x >= c.x).count() == 1
 }
 
 fn reversed(path: &[Coord]) -> Vec<Coord> {
@@ -251,8 +297,8 @@ struct Outline {
     width: f64,
     style: Style,
     vertices: Vec<Coord>,
-    /// How often it goes back to the path, at inner corners between short segments.
-    detours: usize,
+    /// Where it goes back to the path, at inner corners between short segments.
+    detours: Vec<Coord>,
 }
 
 impl Outline {
@@ -286,7 +332,7 @@ impl Outline {
                     self.vertices.push(at + from + from.left() * reach);
                 } else {
                     self.vertices.extend([at + from, at, at + to]);
-                    self.detours += 1;
+                    self.detours.push(at);
                 }
             }
             _ if angle < NEGLIGIBLE_GAP => self.vertices.push(at + from),

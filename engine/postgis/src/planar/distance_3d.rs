@@ -50,6 +50,25 @@ pub fn fraction_on([start, end]: Pair, at: Coord) -> f64 {
     }
 }
 
+/// With the sum of the weights.
+pub fn weighted_mean(points: impl Iterator<Item = (Coord, f64)>) -> (Coord, f64) {
+    let (sum, weights) = points.fold((Coord::default(), 0.0), |(sum, weights), (at, weight)| {
+        (sum.zip(at, |sum, own| sum + own * weight), weights + weight)
+    });
+    (sum.zip(sum, |sum, _| sum / weights), weights)
+}
+
+pub fn triangle_area([a, b, c]: [Coord; 3]) -> f64 {
+    let normal = cross(minus(b, a), minus(c, a));
+    normal.x.hypot(normal.y).hypot(normal.z) / 2.0
+}
+
+/// M at the nearest place on a shape's points, lines and rings.
+pub fn measure_near(shape: &Shape, at: Coord) -> f64 {
+    let feet = segments(shape).into_iter().map(|on| interpolate(on[0], on[1], fraction_on(on, at)));
+    feet.min_by(|a, b| span([*a, at]).total_cmp(&span([*b, at]))).map_or(0.0, |foot| foot.m)
+}
+
 pub fn minus(a: Coord, b: Coord) -> Coord {
     a.zip(b, |a, b| a - b)
 }

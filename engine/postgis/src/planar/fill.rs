@@ -29,7 +29,8 @@ pub fn combine(rings: &[LineString], subjects: usize, rule: OverlayRule, fill: F
         min_output_area: 0,
         ogc: true,
     };
-    let mut overlay = Overlay::<i64>::new_custom(0, options, Default::default());
+    let vertices = rings.iter().map(|ring| ring.0.len()).sum();
+    let mut overlay = Overlay::<i64>::new_custom(vertices, options, Default::default());
     let restored = |x: i64, y: i64| Coord { x: x as f64 / scale, y: y as f64 / scale };
     let mut inexact = FxHashMap::default();
     for (index, ring) in rings.iter().enumerate() {

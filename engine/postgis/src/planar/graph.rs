@@ -17,10 +17,11 @@ pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a Indexed>) -> BoxTree {
     RTree::bulk_load(filled.map(|(index, parts)| GeomWithData::new(parts.window.into(), index)).collect())
 }
 
-/// Joins lines where exactly two of them end. If `directed`, none is turned around.
-pub fn merge_lines(lines: &[LineString], directed: bool) -> Vec<LineString> {
+/// Joins lines where exactly two of them end, except at stops. If `directed`, none is turned around.
+pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord) -> bool) -> Vec<LineString> {
     let graph = Graph::new(lines.iter().map(without_repeats));
     let onward = |half: usize| match graph.leaving[&key(graph.origin(half ^ 1))][..] {
+        _ if is_stop(graph.origin(half ^ 1)) => None,
         [a, b] if !directed || a % 2 != b % 2 => Some(if a == half ^ 1 { b } else { a }),
         _ => None,
     };

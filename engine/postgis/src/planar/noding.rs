@@ -4,6 +4,7 @@
 //! noded again. If that does not settle, snap rounding on a fine grid does.
 
 use super::parts::Indexed;
+use super::runs::close_pairs;
 use super::segments::{
     Key, Segment, by_position, distance, key, scale_to_bits, segments, widened, without_repeats,
 };
@@ -27,16 +28,16 @@ type Cut = (Segment, Coord);
 pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
     let mut crossings = Crossings::new(paths);
-    let mut changed: Vec<Segment> = segments(&noded).collect();
+    let mut added = FxHashSet::default();
     for round in 0..MAX_ROUNDS {
-        let cuts = find_cuts(&noded, changed, round == 0, &mut crossings)?;
+        let is_new =
+            |line: Line| round == 0 || added.contains(&key(line.start)) || added.contains(&key(line.end));
+        let cuts = find_cuts(&noded, is_new, &mut crossings)?;
         if cuts.is_empty() {
             return Ok(noded);
         }
-        let added: FxHashSet<Key> = cuts.iter().map(|cut| key(cut.1)).collect();
+        added = cuts.iter().map(|cut| key(cut.1)).collect();
         insert_vertices(&mut noded, cuts);
-        let is_new = |line: Line| added.contains(&key(line.start)) || added.contains(&key(line.end));
-        changed = segments(&noded).filter(|segment| is_new(segment.line)).collect();
     }
     let scale = scale_to_bits(paths, FALLBACK_GRID_BITS);
     let scaled: Vec<LineString> = paths.iter().map(|path| path.map_coords(|at| at * scale)).collect();
@@ -46,7 +47,7 @@ pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
 /// Nodes on the grid of integers (Hobby, 1999). A cell with a vertex or a crossing is hot, and a segment that passes
 /// through a hot cell is led through its center.
 pub fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
-    let crossings = find_cuts(paths, segments(paths).collect(), true, &mut Crossings::new(paths))?;
+    let crossings = find_cuts(paths, |_| true, &mut Crossings::new(paths))?;
     let mut cuts: Vec<Cut> = crossings.into_iter().map(|(segment, at)| (segment, rounded(at))).collect();
     let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(rounded)).collect();
     let mut hot: Vec<Coord> = result.iter().flatten().copied().chain(cuts.iter().map(|cut| cut.1)).collect();
@@ -108,38 +109,32 @@ fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<Cut>) {
     }
 }
 
-/// Where the `changed` segments meet any of the paths.
+/// Where the new segments meet any of the paths.
 fn find_cuts(
     paths: &[LineString],
-    changed: Vec<Segment>,
-    all_changed: bool,
+    is_new: impl Fn(Line) -> bool,
     crossings: &mut Crossings,
 ) -> PgResult<Vec<Cut>> {
-    let (tree, mut cuts, mut claimed) = (RTree::bulk_load(changed), Vec::new(), 0);
-    for a in segments(paths) {
-        interrupts::check()?;
-        check_vertices(cuts.len())?;
-        claim_vertices(cuts.len() - std::mem::replace(&mut claimed, cuts.len()))?;
-        for &b in tree.locate_in_envelope_intersecting(a.envelope()) {
-            if a.place() == b.place() || (all_changed && b.place() < a.place()) {
-                continue;
+    let mut cuts = Vec::new();
+    close_pairs(paths, is_new, |a, b| {
+        let before = cuts.len();
+        let mut cut = |at: Coord| {
+            let inner = [a, b].into_iter().filter(|of| at != of.line.start && at != of.line.end);
+            cuts.extend(inner.map(|segment| (segment, at)));
+        };
+        match line_intersection(a.line, b.line) {
+            Some(LineIntersection::SinglePoint { intersection, is_proper }) => {
+                cut(if is_proper { crossings.settle(intersection, a.line, b.line) } else { intersection })
             }
-            let mut cut = |at: Coord| {
-                let inner = [a, b].into_iter().filter(|of| at != of.line.start && at != of.line.end);
-                cuts.extend(inner.map(|segment| (segment, at)));
-            };
-            match line_intersection(a.line, b.line) {
-                Some(LineIntersection::SinglePoint { intersection, is_proper }) => {
-                    cut(if is_proper { crossings.settle(intersection, a.line, b.line) } else { intersection })
-                }
-                Some(LineIntersection::Collinear { intersection }) => {
-                    cut(intersection.start);
-                    cut(intersection.end);
-                }
-                None => {}
+            Some(LineIntersection::Collinear { intersection }) => {
+                cut(intersection.start);
+                cut(intersection.end);
             }
+            None => return Ok(()),
         }
-    }
+        check_vertices(cuts.len())?;
+        claim_vertices(cuts.len() - before)
+    })?;
     claim_vertices(cuts.len())?;
     Ok(cuts)
 }
@@ -174,6 +169,7 @@ pub struct Nodes(FxHashMap<Key, bool>);
 impl Nodes {
     pub fn of(paths: &[LineString]) -> Nodes {
         let mut nodes = FxHashMap::default();
+        nodes.reserve(paths.iter().map(|path| path.0.len()).sum());
         for path in paths {
             for (index, at) in path.coords().enumerate() {
                 let is_end = index == 0 || index + 1 == path.0.len() || path[index - 1] == path[index + 1];

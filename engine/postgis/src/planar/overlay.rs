@@ -8,7 +8,7 @@ use super::noding::{Nodes, node, rounded, snap_round};
 use super::parts::{Indexed, Parts, interior_on_left, reversed_if};
 use super::segments::{Key, Window, by_position, edge_key, key, midpoint, segments, window_of};
 use geo::coordinate_position::CoordPos;
-use geo::{Coord, Line, LineString, Polygon};
+use geo::{Coord, Line, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use rstar::Envelope;
@@ -116,7 +116,7 @@ fn union_halves(mut all: Vec<Boxed>) -> PgResult<Vec<Boxed>> {
     Ok(united)
 }
 
-/// The parts whose boxes meet the window.
+/// A shape that is the same within the window, and simpler outside.
 fn near(parts: &Parts, window: Window) -> Parts {
     let is_near = |path: &&LineString| window_of(*path).is_some_and(|own| own.intersects(&window));
     let polygons = parts.polygons.iter().filter(|polygon| is_near(&polygon.exterior())).map(|polygon| {
@@ -126,7 +126,43 @@ fn near(parts: &Parts, window: Window) -> Parts {
         )
     });
     let lines = parts.lines.iter().filter(is_near).cloned().collect();
-    Parts { points: parts.points.clone(), lines, polygons: polygons.collect() }
+    let near = Parts { points: parts.points.clone(), lines, polygons: polygons.collect() };
+    let mut shortcuts: usize = 0;
+    let short = with_paths(&near, &mut near.paths().map(|path| shortened(path, window, &mut shortcuts)));
+    // Shortcuts may all cross each other, and may turn a ring around.
+    let directions = |of: &Parts| {
+        Vec::from_iter(
+            of.polygons.iter().flat_map(interior_on_left).zip(of.rings().map(Winding::winding_order)),
+        )
+    };
+    if shortcuts > 0 && shortcuts.pow(2) <= near.coords().count() && directions(&near) == directions(&short) {
+        Parts { points: near.points, ..short }
+    } else {
+        near
+    }
+}
+
+/// Takes shortcuts between vertices that lie beyond the same side of the window, and counts them. The corner at the
+/// least vertex stays, since it tells a ring's direction.
+fn shortened(LineString(path): &LineString, window: Window, shortcuts: &mut usize) -> LineString {
+    let ([left, bottom], [right, top]) = (window.lower(), window.upper());
+    let beyond = |at: Coord| {
+        u8::from(at.x < left)
+            | u8::from(at.x > right) << 1
+            | u8::from(at.y < bottom) << 2
+            | u8::from(at.y > top) << 3
+    };
+    let least = (0..path.len()).min_by(|a, b| by_position(&path[*a], &path[*b])).unwrap_or(0);
+    let (mut kept, mut last) = (Vec::new(), 0);
+    for at in 0..path.len() {
+        let is_fixed = at == 0 || at + 2 >= path.len() || at.abs_diff(least) <= 1;
+        if is_fixed || beyond(path[last]) & beyond(path[at]) & beyond(path[at + 1]) == 0 {
+            *shortcuts += usize::from(at > last + 1);
+            kept.push(path[at]);
+            last = at;
+        }
+    }
+    LineString(kept)
 }
 
 type Noder = fn(&[LineString]) -> PgResult<Vec<LineString>>;

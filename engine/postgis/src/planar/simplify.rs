@@ -43,7 +43,9 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
             edited.retain(|ring| !ring.is_empty());
             Shape::Polygon(edited)
         }
-        Shape::Collection(kind, members) if *kind <= Kind::GeometryCollection => {
+        // A triangle can vanish, but cannot change.
+        Shape::Triangle(ring) if edit(ring, Role::Shell)?.is_empty() => Shape::empty(Kind::Triangle),
+        Shape::Collection(kind, members) if *kind <= Kind::GeometryCollection || *kind == Kind::Tin => {
             let mut edited = Vec::new();
             for member in members {
                 edited

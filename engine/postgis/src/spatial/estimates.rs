@@ -182,9 +182,9 @@ fn estimated_extent(
     match env.column_summary(table, column, inherited)?.as_deref() {
         Some(&[left, right, bottom, top, ..]) if left <= right => {
             let (min, max) = (Coord::xy(left.into(), bottom.into()), Coord::xy(right.into(), top.into()));
-            Ok(Some(BoxValue::flat(
-                Bounds { min, max }.expanded(max.zip(min, |high, low| (high - low) * 0.005)),
-            )))
+            let wider = Bounds { min, max }.expanded(max.zip(min, |high, low| (high - low) * 0.005));
+            let [min, max] = [wider.min, wider.max].map(|at| at.zip(at, |own, _| f64::from(own as f32)));
+            Ok(Some(BoxValue::flat(Bounds { min, max })))
         }
         _ => {
             let message = format!("stats for \"{}.{column}\" do not exist", names[names.len() - 1]);

@@ -1,8 +1,9 @@
 //! The operators on boxes, and those of distances.
 
 use super::COST;
-use super::extent::{Extent, gap};
+use super::extent::Extent;
 use crate::model::Geometry;
+use crate::planar::measure_near;
 use crate::scalar;
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::call;
@@ -127,17 +128,24 @@ const fn operator<const N: usize, const STRATEGY: i16>(
     BoxOperator { axes: N, strategy: STRATEGY, name, commutator, function, code }
 }
 
-/// Over the ordinates that both have. M counts by the gap between its ranges.
+/// Over the ordinates that both have. M counts at the places that are nearest in the others.
 fn distance_nd(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (a, b): (Geometry, Geometry) = (arg(args, 0)?, arg(args, 1)?);
-    let Some((first, second)) = a.shape.bounds().zip(b.shape.bounds()) else { return Ok(Datum::Null) };
-    let symbol =
-        if a.dims.z && b.dims.z { "postgis:st_3ddistance(geometry,geometry)" } else { PLANAR_DISTANCE };
-    let in_m = if a.dims.m && b.dims.m {
-        gap([first.min.m, first.max.m], [second.min.m, second.max.m])
-    } else {
-        0.0
+    let has_z = a.dims.z && b.dims.z;
+    let (distance, line) = match has_z {
+        true => ("postgis:st_3ddistance(geometry,geometry)", "postgis:st_3dshortestline(geometry,geometry)"),
+        false => (PLANAR_DISTANCE, "postgis:st_shortestline(geometry,geometry)"),
     };
-    Ok(Option::<f64>::from_datum(&call(ctx, symbol, args)?)?
-        .map_or(Datum::Null, |in_space| Datum::Float8(in_space.hypot(in_m))))
+    let in_space = call(ctx, distance, args)?;
+    if in_space.is_null() || !(a.dims.m && b.dims.m) {
+        return Ok(in_space);
+    }
+    let line = Geometry::from_datum(&call(ctx, line, args)?)?;
+    let measures = [a.shape, b.shape].into_iter().zip(line.shape.coords()).map(|(mut shape, end)| {
+        if !has_z {
+            shape.edit_coords(|at| at.z = 0.0);
+        }
+        measure_near(&shape, end)
+    });
+    Ok(Datum::Float8(f64::from_datum(&in_space)?.hypot(measures.reduce(|a, b| a - b).unwrap_or(0.0))))
 }

@@ -91,10 +91,17 @@ pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
     let Some(wkt) = row.as_ref().and_then(|row| row.wkt.as_ref()).filter(|wkt| !wkt.is_empty()) else {
         return is_geographic(env, srid);
     };
-    let own = wkt.split_once("PROJECTION[").map_or(wkt.as_str(), |(_, own)| own);
-    Ok(own
-        .split_once("AXIS[\"")
-        .is_none_or(|(_, name)| ["Lat", "Northing", "X\",NORTH"].iter().any(|start| name.starts_with(start))))
+    let own = ["PROJECTION[", "CONVERSION["]
+        .iter()
+        .find_map(|word| wkt.split_once(word))
+        .map_or(wkt.as_str(), |(_, own)| own);
+    let Some((_, axis)) = own.split_once("AXIS[\"") else { return Ok(true) };
+    let axis = axis.to_lowercase();
+    let (name, direction) = axis.split_once("\",").unwrap_or_default();
+    // Around a pole both axes point north, or both south.
+    Ok(name.starts_with("lat")
+        || name.starts_with("northing")
+        || (direction.trim_start().starts_with("north") && !name.starts_with(['e', '('])))
 }
 
 /// Who has defined a system, and under which code.

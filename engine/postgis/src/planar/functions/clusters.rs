@@ -2,23 +2,20 @@
 
 use super::{check_one_srid, require};
 use crate::calls::{Geometries, aggregate, argument, error, gather, guard, result_array};
-use crate::model::{Geometry, Kind, Shape};
-use crate::planar::check_limit;
+use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::planar::MAX_COORDINATE;
 use crate::planar::distance::{nearest_pair, span};
 use crate::planar::graph::{BoxTree, UnionFind, box_tree};
+use crate::planar::kmeans::kmeans;
 use crate::planar::parts::{Indexed, Parts};
-use crate::planar::segments::{key, widened};
-use crate::stored::Stored;
+use crate::planar::segments::widened;
 use crate::{gathered, scalar};
-use geo::{Centroid, KMeans, KMeansError, KMeansParams, MultiPoint};
-use redoubt_error::{PgError, PgResult};
+use geo::Centroid;
+use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::Code;
 use redoubt_functions::{ArrayValue, CallContext, Datum, FinalFn, ScalarFn, interrupts};
-use rustc_hash::{FxHashMap, FxHashSet};
-
-/// Of a point and a center. `geo`'s k-means cannot be cancelled.
-const MAX_KMEANS_PAIRS: usize = 100_000_000;
+use rustc_hash::FxHashMap;
 
 pub fn define(x: &mut Definition) {
     let of_array: ScalarFn = scalar!(ctx, |all: Geometries, reach: Option<f64>| connected(ctx, all.0, reach));
@@ -146,51 +143,25 @@ fn by_means(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let Some(wanted) = argument::<Option<i32>>(first, 1)?.filter(|k| *k > 0) else {
         return Ok(vec![Datum::Null; rows.len()]);
     };
-    let mut centers = Vec::new();
-    for row in rows {
-        if argument::<Option<Stored>>(row, 0)?.is_some_and(|g| g.dims.count() > 2) {
-            return Err(PgError::unsupported("ST_ClusterKMeans with Z or M").hint("Apply ST_Force2D first."));
-        }
-        centers.push(parts_of_row(row)?.into_geo().centroid());
-    }
-    let points = MultiPoint(centers.iter().flatten().copied().collect());
-    let count = FxHashSet::from_iter(points.iter().map(|at| key(at.0))).len().min(wanted as usize);
-    check_limit(count * points.len(), MAX_KMEANS_PAIRS, "pairs of a point and a center")?;
-    let labels = split_to_radius(&points, means(&points, count)?, argument(first, 2)?)?;
+    let centers = rows
+        .iter()
+        .map(|row| argument::<Option<Geometry>>(row, 0)?.map_or(Ok(None), |g| weighted_center(&g)));
+    let centers: Vec<_> = centers.collect::<PgResult<_>>()?;
+    let radius = argument::<Option<f64>>(first, 2)?.filter(|radius| *radius > 0.0).unwrap_or(f64::INFINITY);
+    let labels = kmeans(&Vec::from_iter(centers.iter().flatten().copied()), wanted as usize, radius)?;
     let mut numbers = labels.into_iter().map(numbering());
     let results =
         centers.iter().map(|center| center.and_then(|_| numbers.next()).map_or(-1, |number| number as i32));
     Ok(results.map(Datum::Int4).collect())
 }
 
-fn means(points: &MultiPoint, count: usize) -> PgResult<Vec<usize>> {
-    match points.kmeans_with_params(KMeansParams::new_with_seed(count, 0).tolerance(f64::MIN_POSITIVE)) {
-        Ok(labels) | Err(KMeansError::MaxIterationsReached { assignments: labels, .. }) => Ok(labels),
-        Err(other) => Err(error(format!("ST_ClusterKMeans: {other}"))),
-    }
-}
-
-/// Halves clusters until all are within the radius. `geo`'s own option gives up after ten rounds.
-fn split_to_radius(points: &MultiPoint, mut labels: Vec<usize>, radius: Option<f64>) -> PgResult<Vec<usize>> {
-    let Some(radius) = radius.filter(|radius| *radius > 0.0) else { return Ok(labels) };
-    let grouped = |mut members: Vec<(usize, usize)>| -> Vec<Vec<usize>> {
-        members.sort_unstable();
-        members
-            .chunk_by(|a, b| a.0 == b.0)
-            .map(|group| group.iter().map(|member| member.1).collect())
-            .collect()
-    };
-    let mut pending = grouped(labels.iter().copied().zip(0..).collect());
-    while let Some(members) = pending.pop() {
-        interrupts::check()?;
-        let own: MultiPoint = members.iter().map(|member| points.0[*member]).collect();
-        let is_wide =
-            own.centroid().is_some_and(|center| own.iter().any(|at| span([at.0, center.0]) > radius));
-        if is_wide && own.iter().any(|at| *at != own.0[0]) {
-            pending.extend(grouped(means(&own, 2)?.into_iter().zip(members).collect()));
-        } else {
-            members.iter().for_each(|member| labels[*member] = members[0]);
-        }
-    }
-    Ok(labels)
+/// The centroid, or with Z the center of the box. Only a point has a weight of its own.
+fn weighted_center(g: &Geometry) -> PgResult<Option<Coord>> {
+    let centroid = Parts::of(&g.shape)?.into_geo().centroid();
+    let Some((centroid, bounds)) = centroid.zip(g.shape.bounds()) else { return Ok(None) };
+    let center = if g.dims.z { bounds.min.zip(bounds.max, f64::midpoint) } else { centroid.0.into() };
+    let weight = if g.dims.m && g.kind() == Kind::Point { bounds.min.m } else { 1.0 };
+    require(weight > 0.0, "ST_ClusterKMeans: the weight in M must be greater than 0")?;
+    require(center.z.abs() + weight <= MAX_COORDINATE, "Geometry contains invalid coordinates")?;
+    Ok(Some(Coord { m: weight, ..center }))
 }

@@ -3,7 +3,7 @@
 use super::linear::{Ordinate, clip_to_range};
 use super::overlays::overlay_at;
 use super::{PAIR, require};
-use crate::boxes::BoxValue;
+use crate::boxes::{Bounds, BoxValue};
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{dimension, flat, interpolate, length_2d, path, result_from};
@@ -30,6 +30,10 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_clipbybox2d(geom geometry, box box2d) geometry",
         scalar!(|g: Geometry, to: BoxValue| clip_by_box(g, to)),
+    );
+    x.function(
+        "st_wrapx(geom geometry, wrap float8, move float8) geometry",
+        scalar!(|g: Geometry, at: f64, by: f64| wrapped(g, at, by)),
     );
     x.set_function(
         "st_subdivide(geom geometry, maxvertices int4 = 256, gridsize float8 = -1.0) setof geometry",
@@ -61,6 +65,13 @@ fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geome
         return Ok(g);
     }
     let mut clipped = clip(&parts, to, None)?;
+    // What lies only on the box's outline is left out.
+    let is_inner = |at: geo::Coord| [to.lower(), to.upper()].iter().all(|[x, y]| at.x != *x && at.y != *y);
+    clipped.points.retain(|at| is_inner(*at));
+    for LineString(line) in std::mem::take(&mut clipped.lines) {
+        let pieces = line.chunk_by(|a, b| is_inner((*a + *b) / 2.0)).filter(|piece| piece.len() > 1);
+        clipped.lines.extend(pieces.map(|piece| LineString(piece.to_vec())));
+    }
     for polygon in &mut clipped.polygons {
         polygon.exterior_mut(start_at_least);
     }
@@ -158,6 +169,45 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
     }
     let pieces = Shape::Collection(Kind::GeometryCollection, pieces);
     if by == Some(0) { Ok(g.with(pieces)) } else { result_from(&[g], pieces) }
+}
+
+/// Moves what lies left of an X to the right, or for a negative distance the reverse.
+fn wrapped(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
+    let Some(Bounds { min, max }) = g.shape.bounds().filter(|_| by != 0.0) else { return Ok(g) };
+    if let Some(kind) = g.shape.kind_outside(&[]) {
+        return Err(error(format!("Wrapping of {} geometries is unsupported", kind.name())));
+    }
+    let mut shift = |piece: &mut Shape| {
+        let past = piece.bounds().map_or(0.0, |own| (own.min.x.midpoint(own.max.x) - at) * by.signum());
+        if past < 0.0 || (past == 0.0 && piece.kind() != Kind::Point) {
+            piece.edit_coords(|vertex| vertex.x += by);
+        }
+    };
+    if at <= min.x || max.x <= at {
+        g.shape.edit_leaves(&mut shift);
+        return Ok(g);
+    }
+    if let Shape::Collection(kind, members) = g.shape {
+        let members: Vec<_> = members
+            .into_iter()
+            .map(|shape| wrapped(Geometry { shape, ..g }, at, by))
+            .collect::<PgResult<_>>()?;
+        g.dims.m = members.iter().all(|member| member.dims.m);
+        let kind = if members.iter().all(|member| kind.admits(member.kind())) {
+            kind
+        } else {
+            Kind::GeometryCollection
+        };
+        return Ok(Geometry {
+            shape: Shape::Collection(kind, members.into_iter().map(|member| member.shape).collect()),
+            ..g
+        });
+    }
+    let margin = max.x - min.x;
+    let blade = Shape::LineString(vec![Coord::xy(at, min.y - margin), Coord::xy(at, max.y + margin)]);
+    let mut pieces = split(&g, &g.with(blade))?;
+    pieces.shape.edit_leaves(&mut shift);
+    result_from(&[&pieces], dissolve(Parts::of(&pieces.shape)?)?.shape_or_empty(g.kind()))
 }
 
 fn split_area(area: Parts, blade: &Parts) -> PgResult<Vec<Shape>> {

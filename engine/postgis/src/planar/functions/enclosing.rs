@@ -1,8 +1,9 @@
 //! Hulls, rectangles and circles around a geometry, and the circle inside it.
 
 use super::require;
-use super::triangles::{edges, triangulate};
+use super::triangles::mesh;
 use crate::model::{Coord, Geometry, Kind, Shape};
+use crate::planar::concave::eroded;
 use crate::planar::convert::{flat_result, point, result_from};
 use crate::planar::distance::nearest_on_outline;
 use crate::planar::hulls::{bounding_circle, convex_hull, farthest_inside, sites};
@@ -11,10 +12,8 @@ use crate::planar::parts::{Indexed, Parts};
 use crate::planar::segments::distance;
 use crate::planar::{check_limit, check_vertices, claim_vertices};
 use crate::scalar;
-use geo::concave_hull::ConcaveHullOptions;
-use geo::orient::Direction;
-use geo::{ConcaveHull, MinimumRotatedRect, Orient, Polygon};
-use redoubt_error::{PgError, PgResult};
+use geo::{MinimumRotatedRect, Polygon};
+use redoubt_error::PgResult;
 use redoubt_extensions::calls::record;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::IntoDatum;
@@ -34,9 +33,9 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_concavehull(param_geom geometry, param_pctconvex float8, param_allow_holes bool = false) geometry",
-        scalar!(|g: Geometry, ratio: f64, allow_holes: bool| match allow_holes {
-            true => Err(PgError::unsupported("ST_ConcaveHull with holes")),
-            false => result_from(&[&g], concave_hull(Parts::of(&g.shape)?, ratio)?.shape_or_empty(Kind::Polygon)),
+        scalar!(|g: Geometry, ratio: f64, allow_holes: bool| {
+            let hull = concave_hull(Parts::of(&g.shape)?, ratio, allow_holes)?;
+            result_from(&[&g], hull.shape_or_empty(Kind::Polygon))
         }),
     );
     x.function("st_orientedenvelope(geometry) geometry", scalar!(|g: Geometry| oriented_envelope(&g)));
@@ -73,21 +72,16 @@ fn circle_row(
     Ok(record(types::RECORD, &TupleDesc::new(columns), fields))
 }
 
-/// `ratio` places the longest edge that may stay between the shortest and the longest of the triangulation.
-fn concave_hull(parts: Parts, ratio: f64) -> PgResult<Parts> {
+fn concave_hull(parts: Parts, ratio: f64, allow_holes: bool) -> PgResult<Parts> {
     require((0.0..=1.0).contains(&ratio), "Edge length ratio must be in range [0,1]")?;
     let (convex, sites) = (convex_hull(&parts), sites(&parts));
     if ratio == 1.0 || convex.polygons.is_empty() {
         return Ok(convex);
     }
-    let lengths = edges(&triangulate(&sites)?).into_iter().map(|edge| distance(edge.start, edge.end));
-    let (least, most) = lengths.fold((f64::MAX, 0.0), |(least, most), one| (one.min(least), one.max(most)));
-    let options = ConcaveHullOptions { concavity: 1.0, length_threshold: least + (most - least) * ratio };
-    let hull = sites.concave_hull_with_options(options).orient(Direction::Reversed);
-    let united = union_polygons([vec![hull], parts.polygons].concat())?;
-    Ok(Parts::of_polygons(
-        united.into_iter().map(|one| Polygon::new(one.into_inner().0, Vec::new())).collect(),
-    ))
+    let hull = eroded(&mesh(sites)?, ratio, allow_holes)?;
+    let united = union_polygons(hull.into_iter().chain(parts.polygons).collect())?;
+    let filled = |one: Polygon| if allow_holes { one } else { Polygon::new(one.into_inner().0, Vec::new()) };
+    Ok(Parts::of_polygons(united.into_iter().map(filled).collect()))
 }
 
 fn oriented_envelope(g: &Geometry) -> PgResult<Geometry> {

@@ -3,14 +3,14 @@
 use super::{PAIR, check_srids, require};
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
-use crate::planar::convert::{distance_2d, flat, interpolate, straightened};
+use crate::planar::convert::{distance_2d, flat, interpolate, result_from, straightened};
+use crate::planar::corners::{effective_areas, polygon_hulls};
 use crate::planar::hulls::sites;
 use crate::planar::parts::Parts;
 use crate::planar::segments::{fraction_on, key, segment_tree, widened, window_of};
 use crate::planar::simplify::{Role, map_paths, simplify, simplify_preserving_topology};
 use crate::planar::{check_vertices, claim_vertices};
 use crate::scalar;
-use geo::SimplifyVw;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::interrupts;
@@ -33,10 +33,15 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_simplifyvw(geometry, float8) geometry",
-        scalar!(|g: Geometry, area: f64| {
-            Parts::of(&g.shape)?;
-            g.with(map_paths(&g.shape, &mut |path, role| by_area(path, role, area))?)
-        }),
+        scalar!(|g: Geometry, area: f64| by_area(&g, area, false)),
+    );
+    x.function(
+        "st_seteffectivearea(geometry, float8 = '-1', int4 = 1) geometry",
+        scalar!(|g: Geometry, area: f64, sets_m: i32| by_area(&g, area, sets_m != 0)),
+    );
+    x.function(
+        "st_simplifypolygonhull(geom geometry, vertex_fraction float8, is_outer bool = true) geometry",
+        scalar!(|g: Geometry, fraction: f64, is_outer: bool| polygon_hull(g, fraction.abs(), is_outer)),
     );
     x.function(
         "st_chaikinsmoothing(geometry, int4 = 1, bool = false) geometry",
@@ -63,31 +68,36 @@ fn preserving(g: &Geometry, tolerance: f64) -> PgResult<Geometry> {
     }))
 }
 
-/// Visvalingam and Whyatt's simplification. A shell gets the greatest threshold that leaves it a ring.
-fn by_area(path: &[Coord], role: Role, area: f64) -> PgResult<Vec<Coord>> {
-    if path.len() < 3 || area <= 0.0 || area.is_nan() {
-        return Ok(path.to_vec());
-    }
-    let line = flat(path);
-    let mut kept = line.simplify_vw_idx(area.next_down());
-    if kept.len() < 4 && role == Role::Shell {
-        // Positive numbers are ordered as their bits are.
-        let (mut enough, mut too_much) = (0, area.to_bits());
-        kept = (0..path.len()).collect();
-        while too_much - enough > 1 && kept.len() > 4 {
-            interrupts::check()?;
-            let middle = u64::midpoint(enough, too_much);
-            match line.simplify_vw_idx(f64::from_bits(middle)) {
-                few if few.len() < 4 => too_much = middle,
-                ring => (enough, kept) = (middle, ring),
-            }
+/// Drops the vertices whose effective areas are below the threshold. A shell stays a ring.
+fn by_area(g: &Geometry, threshold: f64, sets_m: bool) -> PgResult<Geometry> {
+    Parts::of(&g.shape)?;
+    let mut dims = g.dims;
+    let shape = map_paths(&g.shape, &mut |path, role| {
+        if path.len() < 3 && g.kind() == Kind::LineString {
+            return Ok(path.to_vec());
         }
+        dims.m |= sets_m;
+        let areas = effective_areas(path, if role == Role::Shell { 4 } else { 2 })?;
+        let kept = path.iter().zip(areas).filter(|(_, area)| *area >= threshold.max(0.0));
+        let kept = Vec::from_iter(
+            kept.map(|(at, area)| Coord { m: if sets_m { area.min(f32::MAX.into()) } else { at.m }, ..*at }),
+        );
+        Ok(if role == Role::Hole && kept.len() < role.least_vertices() { Vec::new() } else { kept })
+    })?;
+    Ok(Geometry { srid: g.srid, dims, shape })
+}
+
+fn polygon_hull(g: Geometry, fraction: f64, is_outer: bool) -> PgResult<Geometry> {
+    let kind = straightened(&g.shape)?.kind();
+    require(matches!(kind, Kind::Polygon | Kind::MultiPolygon), "Input geometry must be polygonal")?;
+    if fraction >= 1.0 {
+        return Ok(g);
     }
-    Ok(if kept.len() < role.least_vertices() {
-        Vec::new()
-    } else {
-        kept.iter().map(|index| path[*index]).collect()
-    })
+    let hulls = Parts::of_polygons(polygon_hulls(&Parts::of(&g.shape)?.polygons, fraction, is_outer)?);
+    result_from(
+        &[&g],
+        if kind == Kind::Polygon { hulls.shape_or_empty(kind) } else { hulls.collection(kind) },
+    )
 }
 
 /// Chaikin's corner cutting, in all four ordinates.

@@ -3,7 +3,7 @@
 use super::buffers::offset_curve;
 use super::measures::length_3d;
 use super::{PAIR, require};
-use crate::calls::notice;
+use crate::calls::{error, notice};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
     distance_2d, interpolate, length_2d, line_of, narrowest, point, point_of, total,
@@ -13,7 +13,7 @@ use crate::planar::segments::fraction_on;
 use crate::planar::{check_vertices, claim_vertices};
 use crate::scalar;
 use geo::Line;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::Env;
 
@@ -211,9 +211,10 @@ fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f6
     let Some(target) = point_of(at, &format!("{function}: 2nd arg isn't a point"))? else { return Ok(None) };
     line.check_same_srid(at, function)?;
     let foot = |ends: &[Coord]| {
-        interpolate(ends[0], ends[1], fraction_on(Line::new(ends[0], ends[1]), target.into()))
+        let (from, to) = (ends[0], ends[ends.len() - 1]);
+        interpolate(from, to, fraction_on(Line::new(from, to), target.into()))
     };
-    let feet = path.windows(2).map(foot).enumerate();
+    let feet = path.windows(path.len().clamp(1, 2)).map(foot).enumerate();
     let nearest = feet.min_by(|a, b| distance_2d(a.1, target).total_cmp(&distance_2d(b.1, target)));
     Ok(nearest.map(|(index, foot)| {
         let before = length_2d(&path[..=index]) + distance_2d(path[index], foot);
@@ -237,16 +238,11 @@ fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
     Ok(Geometry { dims: Dims { m: true, ..g.dims }, ..g })
 }
 
-fn check_points_and_lines(g: &Geometry) -> PgResult<()> {
-    match g.shape.leaves().find(|leaf| leaf.kind() > Kind::LineString) {
-        Some(other) => Err(PgError::unsupported(format!("linear referencing on a {}", other.kind().name()))),
-        None => Ok(()),
-    }
-}
-
 fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
     require(g.dims.m, "Input geometry does not have a measure dimension")?;
-    check_points_and_lines(g)?;
+    if let Some(other) = g.shape.leaves().map(Shape::kind).find(|kind| *kind > Kind::LineString) {
+        return Err(error(format!("Only linear geometries are supported, {} provided.", other.name())));
+    }
     let segments = g.shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
     let mut found = Vec::new();
     for (from, to) in segments.map(|ends| (ends[0], ends[ends.len() - 1])) {
@@ -265,10 +261,33 @@ fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
 }
 
 fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgResult<Geometry> {
-    check_points_and_lines(g)?;
-    let pieces = g.shape.paths().flat_map(|path| clip_to_range(path, ordinate, [from.min(to), from.max(to)]));
-    let pieces: Vec<Shape> = pieces.map(point_or_line).collect();
-    let kind = if g.kind() <= Kind::LineString { g.kind().multi() } else { g.kind() };
+    if let Some(kind) = g.shape.kind_outside(&[Kind::Triangle, Kind::Tin, Kind::PolyhedralSurface]) {
+        return Err(error(format!("This function does not accept {} geometries.", kind.name())));
+    }
+    let stretches = |path: &[Coord]| clip_to_range(path, ordinate, [from.min(to), from.max(to)]);
+    // As the manual warns, joining the stretches of a ring that is not convex may make it invalid.
+    let ring = |path: &[Coord]| {
+        let mut ring = stretches(path).concat();
+        ring.push(*ring.first()?);
+        ring.dedup();
+        (ring.len() > 3).then_some(ring)
+    };
+    let mut pieces = Vec::new();
+    for leaf in g.shape.leaves().filter(|leaf| !leaf.is_empty()) {
+        match leaf {
+            Shape::Polygon(rings) => pieces
+                .extend(ring(&rings[0]).map(|_| Shape::Polygon(leaf.paths().filter_map(ring).collect()))),
+            Shape::Triangle(path) => {
+                if let Some([first, others @ .., _]) = ring(path).as_deref() {
+                    pieces.extend(
+                        others.windows(2).map(|side| Shape::Triangle(vec![*first, side[0], side[1], *first])),
+                    );
+                }
+            }
+            _ => pieces.extend(leaf.paths().flat_map(stretches).map(point_or_line)),
+        }
+    }
+    let kind = g.shape.leaves().next().map_or(g.kind(), |leaf| leaf.kind().multi());
     let fits = pieces.iter().all(|piece| kind.admits(piece.kind()));
     Ok(g.with(Shape::Collection(if fits { kind } else { Kind::GeometryCollection }, pieces)))
 }

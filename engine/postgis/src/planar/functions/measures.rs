@@ -7,7 +7,7 @@ use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
     dimension, distance_2d, flat_result, interpolate, length_2d, point, point_of, result_from, total,
 };
-use crate::planar::distance_3d::span;
+use crate::planar::distance_3d::{span, weighted_mean};
 use crate::planar::hulls::interior_point;
 use crate::planar::parts::Parts;
 use crate::planar::segments::turn;
@@ -46,8 +46,8 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_angle(pt1 geometry, pt2 geometry, pt3 geometry, pt4 geometry = 'POINT EMPTY') float8",
         scalar!(|a: Geometry, b: Geometry, c: Geometry, d: Geometry| {
-            a.check_same_srid(&c, "ST_Angle")?;
             require(!(a.is_empty() || b.is_empty() || c.is_empty()), "Empty geometry")?;
+            require(a.srid == c.srid, "Operation on mixed SRID geometries")?;
             let [a, b, c, d] = if d.is_empty() { [&b, &a, &b, &c] } else { [&a, &b, &c, &d] };
             angle(azimuth_between(a, b)?, azimuth_between(c, d)?)
         }),
@@ -172,12 +172,4 @@ fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool
         &format!("Median failed to converge within {tolerance:e} after {rounds} iterations."),
     )?;
     Ok(result(Some(center)))
-}
-
-/// With the sum of the weights.
-fn weighted_mean(points: impl Iterator<Item = (Coord, f64)>) -> (Coord, f64) {
-    let (sum, weights) = points.fold((Coord::default(), 0.0), |(sum, weights), (at, weight)| {
-        (sum.zip(at, |sum, own| sum + own * weight), weights + weight)
-    });
-    (sum.zip(sum, |sum, _| sum / weights), weights)
 }

@@ -2,19 +2,22 @@
 
 use super::{PAIR, check_one_srid, check_srids, require};
 use crate::calls::{Geometries, aggregate, argument, gather};
+use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{KINDS, dimension, narrowest, result_from};
 use crate::planar::graph::{faces, merge_lines};
 use crate::planar::overlay::{Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid};
 use crate::planar::parts::Parts;
 use crate::planar::repair::build_area;
-use crate::planar::segments::{midpoint, segment_tree};
+use crate::planar::segments::{key, midpoint, segment_tree};
 use crate::planar::validity::are_simple;
+use crate::types::valid_srid;
 use crate::{gathered, scalar};
 use geo::{Line, LineString, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::{FinalFn, ScalarFn};
+use rustc_hash::FxHashSet;
 
 pub fn define(x: &mut Definition) {
     use Operation::{Difference, Intersection, SymmetricDifference, Union};
@@ -75,7 +78,7 @@ fn define_for_lines(x: &mut Definition) {
         "st_node(g geometry) geometry",
         scalar!(|g: Geometry| {
             require(dimension(&g.shape) == Some(1), "Noding geometries of dimension != 1 is unsupported")?;
-            result_from(&[&g], dissolve(Parts::of(&g.shape)?.only(1))?.collection(Kind::MultiLineString))
+            result_from(&[&g], noded(Parts::of(&g.shape)?.only(1))?.shape_or_empty(Kind::MultiLineString))
         }),
     );
     for directed in ["", ", bool"] {
@@ -83,7 +86,9 @@ fn define_for_lines(x: &mut Definition) {
             &format!("st_linemerge(geometry{directed}) geometry"),
             scalar!(|g: Geometry, directed: Option<bool>| {
                 let merged =
-                    Parts::of_lines(merge_lines(&Parts::of(&g.shape)?.lines, directed == Some(true)));
+                    Parts::of_lines(merge_lines(&Parts::of(&g.shape)?.lines, directed == Some(true), |_| {
+                        false
+                    }));
                 if g.is_empty() {
                     Ok(g)
                 } else {
@@ -110,6 +115,14 @@ fn define_for_lines(x: &mut Definition) {
     x.function(
         &format!("st_sharedpaths({PAIR}) geometry"),
         scalar!(|a: Geometry, b: Geometry| shared_paths(&a, &b)),
+    );
+    x.function(
+        "st_bdpolyfromtext(text, int4) geometry",
+        scalar!(ctx, |text: &str, srid: i32| bounded_by(text, valid_srid(srid, ctx.env), Kind::Polygon)),
+    );
+    x.function(
+        "st_bdmpolyfromtext(text, int4) geometry",
+        scalar!(ctx, |text: &str, srid: i32| bounded_by(text, valid_srid(srid, ctx.env), Kind::MultiPolygon)),
     );
 }
 
@@ -183,6 +196,25 @@ fn reduced(shape: &Shape, size: f64) -> PgResult<Shape> {
         false => overlay_on_grid(&parts, &Parts::default(), Operation::Union, size)?,
     };
     Ok(parts.shape_or_empty(shape.kind()))
+}
+
+/// Cut only where lines end or branch.
+fn noded(parts: Parts) -> PgResult<Parts> {
+    let ends = parts.lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten();
+    let ends = FxHashSet::from_iter(ends.map(|at| key(*at)));
+    Ok(Parts::of_lines(merge_lines(&dissolve(parts)?.lines, false, |at| ends.contains(&key(at)))))
+}
+
+fn bounded_by(text: &str, srid: i32, kind: Kind) -> PgResult<Option<Geometry>> {
+    let lines = Geometry { srid, ..wkt::read(text)? };
+    require(lines.kind() == Kind::MultiLineString, "Input is not a MultiLinestring")?;
+    let area = Parts::of_polygons(build_area(&Parts::of(&lines.shape)?.lines)?);
+    let shape = if kind == Kind::Polygon { area.shape_or_empty(kind) } else { area.collection(kind) };
+    require(
+        shape.kind() == kind,
+        "Input returns more then a single polygon, try using BdMPolyFromText instead",
+    )?;
+    (lines.is_empty() || !area.is_empty()).then(|| result_from(&[&lines], shape)).transpose()
 }
 
 fn polygonize(all: &[Geometry]) -> PgResult<Option<Geometry>> {

@@ -61,12 +61,8 @@ pub fn define(x: &mut Definition) {
     );
 }
 
-pub fn triangulate(sites: &[geo::Coord]) -> PgResult<Vec<Triangle>> {
-    Ok(triangles(&mesh(sites.to_vec())?))
-}
-
 /// Each side once, from its lesser end.
-pub fn edges(triangles: &[Triangle]) -> Vec<Line> {
+fn edges(triangles: &[Triangle]) -> Vec<Line> {
     let mut seen = FxHashSet::default();
     let sides = triangles.iter().flat_map(Triangle::to_lines).filter(|side| seen.insert(edge_key(*side)));
     sides
@@ -82,7 +78,7 @@ pub fn edges(triangles: &[Triangle]) -> Vec<Line> {
         .collect()
 }
 
-fn mesh(sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
+pub fn mesh(sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
     DelaunayTriangulation::bulk_load_stable(sites).map_err(refused)
 }
@@ -123,7 +119,7 @@ fn spaced_sites(parts: &Parts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
 
 fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
     let sites = spaced_sites(&Parts::of(&g.shape)?, tolerance)?;
-    let triangles = triangulate(&sites)?;
+    let triangles = triangles(&mesh(sites.clone())?);
     match form {
         0 => Ok(polygons(&triangles)),
         1 => {

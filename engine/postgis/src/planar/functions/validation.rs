@@ -27,9 +27,9 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_isvalid(geometry) bool",
         scalar!(ctx, |g: Geometry| {
-            let report =
-                |(reason, at): Flaw| notice(ctx.env, format!("{reason} at or near point {}", place(at, 17)));
-            flaw(&g.shape, 0)?.map(report).is_none()
+            let found = located_flaw(&g, 0)?;
+            let report = |(reason, at)| format!("{reason} at or near point {}", place(&at, 17));
+            found.map(|found| notice(ctx.env, report(found))).is_none()
         }),
     );
     x.function(
@@ -38,8 +38,8 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_isvalidreason(geometry) text",
-        scalar!(|g: Geometry| flaw(&g.shape, 0)?
-            .map_or(VALID.into(), |(reason, at)| format!("{reason}[{}]", place(at, 15)))),
+        scalar!(|g: Geometry| located_flaw(&g, 0)?
+            .map_or(VALID.into(), |(reason, at)| format!("{reason}[{}]", place(&at, 15)))),
     );
     x.function(
         "st_isvalidreason(geometry, int4) text",
@@ -48,9 +48,8 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_isvaliddetail(geom geometry, flags int4 = 0) valid_detail",
         scalar!(ctx, |g: Geometry, flags: i32| {
-            let (reason, at) = flaw(&g.shape, flags)?.unzip();
-            let location = at.map(|at| flat_result(0, point(at))).into_datum()?;
-            result_row(ctx, vec![Datum::Bool(reason.is_none()), reason.into_datum()?, location])
+            let (reason, at) = located_flaw(&g, flags)?.unzip();
+            result_row(ctx, vec![Datum::Bool(reason.is_none()), reason.into_datum()?, at.into_datum()?])
         }),
     );
     x.function("st_issimple(geometry) bool", scalar!(|g: Geometry| is_simple(&g.shape)));
@@ -64,10 +63,22 @@ pub fn define(x: &mut Definition) {
 }
 
 /// With so many significant digits.
-fn place(at: geo::Coord, digits: usize) -> String {
-    let text =
-        |value: f64| format!("{value:.*e}", digits - 1).parse().unwrap_or(value).to_string().to_lowercase();
-    format!("{} {}", text(at.x), text(at.y))
+fn place(at: &Geometry, digits: usize) -> String {
+    let text = |value: f64| {
+        let decimals = (digits as f64 - 1.0 - value.abs().log10().floor()).clamp(1.0, 340.0) as usize;
+        format!("{value:.decimals$}").trim_end_matches('0').trim_end_matches('.').to_lowercase()
+    };
+    Vec::from_iter(at.shape.coords().flat_map(|own| own.ordinates(at.dims)).map(text)).join(" ")
+}
+
+/// The place is a point with the geometry's Z, and without its SRID.
+fn located_flaw(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
+    let Some((reason, at)) = flaw(&g.shape, flags)? else { return Ok(None) };
+    let place = match g.shape.coords().all(|own| is_in_range(own.into())) {
+        true => Geometry { srid: 0, ..result_from(&[g], point(at))? },
+        false => flat_result(0, point(at)),
+    };
+    Ok(Some((reason, place)))
 }
 
 fn flaw(shape: &Shape, flags: i32) -> PgResult<Option<Flaw>> {
@@ -147,6 +158,9 @@ fn repaired(shape: &Shape, method: Method) -> PgResult<Shape> {
     if let Shape::Collection(Kind::GeometryCollection, members) = shape {
         let members = members.iter().map(|member| repaired(member, method));
         return Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?));
+    }
+    if dimension(shape) == Some(0) {
+        return Ok(shape.clone());
     }
     let mut parts = Parts::of(shape)?;
     if find_flaw(&parts, false)?.is_some() {

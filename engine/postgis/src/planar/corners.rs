@@ -1,0 +1,119 @@
+//! Simplification by cutting off the smallest corner again and again (Visvalingam and Whyatt, 1993). `geo`'s version
+//! ignores Z, does not tell the areas, and cannot keep to one side of a ring.
+
+use super::convert::path;
+use super::distance_3d::triangle_area;
+use super::noding::node;
+use super::parts::{interior_on_left, reversed_if, rings};
+use super::segments::{Window, turn};
+use crate::model::Coord;
+use geo::{LineString, Orientation, Polygon};
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::RTree;
+use std::collections::BTreeSet;
+
+/// For each vertex, the greatest threshold that it survives. That is infinite for the ends, and for the last to remain.
+pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f64>> {
+    let (mut corners, mut areas) = (Corners::new(path), vec![f64::INFINITY; path.len()]);
+    (0..path.len()).for_each(|at| corners.offer(at));
+    while corners.count > least_vertices
+        && let Some(at) = corners.smallest()
+    {
+        interrupts::check()?;
+        if at != 0 && at != path.len() - 1 {
+            (areas[at], corners.least_area) = (corners.areas[at], corners.areas[at]);
+            corners.remove(at);
+        }
+    }
+    Ok(areas)
+}
+
+/// Polygons of about a fraction of the vertices, which cover the given ones or are covered by them.
+pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgResult<Vec<Polygon>> {
+    let sided = polygons.iter().flat_map(|polygon| rings(polygon).zip(interior_on_left(polygon)));
+    // Once they are noded, only a vertex can be in the way of a cut.
+    let mut all = node(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
+    all.iter_mut().for_each(|ring| ring.0.truncate(ring.0.len().max(2) - 1));
+    let mut vertices = RTree::bulk_load(all.iter().flatten().map(|at| [at.x, at.y]).collect());
+    for ring in &mut all {
+        let wanted = ((ring.0.len() as f64 * fraction).ceil() as usize).max(4) - 1;
+        *ring = without_left_turns(ring, wanted, &mut vertices)?;
+    }
+    let mut all = all.into_iter();
+    let hull =
+        |old: &Polygon| Some(Polygon::new(all.next()?, all.by_ref().take(old.interiors().len()).collect()));
+    Ok(polygons.iter().filter_map(hull).collect())
+}
+
+/// Cuts corners off an open ring, except those that hold another of the vertices.
+fn without_left_turns(
+    ring: &LineString,
+    wanted: usize,
+    vertices: &mut RTree<[f64; 2]>,
+) -> PgResult<LineString> {
+    let path = path(ring);
+    let (mut corners, mut kept, mut before) = (Corners::new(&path), BTreeSet::from_iter(0..path.len()), 0);
+    // A cut may free a corner that was blocked.
+    while std::mem::replace(&mut before, corners.count) != corners.count {
+        kept.iter().for_each(|at| corners.offer(*at));
+        while corners.count > wanted
+            && let Some(at) = corners.smallest()
+        {
+            interrupts::check()?;
+            let (b, [a, c]) = (ring[at], corners.neighbours[at].map(|other| ring[other]));
+            let holds = |other: &&[f64; 2]| {
+                [(a, b), (b, c), (c, a)]
+                    .iter()
+                    .all(|side| turn(side.0, side.1, (**other).into()) != Orientation::Clockwise)
+            };
+            let window = Window::from_points(&[a, b, c].map(|at| [at.x, at.y]));
+            if turn(a, b, c) != Orientation::Clockwise
+                && vertices.locate_in_envelope(window).filter(holds).nth(3).is_none()
+            {
+                vertices.remove(&[b.x, b.y]);
+                corners.remove(at);
+                kept.remove(&at);
+            }
+        }
+    }
+    Ok(kept.into_iter().map(|at| ring[at]).collect())
+}
+
+/// A cycle of vertices, and a queue of them by the area of their corners.
+struct Corners<'a> {
+    path: &'a [Coord],
+    count: usize,
+    neighbours: Vec<[usize; 2]>,
+    areas: Vec<f64>,
+    least_area: f64,
+    /// Positive numbers are ordered as their bits are.
+    queue: BTreeSet<(u64, usize)>,
+}
+
+impl Corners<'_> {
+    fn new(path: &[Coord]) -> Corners<'_> {
+        let count = path.len();
+        let neighbours = (0..count).map(|at| [(at + count - 1) % count, (at + 1) % count]).collect();
+        Corners { path, count, neighbours, areas: vec![0.0; count], least_area: 0.0, queue: BTreeSet::new() }
+    }
+
+    fn offer(&mut self, at: usize) {
+        let [before, after] = self.neighbours[at];
+        self.queue.remove(&(self.areas[at].to_bits(), at));
+        self.areas[at] = triangle_area([at, before, after].map(|at| self.path[at])).max(self.least_area);
+        self.queue.insert((self.areas[at].to_bits(), at));
+    }
+
+    fn smallest(&mut self) -> Option<usize> {
+        self.queue.pop_first().map(|(_, at)| at)
+    }
+
+    fn remove(&mut self, at: usize) {
+        let [before, after] = self.neighbours[at];
+        (self.neighbours[before][1], self.neighbours[after][0]) = (after, before);
+        self.count -= 1;
+        self.offer(before);
+        self.offer(after);
+    }
+}

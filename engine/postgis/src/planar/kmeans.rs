@@ -1,0 +1,68 @@
+//! Lloyd's k-means of points in space, whose M is their weight. `geo`'s has neither Z nor weights, and cannot be cancelled.
+
+use super::distance_3d::{span, weighted_mean};
+use crate::model::Coord;
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
+use rstar::RTree;
+use rstar::primitives::GeomWithData;
+
+const MAX_ROUNDS: usize = 300;
+
+/// A label for each point. Clusters that are wider than the radius are halved until none is.
+pub fn kmeans(points: &[Coord], count: usize, radius: f64) -> PgResult<Vec<usize>> {
+    let mut labels = Vec::from_iter(0..points.len());
+    let mut pending = clusters(points, &labels, count)?;
+    while let Some(members) = pending.pop() {
+        let center = mean(points, &members);
+        if members.iter().any(|member| span([points[*member], center]) > radius)
+            && let halves = clusters(points, &members, 2)?
+            && halves.len() > 1
+        {
+            pending.extend(halves);
+        } else {
+            members.iter().for_each(|member| labels[*member] = members[0]);
+        }
+    }
+    Ok(labels)
+}
+
+/// At most `count` groups of the members, none of them empty.
+fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Vec<usize>>> {
+    let position = |at: Coord| [at.x, at.y, at.z];
+    let (mut centers, mut groups) = (seeds(points, members, count)?, Vec::new());
+    for _ in 0..MAX_ROUNDS {
+        let numbered =
+            centers.iter().enumerate().map(|(number, at)| GeomWithData::new(position(*at), number));
+        let (tree, mut next) = (RTree::bulk_load(numbered.collect()), vec![Vec::new(); centers.len()]);
+        for &member in members {
+            interrupts::check()?;
+            next[tree.nearest_neighbor(position(points[member])).map_or(0, |found| found.data)].push(member);
+        }
+        next.retain(|group| !group.is_empty());
+        if next == groups {
+            break;
+        }
+        centers = next.iter().map(|group| mean(points, group)).collect();
+        groups = next;
+    }
+    Ok(groups)
+}
+
+/// Each is the member farthest from those before it (Gonzalez, 1985).
+fn seeds(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Coord>> {
+    let (mut seeds, mut gaps) =
+        (Vec::new(), Vec::from_iter(members.iter().map(|at| (points[*at], f64::MAX))));
+    while seeds.len() < count
+        && let Some(&(seed, _)) = gaps.iter().filter(|one| one.1 > 0.0).min_by(|a, b| b.1.total_cmp(&a.1))
+    {
+        interrupts::check()?;
+        gaps.iter_mut().for_each(|(at, gap)| *gap = gap.min(span([*at, seed])));
+        seeds.push(seed);
+    }
+    Ok(seeds)
+}
+
+fn mean(points: &[Coord], members: &[usize]) -> Coord {
+    weighted_mean(members.iter().map(|at| (points[*at], points[*at].m))).0
+}
