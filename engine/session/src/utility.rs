@@ -147,7 +147,11 @@ impl Session {
             UtilityStatement::Truncate { relations, restart_identity, behavior } => {
                 ddl::truncate(self.tx(), relations, *restart_identity, *behavior)?;
             }
-            UtilityStatement::AlterTable(alter) => ddl::alter_table(self.tx(), alter)?,
+            UtilityStatement::AlterTable(alter) => {
+                // It may alter the sequence of an identity column.
+                self.instance.recover_sequences()?;
+                ddl::alter_table(self.tx(), alter)?;
+            }
             UtilityStatement::CreateSchema(create) => {
                 // No element is of a kind that keeps its text.
                 ddl::create_schema(self.tx(), create, &mut |element| {
@@ -182,7 +186,11 @@ impl Session {
                 ddl::comment_on(self.tx(), *object, target, text.as_deref())?;
             }
             UtilityStatement::CreateSequence(create) => ddl::create_sequence(self.tx(), create)?,
-            UtilityStatement::AlterSequence(alter) => ddl::alter_sequence(self.tx(), alter)?,
+            UtilityStatement::AlterSequence(alter) => {
+                // The row is copied, so its reserved values must have been skipped.
+                self.instance.recover_sequences()?;
+                ddl::alter_sequence(self.tx(), alter)?;
+            }
             UtilityStatement::Drop(drop) => ddl::drop_objects(self.tx(), drop)?,
             UtilityStatement::WaitForLsn { lsn, timeout_ms } => self.wait_for_lsn(lsn, *timeout_ms)?,
             UtilityStatement::Checkpoint => self.checkpoint()?,
