@@ -46,6 +46,15 @@ const CASES: [(&str, &str); 7] = [
     ("select-only", "prepared"),
 ];
 
+/// `bench/ceilings.json`.
+#[derive(Serialize, Deserialize)]
+struct Recorded {
+    /// The ceilings of `conformance/tests/server/round_trips.rs`.
+    #[serde(flatten)]
+    storage: serde_json::Map<String, serde_json::Value>,
+    transactions: Vec<Cost>,
+}
+
 /// What one transaction costs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Cost {
@@ -244,14 +253,16 @@ fn excess(cost: &Cost, ceiling: &Cost) -> String {
 fn transactions_cost_no_more_than_recorded() {
     let counted = Counted::start();
     let accept = std::env::var_os("ACCEPT").is_some();
-    let text = std::fs::read_to_string(ceilings_path()).unwrap_or_default();
+    let text = std::fs::read_to_string(ceilings_path()).expect("bench/ceilings.json exists");
+    let mut recorded: Recorded = serde_json::from_str(&text).expect("bench/ceilings.json can be read");
     if accept {
         assert!(counted.tracer.is_some(), "what cannot be counted here cannot be recorded here");
-        let text = serde_json::to_string_pretty(&counted.ceilings()).expect("numbers can be written");
+        recorded.transactions = counted.ceilings();
+        let text = serde_json::to_string_pretty(&recorded).expect("numbers can be written");
         std::fs::write(ceilings_path(), text + "\n").expect("bench/ceilings.json can be written");
         return;
     }
-    let ceilings: Vec<Cost> = serde_json::from_str(&text).expect("bench/ceilings.json can be read");
+    let ceilings = recorded.transactions;
     let mut faults = String::new();
     for (load, protocol) in CASES {
         let ceiling = ceilings.iter().find(|ceiling| ceiling.load == load && ceiling.protocol == protocol);

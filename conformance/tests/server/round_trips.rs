@@ -1,7 +1,11 @@
-//! Work on cold pages waits for storage a few times, not once for each page.
+//! Work on cold pages waits for storage a few times, not once for each page, and sends few bytes.
 
-use redoubt_conformance::{Server, metrics, scratch_dir, unused_port};
+use redoubt_conformance::members::Member;
+use redoubt_conformance::zones::{Network, host};
+use redoubt_conformance::{Server, metrics, pgbench, project_path, say_skipped, scratch_dir, unused_port};
+use serde::Deserialize;
 use std::path::Path;
+use std::process::Command;
 
 /// Sparse pages make few rows enough.
 const SCHEMA: &str = "
@@ -27,56 +31,56 @@ const SCHEMA: &str = "
 
 const BY_INDEX: &str = "SET enable_hashjoin = off; SET enable_mergejoin = off; SET enable_seqscan = off;";
 
-/// A statement, and the most round trips that it may take on a server that has just started, catalogs included.
-const JOBS: &[(&str, u32)] = &[
-    ("SELECT * FROM people WHERE id = 7", 30),
-    ("SELECT max(note) FROM scattered LEFT JOIN people USING (id)", 70),
-    ("SELECT max(n) FROM scattered s, LATERAL (SELECT min(note) AS n FROM people WHERE id = s.id) p", 70),
-    ("SET enable_bitmapscan = off; SELECT max(note) FROM people WHERE id = ANY (ARRAY(TABLE scattered))", 70),
-    ("SET enable_indexscan = off; SELECT max(note) FROM people WHERE id = ANY (ARRAY(TABLE scattered))", 80),
-    ("SELECT code FROM people ORDER BY code OFFSET 9999", 45),
-    ("SELECT code FROM people ORDER BY code DESC OFFSET 9999", 45),
-    ("SET redoubt.executor = row; SELECT max(note) FROM people", 45),
-    ("RESET enable_seqscan; SET redoubt.executor = datafusion; SELECT max(note) FROM people", 45),
-    ("SELECT length(body) FROM files WHERE id = 0", 55),
-    ("SELECT max(length(body)) FROM files WHERE id > 0", 65),
-    ("SELECT count(*) FROM places WHERE at <@ box '(0,0),(100,100)'", 50),
-    ("SELECT FROM items ORDER BY v <-> array_fill(1, ARRAY[400])::vector LIMIT 10", 110),
-    ("SELECT day FROM events WHERE code = md5('70')", 55),
-    ("INSERT INTO events SELECT i % 50, md5(i::text) FROM generate_series(1, 600) i", 80),
-    ("INSERT INTO visits TABLE scattered", 65),
-    ("SET CONSTRAINTS ALL DEFERRED; INSERT INTO visits TABLE scattered", 65),
-    ("INSERT INTO people SELECT id, md5(id::text) FROM scattered ON CONFLICT DO NOTHING", 70),
-    ("INSERT INTO people SELECT -id, gen_random_uuid() FROM scattered", 70),
-    ("COPY people (id, code) FROM 'ROWS'", 60),
-    ("UPDATE people SET code = md5(code) WHERE id < 0", 70),
-    ("DELETE FROM files", 55),
-    ("VACUUM (DISABLE_PAGE_SKIPPING, INDEX_CLEANUP ON) people", 55),
-    ("CREATE DATABASE other", 25),
-];
+/// This test's part of `bench/ceilings.json`.
+#[derive(Deserialize)]
+struct Ceilings {
+    cold_round_trips: Vec<ColdJob>,
+    bytes_between_members: Bytes,
+}
 
-fn start(dir: &Path) -> (Server, u16) {
+/// A statement, and the most round trips that it may take on a server that has just started, catalogs included.
+#[derive(Deserialize)]
+struct ColdJob {
+    sql: String,
+    ceiling: u32,
+}
+
+/// Of all packets, with their headers.
+#[derive(Debug, Deserialize)]
+struct Bytes {
+    /// For a page of pgbench's tables.
+    miss: f64,
+    /// For a commit of one short row.
+    commit: f64,
+}
+
+fn ceilings() -> Ceilings {
+    let text = std::fs::read_to_string(project_path("bench/ceilings.json")).expect("the ceilings");
+    serde_json::from_str(&text).expect("they are well formed")
+}
+
+fn start(dir: &Path, role: &[&str]) -> (Server, u16) {
     let port = unused_port();
     let settings = format!(
         "shared_buffers=128MB autovacuum=off redoubt.prewarm=off redoubt.file_cache_size=0 redoubt.column_cache=0 \
          redoubt.storage_pushdown=off redoubt.metrics_address=127.0.0.1:{port}"
     );
     let arguments: Vec<&str> = settings.split(' ').flat_map(|setting| ["-c", setting]).collect();
-    (Server::start_with(dir, unused_port(), &arguments), port)
+    (Server::start_with(dir, unused_port(), &[role, &arguments].concat()), port)
 }
 
 #[test]
 fn cold_pages_are_fetched_together() {
     let scratch = scratch_dir("round-trips");
     let (dir, rows) = (scratch.join("data"), scratch.join("rows").display().to_string());
-    let (server, _) = start(&dir);
+    let (server, _) = start(&dir, &[]);
     server.psql(SCHEMA);
     server.psql("VACUUM ANALYZE people");
     server.psql(&format!("COPY (SELECT 20000 + id, md5('c' || id) FROM scattered) TO '{rows}'"));
     assert_eq!(server.stop(), Some(0));
-    let mut over: Vec<&str> = Vec::new();
-    for (job, ceiling) in JOBS {
-        let (server, port) = start(&dir);
+    let mut over = Vec::new();
+    for ColdJob { sql: job, ceiling } in ceilings().cold_round_trips {
+        let (server, port) = start(&dir, &[]);
         let counts = || {
             metrics(port, ["redoubt_page_read_round_trips_total", "redoubt_page_reads_total"])
                 .expect("metrics")
@@ -91,8 +95,54 @@ fn cold_pages_are_fetched_together() {
         let after = counts();
         let [trips, pages] = [0, 1].map(|at| after[at] - before[at]);
         println!("{trips:4} round trips for {pages:4} pages: {job}");
-        over.extend((trips > f64::from(*ceiling)).then_some(*job));
+        over.extend((trips > f64::from(ceiling)).then_some(job));
         assert_eq!(server.stop(), Some(0));
     }
     assert!(over.is_empty(), "too many round trips: {over:#?}");
+}
+
+#[test]
+fn misses_and_commits_send_few_bytes() {
+    let bytes = match Network::around(|network| Ok(count_bytes(network))) {
+        Ok(bytes) => bytes,
+        Err(reason) => return say_skipped("bytes between members", &reason),
+    };
+    let most = ceilings().bytes_between_members;
+    println!("{bytes:?}");
+    assert!(bytes.miss <= most.miss && bytes.commit <= most.commit, "{bytes:?} is more than {most:?}");
+}
+
+/// The least of some rounds each: on a busy machine, packets are repeated and reads are hedged.
+fn count_bytes(network: &Network) -> Bytes {
+    const COMMITS: u32 = 100;
+    let dir = scratch_dir("bytes").join("data");
+    let run_pgbench = |server: &Server, options: &str| {
+        let words = format!("-h 127.0.0.1 -U postgres -p {} {options}", server.port);
+        let ran = Command::new(pgbench()).args(words.split(' ')).output().expect("pgbench runs");
+        assert!(ran.status.success(), "{ran:?}");
+    };
+    let (server, _) = start(&dir, &["--processes"]);
+    run_pgbench(&server, "-iq -s2");
+    assert_eq!(server.stop(), Some(0));
+    let node = |id: u8| {
+        Member::run(
+            &dir,
+            &["node", "--id", &id.to_string(), "--listen", &format!("{}:0", host(id)), "-credoubt.shards=1"],
+        )
+    };
+    let _nodes = Vec::from_iter((1..=6).map(node));
+    let (server, port) = start(&dir, &["--processes", "--writer"]);
+    let sent = || network.bytes().iter().sum::<u64>() as f64;
+    let misses = || metrics(port, ["redoubt_page_reads_total"]).expect("metrics")[0];
+    let mut least = Bytes { miss: f64::MAX, commit: f64::MAX };
+    for round in 0..5 {
+        let before = (sent(), misses());
+        run_pgbench(&server, &format!("-nS -t300 --random-seed={round}"));
+        least.miss = least.miss.min((sent() - before.0) / (misses() - before.1));
+        let (before, mut psql) = (sent(), server.psql_command());
+        psql.args((0..COMMITS).flat_map(|_| ["-c", "INSERT INTO pgbench_history (aid) VALUES (1)"]));
+        assert!(psql.output().expect("psql runs").status.success());
+        least.commit = least.commit.min((sent() - before) / f64::from(COMMITS));
+    }
+    least
 }
