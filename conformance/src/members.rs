@@ -72,7 +72,12 @@ impl Member {
 
     /// Runs any command of `redoubt` in a directory.
     pub fn run(dir: &Path, words: &[&str]) -> Member {
-        let mut command = Command::new(redoubt_binary());
+        Self::run_binary(&redoubt_binary(), dir, words)
+    }
+
+    /// The same with another binary.
+    pub fn run_binary(binary: &Path, dir: &Path, words: &[&str]) -> Member {
+        let mut command = Command::new(binary);
         command.args(words).arg("-D").arg(dir);
         // What it says is shown with the test's own output.
         command.stdin(Stdio::piped()).stdout(Stdio::null());

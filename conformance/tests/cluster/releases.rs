@@ -130,3 +130,48 @@ fn an_old_standby_stops_at_its_primary_s_upgrade() {
     let standby = Server::start(&standby_dir);
     check_documents(Client::connect(standby.port));
 }
+
+#[test]
+fn nodes_of_both_releases_give_each_other_pages() {
+    const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, ''), h
+        FROM generate_series(1, 40) g, generate_series(1, 4000) h GROUP BY h; DELETE FROM t WHERE random() < 0.01";
+    const DIGEST: &str = "SELECT count(*), sum(hashtext(v)) FROM t";
+    let Some(old) = last_release() else { return };
+    let (new, dir, port) = (redoubt_binary(), scratch_dir("release-pages").join("data"), unused_port());
+    let small = [
+        "--processes",
+        "-crestart_after_crash=off",
+        "-credoubt.log_size=128MB",
+        "-credoubt.log_lazy_size=16MB",
+        "-cshared_buffers=8MB",
+        "-credoubt.file_cache_size=0",
+        "-credoubt.column_cache=0",
+    ];
+    let mut command = Command::new(&old);
+    command.args(Server::command(&dir, port, &small).get_args());
+    let server = Server::start_by(command, &dir, port);
+    let has_counted =
+        |node: u64, name: &str| members::status(&dir)["nodes"][node as usize - 1][name].as_u64() > Some(0);
+    server.psql("CREATE TABLE t (v text, h int)");
+    while !(1..=6).all(|node| has_counted(node, "chunks_recycled")) {
+        server.psql(LOAD);
+    }
+    let (expected, mut restarted) = (server.psql(DIGEST), Vec::new());
+    for binary in [&new, &old] {
+        // The full segments. The first of them has peers of the other release only.
+        for node in [1, 3, 5] {
+            let name = format!("node-{node}");
+            members::kill_9(&dir, &name);
+            fs::remove_dir_all(dir.join(name)).expect("removed");
+            restarted.push(members::Member::run_binary(
+                binary,
+                &dir,
+                &["start", "--processes", "--node", &node.to_string()],
+            ));
+            wait("the node has its pages", || {
+                has_counted(node, "peer_images") && members::is_complete(&members::status(&dir), node)
+            });
+        }
+        assert_eq!(server.psql(DIGEST), expected);
+    }
+}

@@ -88,6 +88,8 @@ pub struct Counters {
     pub bytes_served: u64,
     /// Records applied to images to make pages that were asked for.
     pub records_applied: u64,
+    /// Index entries read to find the records that peers and recoveries asked for.
+    pub records_listed: u64,
     /// Page images written, each store's counted.
     pub images_written: u64,
     /// Deltas written in the place of images, each store's counted.
@@ -129,6 +131,7 @@ impl std::iter::Sum for Counters {
             bytes_served: a.bytes_served + b.bytes_served,
             writer_saved_bytes: a.writer_saved_bytes + b.writer_saved_bytes,
             records_applied: a.records_applied + b.records_applied,
+            records_listed: a.records_listed + b.records_listed,
             images_written: a.images_written + b.images_written,
             deltas_written: a.deltas_written + b.deltas_written,
             pages_removed: a.pages_removed + b.pages_removed,

@@ -13,3 +13,4 @@ pub mod staging;
 pub mod store;
 mod superblock;
 mod switch;
+pub mod transfer;

@@ -13,6 +13,7 @@ mod giving;
 mod gossip;
 mod held;
 mod imaging;
+mod listing;
 mod materialise;
 mod mending;
 mod open;
@@ -153,6 +154,7 @@ pub struct Shard<S: Storage> {
     creating: RefCell<Vec<write_loop::Creation>>,
     /// Peers that are being given pages.
     giving: RefCell<Vec<giving::Giving>>,
+    listings: RefCell<listing::KeptListings>,
     /// Pages that peers gave, to be put aside or made current.
     arrivals: RefCell<std::collections::VecDeque<taking::Arrival>>,
     /// Pages that were put aside.

@@ -36,6 +36,7 @@ mod refusal;
 mod replacement;
 mod roster;
 mod segment;
+mod stored_page;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -75,6 +76,7 @@ pub use refusal::{DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, U
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
 pub use segment::{ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
+pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
 pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
 pub use wall_clock::{ClockWatch, Crossing, Located, Stamp, elapsed_us, locate_time};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};

@@ -14,6 +14,7 @@ use crate::held::{AskHeld, Held};
 use crate::history::History;
 use crate::ids::{RequestId, SegmentId, VolumeId};
 use crate::refusal::Refusal;
+use crate::stored_page::PageImages;
 
 /// Which segment a message is to, or from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -388,8 +389,8 @@ pub struct Images {
     pub first_page: PageId,
     /// up to and without this one, from which to go on; none when these were the last.
     pub next_page: Option<PageId>,
-    /// Whole sealed pages one after the other, in rising order; perhaps none.
-    pub images: SharedBytes,
+    /// The pages.
+    pub images: PageImages,
 }
 
 /// Anyone to segment: how are you? Answered by `Status`. As the answer carries the epoch promised, a read

@@ -21,8 +21,10 @@ use crate::held::{AskHeld, Held};
 use crate::ids::RequestId;
 use crate::message::*;
 use crate::refusal::Refusal;
+use crate::stored_page::PageImages;
 
 mod data;
+mod images;
 
 /// The version of the protocol that this build speaks. Any change to the encoded form of a message raises it.
 pub const PROTOCOL_VERSION: u8 = 3;
@@ -121,12 +123,13 @@ impl Message {
             Message::AskStatus(_) => 17,
             Message::Status(_) => 18,
             Message::AskImages(_) => 19,
-            Message::Images(_) => 20,
+            Message::Images(Images { images: PageImages::Whole(_), .. }) => 20,
             Message::ReadRange(_) => 21,
             Message::RangeReply(_) => 22,
             Message::PackedAppend(_) => 23,
             Message::AskHeld(_) => 24,
             Message::Held(_) => 25,
+            Message::Images(_) => 26,
         }
     }
 
@@ -227,7 +230,7 @@ impl Message {
                 [m.at, m.pg_tail, m.above].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
                 w.u64(m.next_page.map_or(u64::MAX, |p| p.get()));
-                return Some(m.images.clone());
+                return images::write(w, &m.images);
             }
         }
         None
@@ -392,7 +395,7 @@ fn decode_body(
             above: r.lsn()?,
             first_page: read_page_id(r)?,
         }),
-        20 => read_images(address, r, body)?,
+        20 | 26 => read_images(kind, address, r, body)?,
         21 => data::read_range(address, r, body)?,
         22 => Message::RangeReply(RangeReply {
             from: address,
@@ -436,7 +439,12 @@ fn read_page_reply(from: Address, r: &mut Reader<'_>, body: &SharedBytes) -> Res
     Ok(Message::PageReply(PageReply { from, request, image }))
 }
 
-fn read_images(to: Address, r: &mut Reader<'_>, body: &SharedBytes) -> Result<Message, DecodeError> {
+fn read_images(
+    kind: u8,
+    to: Address,
+    r: &mut Reader<'_>,
+    body: &SharedBytes,
+) -> Result<Message, DecodeError> {
     let (from, epochs, source) = (r.segment()?, read_epochs(r)?, read_fill_source(r)?);
     let (at, pg_tail, above) = (r.lsn()?, r.lsn()?, r.lsn()?);
     let first_page = read_page_id(r)?;
@@ -447,10 +455,7 @@ fn read_images(to: Address, r: &mut Reader<'_>, body: &SharedBytes) -> Result<Me
             Some(page.ok_or(DecodeError::OutOfRange { field: "next page", value })?)
         }
     };
-    let images = read_rest(r, body)?;
-    if !images.len().is_multiple_of(PAGE_BYTES) {
-        return Err(DecodeError::OutOfRange { field: "page images length", value: images.len() as u64 });
-    }
+    let images = if kind == 20 { images::read_whole(r, body)? } else { images::read_stored(r, body)? };
     Ok(Message::Images(Images {
         to,
         from,

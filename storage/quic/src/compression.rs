@@ -1,6 +1,7 @@
-//! Frames with pages travel compressed (`docs/protocol.md`). Most pages then fit a packet or two instead of six.
+//! Frames with pages or missed records travel compressed (`docs/protocol.md`). Most pages then fit a packet or two instead of six.
 
-use redoubt_protocol::{FRAME_HEADER_BYTES, Message, PROTOCOL_VERSION};
+use redoubt_node::pages::transfer::whole_form;
+use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, PageImages, StoredPage};
 
 use crate::error::LinkError;
 
@@ -11,9 +12,9 @@ const HEAD_BYTES: usize = FRAME_HEADER_BYTES + 4;
 /// A longer frame travels as it is.
 const MAX_PLAIN_BYTES: usize = 4 << 20;
 
-/// Appends the frame of a message with pages, if it gets shorter by an eighth. Says whether it has.
+/// Appends the frame of such a message, if it gets shorter by an eighth. Says whether it has.
 pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
-    if !matches!(message, Message::PageReply(_) | Message::RangeReply(_) | Message::Images(_)) {
+    if !matches!(message, Message::PageReply(_) | Message::RangeReply(_) | Message::Fill(_)) {
         return false;
     }
     let plain = message.to_bytes();
@@ -40,4 +41,13 @@ pub(crate) fn expand(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
         Ok(bytes) if bytes == plain_bytes => Ok(plain),
         _ => Err(LinkError::Rules("a compressed frame is damaged")),
     }
+}
+
+/// Stored pages as whole ones, for a member that reads nothing compressed. Nothing when one is damaged.
+pub(crate) fn with_whole_pages(head: &Images, pages: &[StoredPage]) -> Option<Message> {
+    let mut whole = Vec::new();
+    for page in pages {
+        whole.extend_from_slice(whole_form(page)?.bytes());
+    }
+    Some(Message::Images(Images { images: PageImages::Whole(whole.into()), ..head.clone() }))
 }

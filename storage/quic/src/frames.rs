@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use redoubt_protocol::{FRAME_HEADER_BYTES, Message, SharedBytes, body_length};
+use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PageImages, SharedBytes, body_length};
 
-use crate::compression::{compress, expand};
+use crate::compression::{compress, expand, with_whole_pages};
 use crate::error::LinkError;
 use crate::packing::unpack;
 
@@ -33,6 +33,11 @@ impl FrameWriter {
     pub(crate) fn push(&mut self, message: &Message) {
         if self.is_blocked && self.waiting_bytes >= MAX_WAITING_BYTES {
             return;
+        }
+        if let Message::Images(head @ Images { images: PageImages::Stored(pages), .. }) = message
+            && !self.compresses
+        {
+            return with_whole_pages(head, pages).iter().for_each(|whole| self.push(whole));
         }
         let before = self.last.len();
         let is_written = self.compresses && compress(message, &mut self.last);

@@ -30,7 +30,7 @@ struct Queue {
 /// How many bytes a message takes up here.
 fn queued_bytes(message: &Message) -> usize {
     match message {
-        Message::Images(images) => images.images.len(),
+        Message::Images(images) => images.images.len_bytes(),
         message => record_bytes(message),
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::stream::{self, StreamExt};
 use redoubt_io::PageDevice;
 use redoubt_page::{Lsn, Page, PageId, records};
 
@@ -13,7 +12,6 @@ use super::extents::{SPARE_EXTENTS, Stream};
 use super::index::Moved;
 use super::planted::StoreBug;
 use super::store::PageStore;
-use crate::page_work::PageWork;
 use crate::signal::step_back;
 
 /// Images that are compressed before the shard's other work has its turn.
@@ -124,21 +122,9 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// As [`PageStore::stage_updates`].
     pub async fn stage(&self, staged: &mut Staged, images: &[Page]) -> Result<(), StoreError> {
-        self.stage_by(PageWork::INLINE, staged, images.to_vec()).await
-    }
-
-    /// As [`PageStore::stage`], where `work` compresses them.
-    pub(crate) async fn stage_by(
-        &self,
-        work: &PageWork,
-        staged: &mut Staged,
-        images: Vec<Page>,
-    ) -> Result<(), StoreError> {
         let mut updates = Vec::with_capacity(images.len());
-        let compress = |image: Page| work.run(move || PageUpdate::image(&image));
-        let mut compressed = stream::iter(images).map(compress).buffered(work.width());
-        while let Some(update) = compressed.next().await {
-            updates.push(update);
+        for image in images {
+            updates.push(PageUpdate::image(image));
             if updates.len() % IMAGES_PER_TURN == 1 {
                 step_back().await;
             }

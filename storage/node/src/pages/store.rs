@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use futures_util::future::{join, try_join_all};
 use redoubt_crypto::Cipher;
-use redoubt_io::{PageDevice, SHIPMENT_BYTES};
+use redoubt_io::PageDevice;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
 use redoubt_protocol::SegmentId;
 
@@ -26,7 +26,6 @@ use super::planted::StoreBug;
 use super::superblock::Superblock;
 use crate::lru::Lru;
 use crate::page_work::PageWork;
-use crate::signal::step_back;
 
 /// Reads that background work keeps in flight.
 pub(crate) const READS_AT_ONCE: usize = 64;
@@ -264,36 +263,6 @@ impl<D: PageDevice> PageStore<D> {
         self.read_entry(work, page, entry).await.map(Some)
     }
 
-    /// Pages in the order in which they are given. Read by whatever the device has for peers that are catching up, so that
-    /// no commit waits behind them.
-    ///
-    /// # Errors
-    /// As [`PageStore::read`], for the first page that has something wrong.
-    pub async fn read_many(&self, pages: &[PageId]) -> Result<Vec<Option<Page>>, StoreError> {
-        const PAGES_PER_TURN: usize = 16;
-        let _reading = self.begin_reading();
-        let mut made = Vec::with_capacity(pages.len());
-        for pages in pages.chunks(SHIPMENT_BYTES / (2 * PAGE_BYTES)) {
-            let mut entries = Vec::with_capacity(pages.len());
-            for page in pages {
-                entries.push(self.entry(*page).await?);
-            }
-            let blobs: Vec<BlobRef> = entries.iter().flatten().flat_map(Entry::blobs).collect();
-            let mut blobs = self.file.read_many(&blobs).await?.into_iter();
-            for (page, entry) in pages.iter().zip(entries) {
-                let mut part = |at: Option<BlobRef>| {
-                    at.map(|_| blobs.next().flatten().ok_or(StoreError::Rot(*page))).transpose()
-                };
-                let make = |entry: Entry| assemble(*page, entry, part(entry.image)?, part(entry.delta)?);
-                made.push(entry.map(make).transpose()?);
-                if made.len().is_multiple_of(PAGES_PER_TURN) {
-                    step_back().await;
-                }
-            }
-        }
-        Ok(made)
-    }
-
     /// What the index says of a page.
     ///
     /// # Errors
@@ -382,7 +351,12 @@ impl<D: PageDevice> PageStore<D> {
 }
 
 /// The page that an entry's blobs make, unsealed.
-fn assemble(id: PageId, entry: Entry, image: Option<Blob>, delta: Option<Blob>) -> Result<Page, StoreError> {
+pub(super) fn assemble(
+    id: PageId,
+    entry: Entry,
+    image: Option<Blob>,
+    delta: Option<Blob>,
+) -> Result<Page, StoreError> {
     let Some(image) = image else { return Ok(Page::blank(id, entry.lsn)) };
     let make = || {
         let mut page = Page::from_box(image.into_contents()?.try_into().ok()?);

@@ -171,6 +171,7 @@ impl<S: Storage> Shard<S> {
             pending: Default::default(),
             creating: Default::default(),
             giving: Default::default(),
+            listings: Default::default(),
             arrivals: Default::default(),
             taken: Default::default(),
             reads: Default::default(),

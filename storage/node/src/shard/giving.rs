@@ -10,14 +10,17 @@ use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, PgId};
-use redoubt_protocol::{Address, Epochs, Images, Message, Origin, SegmentCore, SegmentId, SharedBytes};
+use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_protocol::{
+    Address, Epochs, Images, Message, Origin, PageImages, SegmentCore, SegmentId, StoredPage,
+};
 
 use super::Shard;
 use super::materialise::MakeError;
 use super::read_loop::Job;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
+use crate::pages::transfer::stored_form;
 
 /// The most pages in a message; no more than an eighth of what is kept in memory, either.
 const MESSAGE_PAGES: usize = 128;
@@ -139,7 +142,7 @@ impl<S: Storage> Shard<S> {
 
     async fn make_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
         let made = self.collect_images(slot, &offer).await?;
-        Ok(made.map(|(images, next_page)| Images { images: SharedBytes::from(images), next_page, ..offer }))
+        Ok(made.map(|(images, next_page)| Images { images: PageImages::Stored(images), next_page, ..offer }))
     }
 
     /// The images of one message, and where the next goes on. Nothing when they cannot be made any more as of the
@@ -148,7 +151,7 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         offer: &Images,
-    ) -> Result<Option<(Vec<u8>, Option<PageId>)>, ShardError> {
+    ) -> Result<Option<(Vec<StoredPage>, Option<PageId>)>, ShardError> {
         let (pg, node) = (offer.to.pg, &self.nodes[slot]);
         let Some(end) = node.segments.borrow().get(&offer.from).map(|core| core.control().pages().end) else {
             return Ok(None);
@@ -166,14 +169,16 @@ impl<S: Storage> Shard<S> {
         };
         let full = stored.last().filter(|_| stored.len() == LOOK_PAGES);
         let stop = full.map_or(end, |last| last.get() + 1);
-        let mut pages: BTreeSet<PageId> = stored.into_iter().collect();
-        pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop));
-        let pages: Vec<PageId> = pages.into_iter().collect();
+        // The message ends long before the last of so many pages in the log: see `MADE_PAGES`.
+        let mut pages = stored;
+        pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop).take(LOOK_PAGES));
+        pages.sort();
+        pages.dedup();
         let most_pages = (self.options.cached_pages / 8).clamp(1, MESSAGE_PAGES);
-        let mut images = Vec::with_capacity(most_pages.min(pages.len()) * PAGE_BYTES);
+        let mut images = Vec::with_capacity(most_pages.min(pages.len()));
         let (mut made_count, mut rest) = (0, &pages[..]);
         while let Some(next) = rest.first() {
-            let room = most_pages - images.len() / PAGE_BYTES;
+            let room = most_pages - images.len();
             if room == 0 || made_count == MADE_PAGES {
                 return Ok(Some((images, Some(*next))));
             }
@@ -183,7 +188,7 @@ impl<S: Storage> Shard<S> {
             };
             let (some, later) = rest.split_at(rest.iter().take(room).take_while(may_be_made).count());
             made_count = made_count.min(MADE_PAGES);
-            let made = self.images_of(slot, pg, some, &in_log, offer.at).await;
+            let made = self.images_of(slot, offer, some, &in_log).await;
             // Nothing held newer images back while nobody asked.
             if self.contained(slot, pg) > offer.at {
                 return Ok(None);
@@ -196,28 +201,24 @@ impl<S: Storage> Shard<S> {
                     return Ok(None);
                 }
             };
-            for (page, mut image) in some.iter().zip(made).filter(|(_, image)| image.lsn() > offer.above) {
-                image.seal(*page);
-                images.extend_from_slice(image.bytes());
-            }
+            images.extend(made);
             rest = later;
         }
         Ok(Some((images, (stop < end).then(|| PageId::new(stop)))))
     }
 
-    /// Pages as of a point that no image has passed, in their order. Those without records in the log are read together,
+    /// The pages that the asker lacks, as of a point that no image has passed, in their order. Those without records in the log are read together,
     /// by what the device has for peers that are catching up. With an error comes the page that has it.
     async fn images_of(
         &self,
         slot: usize,
-        pg: PgId,
+        offer: &Images,
         pages: &[PageId],
         in_log: &BTreeSet<PageId>,
-        at: Lsn,
-    ) -> Result<Vec<Page>, (PageId, MakeError)> {
+    ) -> Result<Vec<StoredPage>, (PageId, MakeError)> {
         let stored: Vec<PageId> = pages.iter().filter(|page| !in_log.contains(page)).copied().collect();
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let read = match store.read_many(&stored).await {
+        let mut images = match store.read_stored(&stored, offer.above).await {
             Ok(read) => read,
             Err(StoreError::Rot(page)) => return Err((page, MakeError::DamagedImage)),
             Err(StoreError::Lost(_)) => {
@@ -226,17 +227,19 @@ impl<S: Storage> Shard<S> {
             }
             Err(error) => return Err((pages[0], MakeError::Shard(error.into()))),
         };
+        let work = &self.handle.work;
         let make = async |page: &PageId| {
-            self.make_page(&self.handle.work, slot, pg, *page, at).await.map_err(|error| (*page, error))
+            let made = self
+                .make_page(work, slot, offer.to.pg, *page, offer.at)
+                .await
+                .map_err(|error| (*page, error))?;
+            Ok(if made.lsn() > offer.above { Some(work.run(move || stored_form(made)).await) } else { None })
         };
         let logged = stream::iter(pages.iter().filter(|page| in_log.contains(page)));
-        let made: Vec<Page> = logged.map(make).buffered(MADE_AT_ONCE).try_collect().await?;
-        let (mut read, mut made) = (read.into_iter(), made.into_iter());
-        let image = |page: &PageId| {
-            let found = if in_log.contains(page) { made.next() } else { read.next().flatten() };
-            found.unwrap_or_else(|| Page::absent(*page))
-        };
-        Ok(pages.iter().map(image).collect())
+        let made: Vec<Option<StoredPage>> = logged.map(make).buffered(MADE_AT_ONCE).try_collect().await?;
+        images.extend(made.into_iter().flatten());
+        images.sort_by_key(|image| image.page);
+        Ok(images)
     }
 
     /// The pages with records in the log above the images and at or below the point; looked up once per peer and point.
@@ -251,12 +254,12 @@ impl<S: Storage> Shard<S> {
             self.nodes[slot].segments.borrow().get(&offer.from).map_or(0..0, |core| core.control().pages());
         let mut pages = BTreeSet::new();
         for chunk in self.log.chunks_with(pg, contained, offer.at) {
-            for entry in self.log.entries_in(&chunk, &range).await? {
-                let is_above = entry.lsn > contained && entry.lsn <= offer.at;
-                if is_above && entry.copies.contains(slot) {
-                    pages.insert(entry.page);
-                }
-            }
+            let mut entries = self.log.entries_in(&chunk, &range).await?;
+            entries.retain(|entry| {
+                entry.lsn > contained && entry.lsn <= offer.at && entry.copies.contains(slot)
+            });
+            entries.dedup_by_key(|entry| entry.page);
+            pages.extend(entries.iter().map(|entry| entry.page));
         }
         let pages = Rc::new(pages);
         if let Some(giving) = self.giving.borrow_mut().iter_mut().find(is_it) {

@@ -1,13 +1,12 @@
 //! Serving reads: of pages to instances, of records to recoveries and peers. Reads wait for neither writes nor
 //! one another.
 
-use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PAGE_BYTES, PgId};
+use redoubt_page::{Lsn, PAGE_BYTES};
 use redoubt_protocol::{
     Address, Epochs, Fill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch, Records,
     RecordsFor, Refusal, Refused, RequestId, SharedBytes,
@@ -19,11 +18,8 @@ use crate::error::ShardError;
 use crate::inbox::Work;
 use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, Found};
-use crate::log::ring::Chunk;
 use crate::page_work::PageWork;
 
-/// No record is shorter than this.
-const LEAST_RECORD_BYTES: usize = 16;
 /// Reads under way at once.
 const CONCURRENT_READS: usize = 32;
 
@@ -211,14 +207,20 @@ impl<S: Storage> Shard<S> {
             };
             (core.control().pages(), core.status(RequestId::new(0)).coalesced)
         };
-        if matches!(answer, RecordsFor::Peer(_)) && self.is_far_behind(address.pg, after, coalesced) {
+        let is_for_peer = matches!(answer, RecordsFor::Peer(_));
+        if is_for_peer && self.is_far_behind(address.pg, after, coalesced) {
             return Ok(Err(Refusal::RecordsCollected { floor: coalesced }));
         }
-        let wanted = self.entries_above(slot, address.pg, &pages, (after, upto), max_bytes).await?;
+        let kept = is_for_peer.then(|| self.listings.borrow_mut().take(address.segment, after));
+        let mut listing = match kept.flatten() {
+            Some(listing) => listing,
+            None => self.list_records(slot, address.pg, &pages, (after, upto), max_bytes).await?,
+        };
         let mut bytes = Vec::new();
         let mut block: Option<(Found, Rc<BlockCopy>)> = None;
-        for Found { chunk, entry } in wanted {
+        while let Some(Found { chunk, entry }) = listing.first().filter(|found| found.entry.lsn <= upto) {
             if self.is_voided(slot, address.pg, entry.lsn) {
+                listing.advance();
                 continue;
             }
             let at_hand = block.as_ref().is_some_and(|(other, _)| {
@@ -245,52 +247,24 @@ impl<S: Storage> Shard<S> {
                 break;
             }
             bytes.extend_from_slice(record.bytes());
+            listing.advance();
         }
         if bytes.is_empty() && after >= coalesced {
             return Ok(Ok(None));
         }
         let batch = RecordBatch::parse(SharedBytes::from(bytes)).map_err(|_| Refusal::Damaged);
         Ok(match batch {
-            Ok(batch) if batch.summary().prev_pg_lsn() <= after => Ok(Some(batch)),
+            Ok(batch) if batch.summary().prev_pg_lsn() <= after => {
+                if is_for_peer {
+                    let (last, look) = (batch.summary().last(), self.handle.looks());
+                    self.listings.borrow_mut().keep(address.segment, last, listing, look);
+                }
+                Ok(Some(batch))
+            }
             // There is a hole before the first record found. What was made into images may be gone.
             _ if after < coalesced => Err(Refusal::RecordsCollected { floor: coalesced }),
             _ => Err(Refusal::Damaged),
         })
-    }
-
-    /// Where a node's records in a range are, by number, from the start of the range on: enough of them for so many
-    /// bytes. Chunks are looked into from the one with the lowest record on, and no more of them than needed.
-    async fn entries_above(
-        &self,
-        slot: usize,
-        pg: PgId,
-        pages: &Range<u64>,
-        (after, upto): (Lsn, Lsn),
-        max_bytes: u32,
-    ) -> Result<Vec<Found>, ShardError> {
-        let mut chunks = self.log.chunks_with(pg, after, upto);
-        let low = |chunk: &Rc<Chunk>| chunk.range_of(pg).map_or(Lsn::MAX, |(low, _)| low);
-        chunks.sort_by_key(low);
-        let enough = max_bytes as usize / LEAST_RECORD_BYTES + 1;
-        let mut wanted: Vec<Found> = Vec::new();
-        for (at, chunk) in chunks.iter().enumerate() {
-            for entry in self.log.entries_in(chunk, pages).await? {
-                let inside = entry.lsn > after && entry.lsn <= upto;
-                if inside && entry.copies.contains(slot) {
-                    wanted.push(Found { chunk: Rc::clone(chunk), entry });
-                }
-            }
-            // What the next chunk begins with may come before some of these.
-            let complete_below = chunks.get(at + 1).map_or(Lsn::MAX, low);
-            if wanted.iter().filter(|found| found.entry.lsn < complete_below).count() >= enough {
-                wanted.retain(|found| found.entry.lsn < complete_below);
-                break;
-            }
-        }
-        // Of several places of one record the newest: an older one may have been replaced for being damaged.
-        wanted.sort_by_key(|found| (found.entry.lsn, std::cmp::Reverse(found.chunk.lap)));
-        wanted.dedup_by_key(|found| found.entry.lsn);
-        Ok(wanted)
     }
 
     fn answer_records(

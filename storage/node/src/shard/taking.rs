@@ -4,17 +4,23 @@
 //! makes all of them current together with the segment's new position. Before that nobody sees them, and a process
 //! that ends has none: the next one asks for them anew, group by group.
 
+use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PAGE_BYTES, Page};
-use redoubt_protocol::{ControlToken, SegmentId, SharedBytes};
+use redoubt_page::Lsn;
+use redoubt_protocol::{ControlToken, SegmentId, StoredPage};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
 use super::Shard;
 use crate::error::ShardError;
+use crate::page_work::PageWork;
 use crate::pages::error::StoreError;
-use crate::pages::staging::Staged;
+use crate::pages::staging::{PageUpdate, Staged};
+use crate::signal::step_back;
+
+/// Pages that are checked before the shard's other work has its turn.
+const PAGES_PER_TURN: usize = 16;
 
 /// What a segment's machine wants done with pages, in order.
 pub(super) enum Arrival {
@@ -26,12 +32,12 @@ pub(super) enum Arrival {
         segment: SegmentId,
         /// Whether those before are dropped.
         is_first: bool,
-        /// The numbers they may have.
+        /// The numbers of those that are wanted.
         pages: Range<u64>,
         /// The highest LSN of one of them.
         upto: Lsn,
         /// The pages.
-        images: SharedBytes,
+        images: Vec<StoredPage>,
     },
     /// Make what was put aside current.
     Commit {
@@ -67,8 +73,8 @@ impl<S: Storage> Shard<S> {
                         let store_id = self.nodes[slot].store.borrow().store_id();
                         self.taken.borrow_mut().insert((slot, segment), (store_id, Staged::default()));
                     }
-                    let sealed = sealed_pages(&images, pages, upto);
-                    self.stage_taken(slot, segment, sealed).await?;
+                    let updates = checked_updates(&self.handle.work, images, pages, upto).await;
+                    self.stage_taken(slot, segment, updates).await?;
                 }
                 Arrival::Commit { slot, segment, token, linked } => {
                     self.commit_taken(slot, segment, token, linked).await?;
@@ -98,18 +104,18 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         segment: SegmentId,
-        sealed: Option<Vec<Page>>,
+        updates: Option<Vec<PageUpdate>>,
     ) -> Result<(), ShardError> {
         let Some(mut staged) = self.take_taken(slot, segment) else {
             return self.abandon_images(slot, segment, None);
         };
-        let Some(sealed) = sealed else {
+        let Some(updates) = updates else {
             self.count(|counters| counters.damage_found += 1);
             return self.abandon_images(slot, segment, Some(staged));
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let count = sealed.len() as u64;
-        match store.stage_by(&self.handle.work, &mut staged, sealed).await {
+        let count = updates.len() as u64;
+        match store.stage_updates(&mut staged, &updates).await {
             Ok(()) => {}
             Err(StoreError::Full) => return self.abandon_images(slot, segment, Some(staged)),
             Err(error) => return Err(error.into()),
@@ -194,50 +200,74 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// The pages of a message, each one whole, in its place and no newer than all of them may be; nothing when one is not.
-fn sealed_pages(images: &[u8], pages: Range<u64>, upto: Lsn) -> Option<Vec<Page>> {
-    let mut lowest = pages.start;
-    let checked = images.chunks(PAGE_BYTES).map(|image| {
-        let sealed = Page::from_slice(image).ok()?;
-        let number = sealed.page_id();
-        let is_sound = (lowest..pages.end).contains(&number.get())
-            && sealed.verify(number).is_ok()
-            && sealed.lsn() <= upto;
-        lowest = number.get().saturating_add(1);
-        is_sound.then_some(sealed)
-    });
-    checked.collect()
+/// The wanted pages of a message. Nothing unless each one is whole, in its place and no newer than all of them may be.
+async fn checked_updates(
+    work: &PageWork,
+    images: Vec<StoredPage>,
+    pages: Range<u64>,
+    upto: Lsn,
+) -> Option<Vec<PageUpdate>> {
+    let is_in_place = |image: &StoredPage| image.page.get() >= pages.start && image.lsn <= upto;
+    if !images.is_sorted_by(|a, b| a.page < b.page) || !images.iter().all(is_in_place) {
+        return None;
+    }
+    // The others are checked too: only that shows that their numbers are true.
+    let wanted = images.partition_point(|image| image.page.get() < pages.end);
+    let mut updates = Vec::with_capacity(images.len());
+    let check = |image: StoredPage| work.run(move || PageUpdate::of_peer(&image));
+    let mut checked = stream::iter(images).map(check).buffered(work.width());
+    while let Some(update) = checked.next().await {
+        updates.push(update?);
+        if updates.len().is_multiple_of(PAGES_PER_TURN) {
+            step_back().await;
+        }
+    }
+    updates.truncate(wanted);
+    Some(updates)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redoubt_page::{Op, PageId, PageKind, apply_op, finish};
+    use crate::pages::transfer::{stored_form, whole_form};
+    use redoubt_page::{Op, Page, PageId, PageKind, apply_op, finish};
+    use redoubt_protocol::StoredBlob;
 
-    fn page(number: u64, lsn: u64) -> Vec<u8> {
+    fn page(number: u64, lsn: u64) -> StoredPage {
         let mut page = Page::absent(PageId::new(number));
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
         finish(&mut page, Lsn::new(lsn));
-        page.seal(PageId::new(number));
-        page.bytes().to_vec()
+        stored_form(page)
     }
 
     #[test]
     fn pages_are_whole_rising_and_in_their_place() {
-        let mut damaged = page(4, 9);
+        let whole = *whole_form(&page(4, 9)).expect("sound").bytes();
+        let mut damaged = whole;
         damaged[5000] ^= 1;
-        let check = |images: &[Vec<u8>], is_sound: bool, why: &str| {
-            let found = sealed_pages(&images.concat(), 3..6, Lsn::new(10));
-            assert_eq!(found.map(|pages| pages.len()), is_sound.then_some(images.len()), "{why}");
+        let blob =
+            |bytes: &[u8], is_compressed| Some(StoredBlob { bytes: bytes.to_vec().into(), is_compressed });
+        let with = |image, delta| [StoredPage { image, delta, ..page(4, 9) }];
+        let check = |images: &[StoredPage], taken: Option<usize>, why: &str| {
+            let found =
+                redoubt_io::block_on(checked_updates(PageWork::INLINE, images.to_vec(), 3..6, Lsn::new(10)));
+            assert_eq!(found.map(|pages| pages.len()), taken, "{why}");
         };
-        check(&[], true, "none at all");
-        check(&[page(3, 9), page(5, 10)], true, "as they should be");
-        check(&[page(5, 9), page(3, 9)], false, "falling");
-        check(&[page(3, 9), page(3, 9)], false, "twice the same");
-        check(&[page(2, 9)], false, "below the range");
-        check(&[page(6, 9)], false, "above the range");
-        check(&[page(3, 11)], false, "newer than the point");
-        check(&[damaged], false, "not what was sent");
-        check(&[page(3, 9)[..4000].to_vec()], false, "half a page");
+        check(&[], Some(0), "none at all");
+        check(&[page(3, 9), page(5, 10)], Some(2), "as they should be");
+        check(&with(blob(&whole, false), None), Some(1), "not compressed");
+        check(&with(None, None), Some(1), "discarded");
+        check(&[page(5, 9), page(6, 9)], Some(1), "another source's");
+        check(&[page(5, 9), page(3, 9)], None, "falling");
+        check(&[page(3, 9), page(3, 9)], None, "twice the same");
+        check(&[page(2, 9)], None, "below the range");
+        check(&[page(3, 11)], None, "newer than the point");
+        check(&[StoredPage { lsn: Lsn::new(9), ..page(3, 11) }], None, "newer than it says");
+        check(&[StoredPage { page: PageId::new(6), ..page(3, 9) }], None, "under another number");
+        check(&with(blob(&damaged, false), None), None, "not what was sent");
+        check(&with(blob(&whole[..4000], false), None), None, "half a page");
+        check(&with(blob(&whole, true), None), None, "no zstd");
+        check(&with(page(4, 9).image, blob(b"nonsense", false)), None, "a damaged delta");
+        check(&with(None, blob(b"nonsense", false)), None, "a delta alone");
     }
 }

@@ -52,6 +52,7 @@ impl<S: Storage> Shard<S> {
                 self.gossip(true);
             }
             self.forget_givings();
+            self.listings.borrow_mut().expire(self.handle.looks());
             self.report_disk_full();
             self.deliver();
             let is_idle = self.handle.is_quiet() && self.log.full_chunks().len() > 1

@@ -7,6 +7,7 @@ use redoubt_io::{Storage, block_on};
 use redoubt_node::pages::error::StoreError;
 use redoubt_node::pages::staging::{PageUpdate, Staged};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
+use redoubt_node::pages::transfer::whole_form;
 use redoubt_page::{Lsn, Op, Page, PageId, PageKind, apply_op, finish};
 use redoubt_protocol::SegmentId;
 
@@ -64,10 +65,13 @@ fn held(store: &PageStore<ForgettingPages>, known: &Model) -> Model {
     let (stored, absent): (Vec<PageId>, _) =
         (found.pages.keys().copied().collect(), PageId::new((1 << 47) + 1));
     let asked: Vec<PageId> = stored.iter().rev().copied().chain([absent]).collect();
-    let many = block_on(store.read_many(&asked)).expect("undamaged");
-    assert_eq!(many.len(), asked.len());
-    for (page, image) in asked.iter().zip(&many) {
-        assert_eq!(image.as_ref().map(Page::lsn), found.pages.get(page).copied(), "page {page} of many");
+    for above in [Lsn::ZERO].into_iter().chain(found.pages.values().min().copied()) {
+        let many = block_on(store.read_stored(&asked, above)).expect("undamaged");
+        let newer = found.pages.iter().rev().filter(|(_, lsn)| **lsn > above);
+        assert!(
+            many.iter().map(whole_form).eq(newer.map(|(page, lsn)| Some(image(*page, *lsn)))),
+            "above {above}"
+        );
     }
     for page in known.pages.keys() {
         let read = block_on(store.read(*page)).expect("undamaged");
@@ -232,7 +236,7 @@ fn a_lost_write_is_found() {
     // The device says it wrote the new image, and has an older and flawless one of the same page there.
     storage.damage(NAME, new.start as u64, &bytes[old]);
     assert!(matches!(block_on(store.read(PageId::new(3))), Err(StoreError::Rot(_))));
-    let many = block_on(store.read_many(&[PageId::new(2), PageId::new(3)]));
+    let many = block_on(store.read_stored(&[PageId::new(2), PageId::new(3)], Lsn::ZERO));
     assert!(matches!(many, Err(StoreError::Rot(page)) if page.get() == 3));
 }
 

@@ -7,10 +7,10 @@
 use super::*;
 
 use super::sources::{Source, Sources};
-use crate::bytes::SharedBytes;
 use crate::history::History;
 use crate::ids::SegmentId;
-use redoubt_page::{PAGE_BYTES, Page, PageId};
+use crate::stored_page::{PageImages, StoredPage};
+use redoubt_page::PageId;
 
 /// The most messages that are asked for or in memory. More come while the first are put aside and flushed.
 const MESSAGES_AT_ONCE: u32 = 4;
@@ -80,7 +80,7 @@ impl SegmentCore {
             above: ask.above,
             first_page: ask.first_page,
             next_page: None,
-            images: SharedBytes::from(Vec::new()),
+            images: PageImages::Stored(Vec::new()),
         };
         self.outputs.push_back(Output::ServeImages { to, offer });
     }
@@ -118,9 +118,10 @@ impl SegmentCore {
         if let Err(reason) = self.admit_fill(message.epochs, message.source) {
             return self.refuse(from, RequestId::new(0), reason);
         }
-        if !self.are_sound(&message) {
+        let Some(images) = message.images.to_stored().filter(|images| self.are_sound(&message, images))
+        else {
             return self.refuse(from, RequestId::new(0), Refusal::BadRecords);
-        }
+        };
         if self.out_of_space {
             return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
         }
@@ -141,8 +142,7 @@ impl SegmentCore {
         let Some(receiving) = self.receiving.as_mut().filter(|r| r.committing.is_none()) else { return };
         let sent = message.first_page.get()..message.next_page.map_or(self.durable.pages().end, PageId::get);
         // Otherwise it was sent twice.
-        let Some(pages) = receiving.sources.on_pages(message.from, from, sent.clone()) else { return };
-        let images = if pages == sent { message.images } else { pages_below(&message.images, pages.end) };
+        let Some(pages) = receiving.sources.on_pages(message.from, from, sent) else { return };
         self.outputs.push_back(Output::StageImages { is_first, pages, upto: message.pg_tail, images });
         (receiving.staging, receiving.from) = (receiving.staging + 1, from);
         if receiving.sources.first_missing().is_none()
@@ -207,16 +207,16 @@ impl SegmentCore {
     }
 
     /// Whether a message is what an honest peer could send.
-    fn are_sound(&self, message: &Images) -> bool {
+    fn are_sound(&self, message: &Images, images: &[StoredPage]) -> bool {
         let pages = self.durable.pages();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
-        let whole = message.images.len().is_multiple_of(PAGE_BYTES);
+        let are_inside = images.iter().all(|image| image.page.get() < end);
         // A history on its way counts already: what it voids must not become the base of everything.
         let histories = [&self.durable.history, &self.promised.history];
         let is_dead = |lsn| histories.iter().any(|h| h.is_voided(lsn));
         let voided = is_dead(message.at) || is_dead(message.pg_tail) || message.at == Lsn::MAX;
-        in_range && whole && !voided && message.pg_tail <= message.at
+        in_range && are_inside && !voided && message.pg_tail <= message.at
     }
 
     /// Whether images would bring this segment forward, and their source would not replace a better one.
@@ -371,13 +371,4 @@ impl Receiving {
             && (self.behalf, self.at, self.pg_tail, self.above)
                 == (message.source, message.at, message.pg_tail, message.above)
     }
-}
-
-/// The images before the first one that belongs to another source. A damaged one stays, for the driver to notice.
-fn pages_below(images: &SharedBytes, end: u64) -> SharedBytes {
-    let is_beyond = |image: &[u8]| {
-        Page::from_slice(image)
-            .is_ok_and(|page| page.page_id().get() >= end && page.verify(page.page_id()).is_ok())
-    };
-    images.slice(0..images.chunks(PAGE_BYTES).position(is_beyond).map_or(images.len(), |at| at * PAGE_BYTES))
 }

@@ -1,15 +1,16 @@
 //! What a segment's machine wants done.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::batch::RecordBatch;
-use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::history::History;
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
 use crate::message::*;
+use crate::stored_page::StoredPage;
 
 /// Positions that are persisted with every batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,13 +124,13 @@ pub enum Output {
     StageImages {
         /// Whether these are the first: what was put aside before is dropped.
         is_first: bool,
-        /// The numbers that the pages may have,
+        /// The numbers of the pages that are wanted (higher ones come from another source),
         pages: Range<u64>,
         /// and the highest LSN that one of them may be as of.
         upto: Lsn,
-        /// Whole pages one after the other, sealed; not looked into yet. Once they are put aside, call
+        /// The pages, not looked into yet. Once they are put aside, call
         /// `on_images_staged`; when one is damaged, or cannot be put aside, `abandon_images`.
-        images: SharedBytes,
+        images: Vec<StoredPage>,
     },
     /// Make the pages put aside the segment's own, together with this restore point, in one step that is durable or
     /// did not happen; then `on_images_committed`.

@@ -19,6 +19,7 @@ use crate::history::{History, VoidedRange};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
 use crate::message::*;
 use crate::refusal::Refusal;
+use crate::stored_page::{PageImages, StoredBlob, StoredPage};
 use crate::wire::{FRAME_HEADER_BYTES, body_length};
 
 fn address() -> Address {
@@ -183,7 +184,7 @@ fn messages() -> Vec<Message> {
             above,
             first_page: PageId::new(17),
             next_page,
-            images: SharedBytes::from(vec![9; count * PAGE_BYTES]),
+            images: PageImages::Whole(SharedBytes::from(vec![9; count * PAGE_BYTES])),
         }));
     }
     for source in [FillSource::Recovery, FillSource::Peer] {
@@ -236,6 +237,13 @@ fn longer_forms(message: &Message) -> Vec<Message> {
         Message::Append(head @ Append { batch: None, .. }) => {
             vec![Message::PackedAppend(Box::new(PackedAppend { head, blocks: bytes }))]
         }
+        Message::Images(head @ Images { next_page: None, .. }) => {
+            let blob = |is_compressed| Some(StoredBlob { bytes: bytes.clone(), is_compressed });
+            let page =
+                |number, image, delta| StoredPage { page: PageId::new(number), lsn: lsn(6), image, delta };
+            let images = PageImages::Stored(vec![page(17, blob(true), blob(false)), page(19, None, None)]);
+            vec![Message::Images(Images { images, ..head })]
+        }
         _ => Vec::new(),
     }
 }
@@ -252,7 +260,7 @@ fn messages_survive_their_bytes() {
     }
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!(kinds, (1..=25).collect::<Vec<u8>>(), "every kind is in the table");
+    assert_eq!(kinds, (1..=26).collect::<Vec<u8>>(), "every kind is in the table");
 }
 
 /// The encoded form is a promise to other builds: these bytes may change only with the version.
@@ -312,7 +320,7 @@ fn frames_are_checked() {
     let table = [
         (changed(0, 1), DecodeError::Version(1)),
         (changed(1, 0), DecodeError::Kind(0)),
-        (changed(1, 26), DecodeError::Kind(26)),
+        (changed(1, 27), DecodeError::Kind(27)),
         (changed(3, 1), DecodeError::OutOfRange { field: "reserved bytes", value: 256 }),
         (changed(4, 19), DecodeError::Trailing(1)),
         (changed(4, 21), DecodeError::Truncated),
@@ -399,7 +407,7 @@ fn control_states_survive_their_bytes() {
 }
 
 /// What `no_kind_has_changed_its_bytes` expects, in the order of `messages`.
-const GOLDEN: [(u8, usize, u32); 47] = [
+const GOLDEN: [(u8, usize, u32); 48] = [
     (1, 170, 0x82135cbc),
     (1, 60, 0xde3321fe),
     (2, 36, 0x81ca0958),
@@ -444,6 +452,7 @@ const GOLDEN: [(u8, usize, u32); 47] = [
     (21, 76, 0x798d9f20),
     (21, 347, 0x4007062d),
     (22, 31, 0x8860960f),
+    (26, 135, 0x0),
     (24, 30, 0x6e782143),
     (25, 31, 0x8f6de027),
     (25, 319, 0x8cf4c844),

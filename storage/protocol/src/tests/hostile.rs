@@ -208,7 +208,7 @@ fn any_images(rng: &mut Rng, to: Address, epochs: Epochs) -> Message {
         above: if rng.percent(70) { Lsn::ZERO } else { any_lsn(rng) },
         first_page: PageId::new(first_page),
         next_page,
-        images: SharedBytes::from(alloc::vec![0; rng.below(3) * PAGE_BYTES]),
+        images: crate::PageImages::Whole(SharedBytes::from(alloc::vec![0; rng.below(3) * PAGE_BYTES])),
     })
 }
 

@@ -23,7 +23,7 @@ fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
         above: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
-        images: SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES]),
+        images: crate::PageImages::Whole(SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES])),
     })
 }
 

@@ -87,7 +87,8 @@ pub(super) fn said(core: &mut SegmentCore) -> String {
                 write!(words, "{separator}images@{to} {above}..{pg_tail} at {at} from {first_page}")
             }
             Output::StageImages { is_first, images, .. } => {
-                write!(words, "{separator}stage {}{}", if is_first { "anew " } else { "" }, images.len())
+                let bytes: usize = images.iter().map(crate::StoredPage::len_bytes).sum();
+                write!(words, "{separator}stage {}{bytes}", if is_first { "anew " } else { "" })
             }
             Output::CommitImages { token, point } => {
                 write!(words, "{separator}commit {token}: {} at {}", point.linked, point.persisted_vdl)

@@ -43,3 +43,35 @@ fn what_a_node_missed_comes_from_peers() {
         status.groups[0].segments.iter().all(|segment| segment.view.ready && segment.view.scl >= last)
     });
 }
+
+#[test]
+fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
+    const RECORDS: u64 = 8000;
+    let (mut nodes, mut model, absent) = (Nodes::start(), Model::default(), NodeId::new(6));
+    let volume = nodes.create();
+    let pages = Vec::from_iter((1..=8).map(PageId::new));
+    volume.wait_durable_blocking(model.put(&volume, &pages, b"seen by all")).expect("durable");
+    nodes.kill(absent);
+    let segments = || volume.status().groups.remove(0).segments;
+    eventually("the writer knows", || {
+        segments().iter().any(|segment| segment.node == absent && !segment.view.ready)
+    });
+    // Fifty messages, which packing fits into a chunk or two.
+    let last = (0..RECORDS / 8).map(|_| model.put(&volume, &pages, &[b'x'; 6500])).max().expect("records");
+    volume.wait_durable_blocking(last).expect("durable");
+    eventually("five have everything", || {
+        segments().iter().filter(|segment| segment.view.scl >= last).count() == 5
+    });
+    let listed = |nodes: &Nodes| {
+        (1..6).map(|node| nodes.shard(NodeId::new(node)).counters().records_listed).sum::<u64>()
+    };
+    let before = listed(&nodes);
+    nodes.restart(absent);
+    eventually("the gap is closed", || {
+        nodes.shard(absent).statuses().iter().any(|status| status.scl >= last)
+    });
+    assert!(nodes.shard(absent).counters().peer_record_bytes > RECORDS * 6000);
+    // A question that is answered late goes to another peer as well, and each of the five makes its own listing.
+    let passes = (listed(&nodes) - before) / RECORDS;
+    assert!(passes <= 10, "{passes} passes");
+}

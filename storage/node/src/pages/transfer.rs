@@ -1,0 +1,93 @@
+//! Pages on their way from one store to another. Image and delta travel as they are stored, and are decompressed only
+//! for the receiver's check.
+
+use redoubt_io::{PageDevice, SHIPMENT_BYTES};
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use redoubt_protocol::{StoredBlob, StoredPage};
+
+use super::blob::{Blob, BlobRef, Encoding};
+use super::entry::Entry;
+use super::error::StoreError;
+use super::staging::PageUpdate;
+use super::store::{PageStore, assemble};
+
+impl<D: PageDevice> PageStore<D> {
+    /// Those of these pages that are stored with an LSN above the given one, in the same order. Read by whatever the device
+    /// has for peers that are catching up, so that no commit waits behind them.
+    ///
+    /// # Errors
+    /// As [`PageStore::read`], for the first page that has something wrong.
+    pub async fn read_stored(&self, pages: &[PageId], above: Lsn) -> Result<Vec<StoredPage>, StoreError> {
+        let _reading = self.begin_reading();
+        let mut entries = Vec::with_capacity(pages.len());
+        for page in pages {
+            let is_newer = |entry: &Entry| entry.lsn().is_none_or(|lsn| lsn > above);
+            entries.extend(self.entry(*page).await?.filter(is_newer).map(|entry| (*page, entry)));
+        }
+        let mut stored = Vec::with_capacity(entries.len());
+        for entries in entries.chunks(SHIPMENT_BYTES / (2 * PAGE_BYTES)) {
+            let blobs: Vec<BlobRef> = entries.iter().flat_map(|(_, entry)| entry.blobs()).collect();
+            let mut blobs = self.file.read_many(&blobs).await?.into_iter();
+            for &(page, entry) in entries {
+                let mut part = |at: Option<BlobRef>| {
+                    at.map(|_| blobs.next().flatten().ok_or(StoreError::Rot(page))).transpose()
+                };
+                let (image, delta) = (part(entry.image)?, part(entry.delta)?);
+                stored.push(match entry.lsn() {
+                    Some(lsn) => StoredPage { page, lsn, image: image.map(sent), delta: delta.map(sent) },
+                    None => stored_form(assemble(page, entry, image, delta)?),
+                });
+            }
+        }
+        stored.retain(|page| page.lsn > above);
+        Ok(stored)
+    }
+}
+
+/// How a store would keep a page.
+pub fn stored_form(mut page: Page) -> StoredPage {
+    page.seal(page.page_id());
+    let PageUpdate { page, lsn, image, .. } = PageUpdate::image(&page);
+    StoredPage { page, lsn, image: image.map(sent), delta: None }
+}
+
+/// The page with its delta applied, sealed. Nothing when it is damaged.
+pub fn whole_form(stored: &StoredPage) -> Option<Page> {
+    let mut page = checked(stored)?;
+    page.seal(stored.page);
+    Some(page)
+}
+
+impl PageUpdate {
+    /// Replaces a page by a peer's. Nothing when that is damaged.
+    pub(crate) fn of_peer(stored: &StoredPage) -> Option<Self> {
+        if stored.image.as_ref().is_some_and(|image| !image.is_compressed) {
+            // Release 0.3.0 sends every page so.
+            return whole_form(stored).as_ref().map(Self::image);
+        }
+        checked(stored)?;
+        let [image, delta] = received(stored);
+        Some(Self { image, delta, ..Self::discard(stored.page, stored.lsn) })
+    }
+}
+
+fn checked(stored: &StoredPage) -> Option<Page> {
+    match received(stored) {
+        [None, Some(_)] => None,
+        [image, delta] => assemble(stored.page, Entry::at(stored.lsn), image, delta).ok(),
+    }
+}
+
+fn sent(blob: Blob) -> StoredBlob {
+    StoredBlob { bytes: blob.bytes.into(), is_compressed: blob.encoding == Encoding::Zstd }
+}
+
+fn received(stored: &StoredPage) -> [Option<Blob>; 2] {
+    [&stored.image, &stored.delta].map(|blob| {
+        let StoredBlob { bytes, is_compressed } = blob.as_ref()?;
+        Some(Blob {
+            bytes: bytes.to_vec(),
+            encoding: if *is_compressed { Encoding::Zstd } else { Encoding::Plain },
+        })
+    })
+}

@@ -1,0 +1,125 @@
+//! Where a segment's records lie in the log, in the order of their LSNs.
+//!
+//! A chunk's index is ordered by page, so a listing reads and sorts all of it. A chunk of packed records makes a hundred
+//! messages. What one message leaves of a listing is therefore kept for the peer's next question.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PgId};
+use redoubt_protocol::SegmentId;
+
+use super::Shard;
+use crate::error::ShardError;
+use crate::log::entry::IndexEntry;
+use crate::log::lookup::Found;
+use crate::log::ring::Chunk;
+
+/// No record is shorter than this.
+const LEAST_RECORD_BYTES: usize = 16;
+/// The entries of all kept listings together, of 48 bytes each. The newest listing is kept whatever its length.
+const MAX_KEPT_ENTRIES: usize = 1 << 21;
+/// A listing is dropped if nobody has gone on with it for so many looks.
+const KEPT_LOOKS: u64 = 30;
+
+/// Consecutive records. Their chunks are not recycled while it exists.
+pub(super) struct Listing {
+    chunks: Vec<Rc<Chunk>>,
+    /// Each with its chunk's position in `chunks`.
+    entries: VecDeque<(usize, IndexEntry)>,
+}
+
+impl Listing {
+    pub(super) fn first(&self) -> Option<Found> {
+        self.entries.front().map(|&(chunk, entry)| Found { chunk: Rc::clone(&self.chunks[chunk]), entry })
+    }
+
+    pub(super) fn advance(&mut self) {
+        self.entries.pop_front();
+    }
+}
+
+/// A listing between two questions. It holds no chunk back.
+struct Kept {
+    segment: SegmentId,
+    after: Lsn,
+    look: u64,
+    chunks: Vec<Weak<Chunk>>,
+    entries: VecDeque<(usize, IndexEntry)>,
+}
+
+/// The rests of listings, oldest first. They end at or below the SCL, so no record can come in between.
+#[derive(Default)]
+pub(super) struct KeptListings(VecDeque<Kept>);
+
+impl KeptListings {
+    pub(super) fn keep(&mut self, segment: SegmentId, after: Lsn, rest: Listing, look: u64) {
+        if rest.entries.is_empty() {
+            return;
+        }
+        let chunks = rest.chunks.iter().map(Rc::downgrade).collect();
+        self.0.push_back(Kept { segment, after, look, chunks, entries: rest.entries });
+        while self.0.len() > 1
+            && self.0.iter().map(|kept| kept.entries.capacity()).sum::<usize>() > MAX_KEPT_ENTRIES
+        {
+            self.0.pop_front();
+        }
+    }
+
+    /// The listing that goes on behind a record, unless one of its chunks has been recycled. Another node may have
+    /// answered some questions meanwhile.
+    pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<Listing> {
+        let covers = |kept: &Kept| {
+            kept.segment == segment
+                && kept.after <= after
+                && kept.entries.back().is_some_and(|(_, last)| last.lsn > after)
+        };
+        let at = (0..self.0.len()).filter(|at| covers(&self.0[*at])).max_by_key(|at| self.0[*at].after)?;
+        let Kept { chunks, mut entries, .. } = self.0.remove(at)?;
+        entries.drain(..entries.partition_point(|(_, entry)| entry.lsn <= after));
+        Some(Listing { chunks: chunks.iter().map(Weak::upgrade).collect::<Option<_>>()?, entries })
+    }
+
+    pub(super) fn expire(&mut self, look: u64) {
+        self.0.retain(|kept| look <= kept.look + KEPT_LOOKS);
+    }
+}
+
+impl<S: Storage> Shard<S> {
+    /// A node's records in a range, from its start on: at least enough of them for so many bytes. Chunks are looked into
+    /// from the one with the lowest record on, and no more of them than needed.
+    pub(super) async fn list_records(
+        &self,
+        slot: usize,
+        pg: PgId,
+        pages: &Range<u64>,
+        (after, upto): (Lsn, Lsn),
+        max_bytes: u32,
+    ) -> Result<Listing, ShardError> {
+        let mut chunks = self.log.chunks_with(pg, after, upto);
+        let low = |chunk: &Rc<Chunk>| chunk.range_of(pg).map_or(Lsn::MAX, |(low, _)| low);
+        chunks.sort_by_key(low);
+        let enough = max_bytes as usize / LEAST_RECORD_BYTES + 1;
+        let is_wanted =
+            |entry: &IndexEntry| entry.lsn > after && entry.lsn <= upto && entry.copies.contains(slot);
+        let mut entries: Vec<(usize, IndexEntry)> = Vec::new();
+        for (at, chunk) in chunks.iter().enumerate() {
+            let all = self.log.entries_in(chunk, pages).await?;
+            self.count(|counters| counters.records_listed += all.len() as u64);
+            entries.extend(all.into_iter().filter(is_wanted).map(|entry| (at, entry)));
+            // What the next chunk begins with may come before some of these.
+            let complete_below = chunks.get(at + 1).map_or(Lsn::MAX, low);
+            if entries.iter().filter(|(_, entry)| entry.lsn < complete_below).count() >= enough {
+                entries.retain(|(_, entry)| entry.lsn < complete_below);
+                break;
+            }
+        }
+        // Of several places of one record the newest: an older one may have been replaced for being damaged.
+        entries.sort_by_key(|(at, entry)| (entry.lsn, Reverse(chunks[*at].lap)));
+        entries.dedup_by_key(|(_, entry)| entry.lsn);
+        Ok(Listing { chunks, entries: entries.into() })
+    }
+}

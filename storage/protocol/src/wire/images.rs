@@ -1,0 +1,64 @@
+//! The two forms of the pages in `Images`.
+
+use super::*;
+use crate::stored_page::{MAX_STORED_PAGES, StoredBlob, StoredPage};
+
+/// In a blob's length.
+const COMPRESSED: u16 = 1 << 15;
+/// Number, LSN and two lengths.
+const LEAST_PAGE_BYTES: usize = 20;
+
+pub(super) fn write(w: &mut Writer<'_>, images: &PageImages) -> Option<SharedBytes> {
+    let pages = match images {
+        PageImages::Stored(pages) => pages,
+        PageImages::Whole(bytes) => return Some(bytes.clone()),
+    };
+    w.count(pages.len());
+    for page in pages {
+        w.u64(page.page.get());
+        w.lsn(page.lsn);
+        for blob in [&page.image, &page.delta] {
+            let (bytes, is_compressed) =
+                blob.as_ref().map_or((&[][..], false), |blob| (&blob.bytes[..], blob.is_compressed));
+            assert!(bytes.len() <= PAGE_BYTES, "no blob is longer than a page");
+            w.u16(bytes.len() as u16 | if is_compressed { COMPRESSED } else { 0 });
+            w.bytes(bytes);
+        }
+    }
+    None
+}
+
+pub(super) fn read_whole(r: &mut Reader<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+    let images = read_rest(r, body)?;
+    if !images.len().is_multiple_of(PAGE_BYTES) {
+        return Err(DecodeError::OutOfRange { field: "page images length", value: images.len() as u64 });
+    }
+    Ok(PageImages::Whole(images))
+}
+
+pub(super) fn read_stored(r: &mut Reader<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+    let count = r.count("stored pages", LEAST_PAGE_BYTES)?;
+    if count > MAX_STORED_PAGES {
+        return Err(DecodeError::OutOfRange { field: "stored pages", value: count as u64 });
+    }
+    let page = |_| {
+        Ok(StoredPage {
+            page: read_page_id(r)?,
+            lsn: r.lsn()?,
+            image: read_blob(r, body)?,
+            delta: read_blob(r, body)?,
+        })
+    };
+    (0..count).map(page).collect::<Result<_, _>>().map(PageImages::Stored)
+}
+
+fn read_blob(r: &mut Reader<'_>, body: &SharedBytes) -> Result<Option<StoredBlob>, DecodeError> {
+    let head = r.u16()?;
+    let (start, len) = (r.position(), usize::from(head & !COMPRESSED));
+    if head == COMPRESSED || len > PAGE_BYTES {
+        return Err(DecodeError::OutOfRange { field: "blob length", value: head.into() });
+    }
+    r.take(len)?;
+    Ok((len > 0)
+        .then(|| StoredBlob { bytes: body.slice(start..start + len), is_compressed: head & COMPRESSED != 0 }))
+}
