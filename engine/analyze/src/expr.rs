@@ -377,6 +377,19 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "precision must not be negative")
                 .at(Some(position)));
         }
+        if let Some(precision) = precision.filter(|precision| *precision > MAX_TIME_PRECISION) {
+            let name = if matches!(type_oid, types::TIME | types::TIMETZ) { "TIME" } else { "TIMESTAMP" };
+            let zone =
+                if matches!(type_oid, types::TIME | types::TIMESTAMP) { "" } else { " WITH TIME ZONE" };
+            let message = format!(
+                "{name}({precision}){zone} precision reduced to maximum allowed, {MAX_TIME_PRECISION}"
+            );
+            self.env.notice(PgError::report(
+                redoubt_error::Severity::Warning,
+                code::INVALID_PARAMETER_VALUE,
+                message,
+            ));
+        }
         let typmod = precision.map_or(-1, |precision| precision.min(MAX_TIME_PRECISION));
         Ok(Expr::SqlValue { function, ty: ColumnType { typmod, ..self.plain_type(type_oid)? } })
     }

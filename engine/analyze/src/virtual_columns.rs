@@ -95,10 +95,10 @@ pub(crate) fn check_built_in(
     if column.type_oid >= FIRST_NORMAL_OID {
         return Err(refuse(of_type("user-defined"), "type"));
     }
-    let mut what = "type";
+    let (mut what, mut position) = ("type", position);
     let is_users = visit::any(expr, &mut |node, _| {
-        if visit::own_calls(node).any(|call| call.proc_oid >= FIRST_NORMAL_OID) {
-            what = "function";
+        if let Some(call) = visit::own_calls(node).find(|call| call.proc_oid >= FIRST_NORMAL_OID) {
+            (what, position) = ("function", call.position.unwrap_or(position));
             return true;
         }
         node.ty().type_oid >= FIRST_NORMAL_OID

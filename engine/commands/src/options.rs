@@ -68,7 +68,19 @@ fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> Pg
 pub fn check_foreign_names(options: &[&str], known: &str, code: redoubt_error::SqlState) -> PgResult<()> {
     let mut names = options.iter().filter_map(|option| option.split('=').next());
     let Some(name) = names.find(|name| known.split(", ").all(|known| known != *name)) else { return Ok(()) };
-    Err(PgError::new(code, format!("invalid option \"{name}\"")).hint(match known {
+    let error = PgError::new(code, format!("invalid option \"{name}\""));
+    if !known.is_empty() && redoubt_version::Behavior::NearestOptionHint.is_on() {
+        const MAX_EDITS: usize = 4;
+        let near = known.split(", ").map(|known| (strsim::levenshtein(name, known), known));
+        return Err(
+            match near.filter(|(edits, _)| *edits <= MAX_EDITS.min(name.len() / 2)).min_by_key(|near| near.0)
+            {
+                Some((_, nearest)) => error.hint(format!("Perhaps you meant the option \"{nearest}\".")),
+                None => error,
+            },
+        );
+    }
+    Err(error.hint(match known {
         "" => "There are no valid options in this context.".to_string(),
         _ => format!("Valid options in this context are: {known}"),
     }))

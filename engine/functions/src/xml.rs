@@ -38,6 +38,12 @@ fn parsed(text: &str, is_document: bool) -> PgResult<Datum> {
     let Some(flaws) = parse::flaws(text, is_document)? else { return Ok(Datum::text(text)) };
     let error = match is_document {
         true => PgError::new(code::INVALID_XML_DOCUMENT, "invalid XML document"),
+        false if flaws.lines().next().is_some_and(|first| first.ends_with(parse::BAD_DECLARATION)) => {
+            PgError::new(
+                code::INVALID_XML_CONTENT,
+                format!("invalid XML content: {}", parse::BAD_DECLARATION),
+            )
+        }
         false => PgError::new(code::INVALID_XML_CONTENT, "invalid XML content"),
     };
     Err(error.detail(flaws))

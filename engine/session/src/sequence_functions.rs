@@ -11,6 +11,7 @@ use redoubt_commands::sequence::{MAX_ROW_BYTES, ROW, SequenceRow, take};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, RecordValue, ScalarFn, TupleDesc, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::object_names::cannot_open;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::LockMode;
@@ -190,8 +191,7 @@ fn open(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
         PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
     })?;
     if relation.kind != 'S' {
-        let message = format!("\"{}\" is not a sequence", relation.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+        return Err(cannot_open(&relation.name, relation.kind, "is not a sequence"));
     }
     Ok(relation)
 }

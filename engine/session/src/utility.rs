@@ -453,7 +453,17 @@ impl Session {
             }
             SetAction::TransactionSnapshot(name) => {
                 self.tx().ensure_transaction()?;
-                self.tx().before_snapshot().import_snapshot(name, self.facts.database)
+                self.tx().before_snapshot().import_snapshot(name, self.facts.database).map_err(|error| {
+                    let is_missing = error.code() == code::INVALID_PARAMETER_VALUE
+                        && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F' | b'-'));
+                    match is_missing && redoubt_version::Behavior::MissingSnapshotMessage.is_on() {
+                        true => PgError::new(
+                            code::UNDEFINED_OBJECT,
+                            format!("snapshot \"{name}\" does not exist"),
+                        ),
+                        false => error,
+                    }
+                })
             }
         }
     }

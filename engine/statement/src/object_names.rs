@@ -80,6 +80,15 @@ pub fn relation_words(name: &ObjectName) -> String {
     }
 }
 
+/// The error of opening a relation as what it is not. `fact` is what older versions say of it.
+pub fn cannot_open(name: &str, kind: char, fact: &str) -> PgError {
+    match redoubt_version::Behavior::CannotOpenRelationMessage.is_on() {
+        true => PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot open relation \"{name}\""))
+            .detail(not_for(kind)),
+        false => PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" {fact}")),
+    }
+}
+
 /// The detail of an error about a relation of a kind that an operation is not for.
 pub fn not_for(kind: char) -> String {
     let kinds = match kind {

@@ -27,6 +27,10 @@ macro_rules! behaviors {
 
 behaviors! {
     16 {
+        /// The hint about a foreign object's unknown option names the nearest one.
+        NearestOptionHint,
+        /// A cast depends on the binary casts that its function relies on.
+        CastsDependOnCasts,
         /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
         UnnamedCursors,
         /// Memberships have grantors and options of their own, and CREATEROLE needs ADMIN on a role.
@@ -53,7 +57,7 @@ behaviors! {
         CopyDefault,
         /// `pgrowlocks` names a mode the same whether a row has one locker or several.
         UniformRowLockNames,
-        /// `dblink` speaks of delegated credentials, and lists no options in a hint.
+        /// `dblink` speaks of delegated credentials.
         RevisedDblinkErrors,
         /// The hint to alter the parent's constraint has no comma.
         DerivedConstraintHintWithoutComma,
@@ -131,6 +135,12 @@ behaviors! {
         ColumnStorageClause,
     }
     17 {
+        /// Opening a relation of the wrong kind is reported as `cannot open relation`.
+        CannotOpenRelationMessage,
+        /// A well-formed name of no snapshot is reported as missing.
+        MissingSnapshotMessage,
+        /// The detail about an empty `default_table_access_method` quotes that name.
+        QuotedAccessMethodSetting,
         /// Constructors, predicates and query functions of SQL/JSON, JSON_TABLE, and more methods in `jsonpath`.
         SqlJson,
         /// MERGE has RETURNING and BY SOURCE, and works on views and in WITH.
@@ -203,6 +213,10 @@ behaviors! {
         DefaultStatisticsTarget,
     }
     18 {
+        /// B-tree families have support function 6, and errors speak of ordering functions.
+        SkipSupportFunctions,
+        /// The error about a SQL function's empty body has a context.
+        EmptyBodyContext,
         /// RETURNING can name OLD and NEW.
         ReturningOldAndNew,
         /// Generated columns may be virtual, which is the default.
@@ -247,7 +261,7 @@ behaviors! {
         CopyRejectLimit,
         /// LOG_VERBOSITY of COPY may be `silent`.
         CopySilentVerbosity,
-        /// Errors of CREATE DOMAIN, typed tables and ALTER COLUMN TYPE have a position.
+        /// Errors of CREATE DOMAIN, routines' parameters, typed tables and ALTER COLUMN TYPE have a position.
         DefinitionErrorPositions,
         /// ATTACH and DETACH PARTITION refuse a plain table as a wrong kind of relation.
         PartitionActionsCheckKind,

@@ -217,7 +217,7 @@ impl Ddl<'_> {
         because_of: Option<ObjectAddress>,
         search: &Search<'_>,
     ) -> PgResult<Option<ObjectAddress>> {
-        let mut partition_owner = None;
+        let (mut partition_owner, mut whole) = (None, None);
         for row in self.dependencies_of(object)? {
             if row.objsubid != object.sub && object.sub == 0 {
                 continue;
@@ -235,7 +235,9 @@ impl Ddl<'_> {
                         if search.originals.iter().copied().any(is_whole) {
                             return Ok(Some(owner));
                         }
-                        return Err(self.part_of_another(object, owner)?);
+                        // Its partitioned parent is the better one to name.
+                        whole = whole.or(Some(owner));
+                        continue;
                     }
                     return Ok(Some(owner));
                 }
@@ -250,7 +252,7 @@ impl Ddl<'_> {
                 _ => {}
             }
         }
-        match partition_owner {
+        match partition_owner.or(whole) {
             Some(owner) if because_of.is_none() => Err(self.part_of_another(object, owner)?),
             other => Ok(other),
         }

@@ -204,7 +204,6 @@ impl Ddl<'_> {
 
     fn record_index_dependencies(&self, new: &NewIndex, oid: Oid) -> PgResult<()> {
         let mut referenced = new.referenced.clone();
-        referenced.push(ObjectAddress::new(class::ACCESS_METHOD, new.method));
         for column in &new.columns {
             referenced.push(ObjectAddress::new(class::COLLATION, column.collation));
             referenced.push(ObjectAddress::new(class::OPCLASS, column.opclass));

@@ -251,7 +251,21 @@ impl Ddl<'_> {
         let (own, elsewhere): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| row.dbid == here || row.dbid == 0);
         let mut lines = Vec::new();
-        for row in own {
+        // A multirange type goes with its range type, so that only that is named.
+        let is_own_type = |row: &PgShdepend| (row.classid, row.deptype) == (class::TYPE, 'o');
+        let mut implied = std::collections::BTreeSet::new();
+        for row in own
+            .iter()
+            .filter(|row| is_own_type(row) && redoubt_version::Behavior::MultirangesFollowRanges.is_on())
+        {
+            implied.extend(
+                self.view()
+                    .range_type(row.objid)?
+                    .map(|range| range.multirange)
+                    .filter(|oid| *oid != row.objid),
+            );
+        }
+        for row in own.iter().filter(|row| !(is_own_type(row) && implied.contains(&row.objid))) {
             let object = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
             let object = self.describe(object)?;
             lines.push(match row.deptype {

@@ -113,13 +113,7 @@ pub fn validate_options(options: &[&str], catalog: Oid) -> PgResult<()> {
         class::USER_MAPPING => "user, password, sslpassword",
         _ => "",
     };
-    check_foreign_names(options, known, code::FDW_OPTION_NAME_NOT_FOUND).map_err(|error| {
-        if known.is_empty() || !Behavior::RevisedDblinkErrors.is_on() {
-            error
-        } else {
-            PgError::new(error.code(), error.message())
-        }
-    })
+    check_foreign_names(options, known, code::FDW_OPTION_NAME_NOT_FOUND)
 }
 
 pub(super) fn is_lost(error: &PgError) -> bool {

@@ -59,6 +59,14 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
         let message = format!("cast from type {} to type {} already exists", shown(source)?, shown(target)?);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
+    let mut needs = vec![ObjectAddress::type_(source), ObjectAddress::type_(target)];
+    for function in function.iter().filter(|_| redoubt_version::Behavior::CastsDependOnCasts.is_on()) {
+        for (from, to) in [(source, function.proargtypes[0]), (function.prorettype, target)] {
+            if from != to && catalog.cast(from, to)?.is_some() {
+                needs.push(cast_between(&scope, from, to)?);
+            }
+        }
+    }
     let function = function.map_or(0, |function| function.oid);
     let ddl = Ddl::new(scope.store(), &scope.path);
     let row = PgCast {
@@ -77,11 +85,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
             CastMethod::Function(_) => 'f',
         },
     };
-    let needs = [
-        ObjectAddress::type_(source),
-        ObjectAddress::type_(target),
-        ObjectAddress::new(class::PROC, function),
-    ];
+    needs.insert(2, ObjectAddress::new(class::PROC, function));
     ddl.create_object(&row, row.oid, &ObjectTies { needs: &needs, ..ObjectTies::default() })
 }
 

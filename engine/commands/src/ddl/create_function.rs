@@ -62,7 +62,7 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     )?;
     if makes_shell {
         // It was just said that there is no such type.
-        parameters.shells.retain(|(used, _)| *used == Use::Argument);
+        parameters.shells.retain(|(used, ..)| *used == Use::Argument);
     }
     note_shells(&scope, &parameters, language.oid)?;
 
@@ -136,14 +136,20 @@ fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, lang
 
 /// Only functions of the server itself can be about types that are not defined yet.
 fn note_shells(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
-    for (used, oid) in &parameters.shells {
+    for (used, oid, pos) in &parameters.shells {
         let shown = scope.catalog().format_type(*oid, None, &scope.path)?;
         if language == SQL_LANGUAGE {
             let does = if *used == Use::Argument { "accept" } else { "return" };
             return Err(invalid(format!("SQL function cannot {does} shell type {shown}")));
         }
+        let pos = Some(*pos).filter(|_| {
+            *used == Use::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_on()
+        });
         let used = if *used == Use::Argument { "argument" } else { "return" };
-        scope.tx.note(code::WRONG_OBJECT_TYPE, format!("{used} type {shown} is only a shell"));
+        let message = format!("{used} type {shown} is only a shell");
+        scope.tx.notice(
+            PgError::report(redoubt_error::Severity::Notice, code::WRONG_OBJECT_TYPE, message).at(pos),
+        );
     }
     Ok(())
 }

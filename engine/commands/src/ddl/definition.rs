@@ -66,6 +66,9 @@ impl<'a> Definition<'a> {
     pub(super) fn type_name(&self, name: &str, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
         let Some(option) = self.get(name) else { return Ok(None) };
         match &option.value {
+            Some(DefValue::Type(like)) if name == "like" => type_of(like, scope)
+                .map(Some)
+                .map_err(|error| super::revised_position(error.at(Some(like.pos)))),
             Some(DefValue::Type(name)) => type_of(name, scope).map(Some),
             Some(DefValue::String(text)) => {
                 type_of(&TypeName::plain(plain(text, option.pos), Vec::new()), scope).map(Some)

@@ -324,7 +324,6 @@ impl<'a> Said<'a> {
     }
 
     fn take(&mut self, constraint: &'a ColumnConstraint) -> PgResult<()> {
-        check_attributes(&constraint.attributes)?;
         match &constraint.kind {
             ColumnConstraintKind::Default(expr) => {
                 if self.default.replace(expr).is_some() {

@@ -31,8 +31,8 @@ pub(super) struct Parameters {
     pub returns_set: bool,
     /// What the defaults refer to.
     pub referenced: Vec<ObjectAddress>,
-    /// Types of which nothing is known yet, with what they are the type of.
-    pub shells: Vec<(Use, Oid)>,
+    /// Types of which nothing is known yet, with what they are the type of and where they are named.
+    pub shells: Vec<(Use, Oid, usize)>,
 }
 
 /// What a signature uses a type for.
@@ -62,6 +62,8 @@ impl Parameters {
         let mut outputs = Vec::new();
         let mut defaults: Vec<Arc<str>> = Vec::new();
         for parameter in &create.params {
+            let placed = |error: PgError| super::revised_position(error.at(Some(parameter.pos)));
+            let invalid = |message| placed(invalid(message));
             if parameter.type_name.setof {
                 return Err(match create.is_procedure {
                     true => invalid("procedures cannot accept set arguments"),
@@ -103,7 +105,7 @@ impl Parameters {
                 outputs.push(oid);
             }
             let name: Arc<str> = parameter.name.as_ref().map_or_else(|| "".into(), |name| name.name.clone());
-            check_name(&name, mode, &names, &modes)?;
+            check_name(&name, mode, &names, &modes).map_err(placed)?;
             all.push(oid);
             modes.push(mode);
             names.push(name);
@@ -136,7 +138,7 @@ impl Parameters {
     /// A type that may still be a shell, as those are whose functions come first.
     fn type_or_shell(&mut self, name: &TypeName, used: Use, scope: &StatementScope<'_>) -> PgResult<Oid> {
         if let Some(shell) = shell_type(name, scope)? {
-            self.shells.push((used, shell));
+            self.shells.push((used, shell, name.pos));
             return Ok(shell);
         }
         type_of(name, scope).map_err(|error| match used {

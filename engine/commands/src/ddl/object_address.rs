@@ -201,6 +201,7 @@ fn named(
                 exactly::<2>(args, "argument")?;
             }
             let parameter = |type_name| FunctionParameter {
+                pos: 0,
                 name: None,
                 mode: ParameterMode::Default,
                 type_name,

@@ -94,7 +94,12 @@ pub(super) fn inherit_index(
     for own in scope.catalog().indexes_of(&table)? {
         let free = (is_new || own.row.indisvalid) && ddl.parents_of(own.oid)?.is_empty();
         let as_key = ddl.constraint_of_index(own.oid)?;
-        if free && (constraint.is_none() || as_key.is_some()) && is_alike(&scope, parent, &own)? {
+        let is_as_strict = own.row.indisprimary || !parent.row.indisprimary;
+        if free
+            && is_as_strict
+            && (constraint.is_none() || as_key.is_some())
+            && is_alike(&scope, parent, &own)?
+        {
             return attach_index(tx, own.oid, parent.oid);
         }
     }
@@ -197,7 +202,10 @@ pub(super) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
     }
     let lacks_key =
         ddl.constraint_of_index(parent.oid)?.is_some() && ddl.constraint_of_index(own.oid)?.is_none();
-    if !(lacks_key && index.row.indisunique || is_alike(&scope, &whole, &index)?) {
+    let is_not_null = |attnum: i16| attnum > 0 && table.desc.attrs[attnum as usize - 1].not_null;
+    let is_as_strict = !whole.row.indisprimary
+        || index.columns[..index.key_columns].iter().all(|column| is_not_null(column.attnum));
+    if !(lacks_key && index.row.indisunique || is_as_strict && is_alike(&scope, &whole, &index)?) {
         return refuse(code::INVALID_OBJECT_DEFINITION, "The index definitions do not match.".into());
     }
     if lacks_key {
@@ -306,7 +314,6 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
         && parent.method == own.method
         && parent.key_columns == own.key_columns
         && parent.row.indisunique == own.row.indisunique
-        && (own.row.indisprimary || !parent.row.indisprimary)
         && one.exclusion_operators(parent.oid) == other.exclusion_operators(own.oid)
         && parent.row.indimmediate == own.row.indimmediate
         && parent.row.indnullsnotdistinct == own.row.indnullsnotdistinct

@@ -12,6 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{AlterSequence, CreateSequence, ObjectName, SequenceOption, TypeName};
+use redoubt_statement::object_names::cannot_open;
 use redoubt_statement::object_names::relation_words;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::scope::StatementScope;
@@ -98,8 +99,7 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
     }
     let sequence = scope.relation_named(&alter.name)?;
     if sequence.kind != 'S' {
-        let message = format!("\"{}\" is not a sequence", sequence.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+        return Err(cannot_open(&sequence.name, sequence.kind, "is not a sequence"));
     }
     check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
     if tx.lock_relation(&scope, sequence.oid, LockMode::ShareRowExclusive)? {

@@ -545,7 +545,15 @@ pub(crate) static INT2VECTOR_IO: TypeIo = TypeIo {
 
 fn vector_input(elem_type: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let items = text.split(is_c_space).filter(|item| !item.is_empty());
-    let elems = items.map(|item| io::input(elem_type, -1, item, env)).collect::<PgResult<_>>()?;
+    // The error about an OID quotes what follows its digits.
+    let blamed = |item: &str, error: PgError| {
+        let rest = item.trim_start_matches(|c: char| c.is_ascii_digit());
+        let has_tail = elem_type == types::OID && !rest.is_empty();
+        has_tail.then(|| io::input(elem_type, -1, rest, env).err()).flatten().unwrap_or(error)
+    };
+    let elems = items
+        .map(|item| io::input(elem_type, -1, item, env).map_err(|error| blamed(item, error)))
+        .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::vector(elem_type, elems).into()))
 }
 

@@ -15,6 +15,8 @@ const MAX_ENTITY_DEPTH: usize = 16;
 const EXPANSION_BYTES: usize = 1 << 20;
 const CONTEXT_CHARS: usize = 80;
 
+pub(super) const BAD_DECLARATION: &str = "invalid XML declaration";
+
 /// What is wrong with a text, if anything. Content may have text and any number of elements at its top, unless it has a
 /// document type.
 pub(super) fn flaws(text: &str, is_document: bool) -> PgResult<Option<String>> {
@@ -132,7 +134,7 @@ impl<'t> Parser<'t> {
             Event::Decl(found) => {
                 let standalone = found.standalone().map(Result::unwrap_or_default);
                 if found.version().is_err() || !matches!(standalone.as_deref(), None | Some(b"yes" | b"no")) {
-                    self.fail(at, "invalid XML declaration");
+                    self.fail(at, BAD_DECLARATION);
                 }
             }
             Event::PI(_) => {

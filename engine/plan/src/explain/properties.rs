@@ -57,6 +57,8 @@ pub(super) enum Property {
     Milliseconds(f64),
     /// The text format has it only if it is true.
     Flag(bool),
+    /// One that the text format lacks.
+    Switch(bool),
 }
 
 /// What comes after the plan.
@@ -168,6 +170,7 @@ impl<'a> Explainer<'a> {
             properties: disabled
                 .into_iter()
                 .chain(self.output(node)?)
+                .chain(self.inner_unique(&node.kind))
                 .chain(self.details(node, stats)?)
                 .collect(),
             children: Vec::new(),
@@ -215,6 +218,19 @@ impl<'a> Explainer<'a> {
             view.children.push(child);
         }
         Ok(view)
+    }
+
+    fn inner_unique(&self, kind: &NodeKind) -> Option<(&'static str, Property)> {
+        let is_unique = match kind {
+            NodeKind::NestedLoop(join) => join.single_match,
+            NodeKind::HashJoin(join) => join.single_match,
+            NodeKind::MergeJoin(join) => join.single_match,
+            _ => return None,
+        };
+        Some((
+            "Inner Unique",
+            if self.options.verbose { Property::Flag(is_unique) } else { Property::Switch(is_unique) },
+        ))
     }
 
     /// A node's type, its line, and the line's words as properties.

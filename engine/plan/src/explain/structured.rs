@@ -77,7 +77,7 @@ fn field<'a>((name, property): &'a (&str, Property)) -> (&'a str, Value<'a>) {
     let value = match property {
         Property::Text(text) | Property::Line(text) => Value::Text(text),
         Property::Word(text) => Value::Text(text),
-        Property::Flag(flag) => Value::Bare(flag.to_string()),
+        Property::Flag(flag) | Property::Switch(flag) => Value::Bare(flag.to_string()),
         Property::Milliseconds(ms) => Value::Bare(format!("{ms:.3}")),
         Property::List(items) => Value::Texts(items),
         Property::Count(count) | Property::Part(count) => Value::Bare(count.to_string()),

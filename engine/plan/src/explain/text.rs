@@ -58,7 +58,11 @@ fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
                 continue;
             }
             Property::Flag(true) => "true".into(),
-            Property::Flag(false) | Property::Part(_) | Property::Word(_) | Property::Milliseconds(_) => {
+            Property::Flag(false)
+            | Property::Switch(_)
+            | Property::Part(_)
+            | Property::Word(_)
+            | Property::Milliseconds(_) => {
                 continue;
             }
         };

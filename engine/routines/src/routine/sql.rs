@@ -405,6 +405,8 @@ fn run(
         let Some(last) = function.statements.len().checked_sub(1) else {
             return match function.shape {
                 Shape::Void => Ok(()),
+                _ if redoubt_version::Behavior::EmptyBodyContext.is_on() => Err(no_rows(&function.declared)
+                    .context(format!("SQL function \"{}\" during startup", function.row.proname))),
                 _ => Err(no_rows(&function.declared)),
             };
         };

@@ -30,7 +30,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "be_lo_open": |env, _, args| open(env, args[0].as_oid()?, args[1].as_int4()?);
     "be_lo_close": |env, _, args| close(env, args);
     "be_loread": |env, _, args| with(env, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
-    "be_lowrite": |env, _, args| with(env, args, |object| object.write(env, args[1].as_bytes()?));
+    "be_lowrite": |env, _, args| with_writable(env, "lowrite", args, |object| object.write(env, args[1].as_bytes()?));
     "be_lo_lseek": |env, _, args| with(env, args, |object| {
         object.seek(env, args[1].as_int4()?.into(), args[2].as_int4()?)?.narrow_position("lo_lseek")
     });
@@ -39,8 +39,8 @@ pub(super) const BUILTINS: Family = session_functions! {
     });
     "be_lo_tell": |env, _, args| with(env, args, |object| object.narrow_position("lo_tell"));
     "be_lo_tell64": |env, _, args| with(env, args, |object| Ok(Datum::Int8(object.position as i64)));
-    "be_lo_truncate": |env, _, args| with(env, args, |object| object.truncate(env, args[1].as_int4()?.into()));
-    "be_lo_truncate64": |env, _, args| with(env, args, |object| object.truncate(env, args[1].as_int8()?));
+    "be_lo_truncate": |env, _, args| with_writable(env, "lo_truncate", args, |object| object.truncate(env, args[1].as_int4()?.into()));
+    "be_lo_truncate64": |env, _, args| with_writable(env, "lo_truncate64", args, |object| object.truncate(env, args[1].as_int8()?));
 };
 
 const INV_WRITE: i32 = 0x2_0000;
@@ -197,10 +197,7 @@ impl Open {
 
 /// Changes catalogs in the middle of a statement, which then goes on as the command that it was.
 fn change<T>(env: &Env<'_>, function: &str, run: impl FnOnce(Ddl<'_>) -> PgResult<T>) -> PgResult<T> {
-    if env.tx.settings.bool(Parameter::TransactionReadOnly) {
-        let message = format!("cannot execute {function}() in a read-only transaction");
-        return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
-    }
+    check_writable(env, function)?;
     let (txn, scope) = (env.tx.txn(), StatementScope::new(env.tx, env.scope.snapshot.clone())?);
     let command = txn.command();
     txn.advance_command()?;
@@ -275,6 +272,7 @@ fn get(env: &Env<'_>, oid: Oid, start: i64, length: i32) -> PgResult<Datum> {
 }
 
 fn put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
+    check_writable(env, "lo_put")?;
     Open::new(env, oid, INV_WRITE)?
         .change(env, "lo_put", |ddl| ddl.write_large_object(oid, offset(start, "seek")?, bytes))?;
     Ok(Datum::Void)
@@ -310,6 +308,24 @@ fn with<T>(env: &Env<'_>, args: &[Datum], run: impl FnOnce(&mut Open) -> PgResul
     run(found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("invalid large-object descriptor: {number}"))
     })?)
+}
+
+fn with_writable<T>(
+    env: &Env<'_>,
+    function: &str,
+    args: &[Datum],
+    run: impl FnOnce(&mut Open) -> PgResult<T>,
+) -> PgResult<T> {
+    check_writable(env, function)?;
+    with(env, args, run)
+}
+
+fn check_writable(env: &Env<'_>, function: &str) -> PgResult<()> {
+    if env.tx.settings.bool(Parameter::TransactionReadOnly) {
+        let message = format!("cannot execute {function}() in a read-only transaction");
+        return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
+    }
+    Ok(())
 }
 
 fn is_unchecked(env: &Env<'_>) -> bool {

@@ -117,6 +117,7 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
             elements = array.elems.clone();
             &elements[..]
         }
+        (true, Some(Datum::Null)) => return Ok(Datum::Bool(false)),
         _ => &args[3..],
     };
     if values.len() != key.columns.len() {

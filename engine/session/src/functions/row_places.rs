@@ -9,6 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
 use redoubt_functions::{CallContext, Datum, Oid, TidValue, io, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::object_names::cannot_open;
 use redoubt_statement::scope::analysis;
 use redoubt_txn::LockMode;
 
@@ -34,7 +35,7 @@ fn follow(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgResult<TidVa
     match relation.class.relkind {
         'r' | 'm' | 'S' => {}
         'v' => return follow(env, table_of_view(env, &relation)?, place),
-        'i' | 'I' => return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is an index"))),
+        'i' | 'I' => return Err(cannot_open(&relation.name, relation.kind, "is an index")),
         _ => {
             let schema = env.catalog.namespace_by_oid(relation.namespace)?.ok_or_else(missing)?;
             return Err(refusal(&format!(

@@ -170,6 +170,7 @@ pub struct FunctionParameter {
     pub mode: ParameterMode,
     pub type_name: TypeName,
     pub default: Option<Expr>,
+    pub pos: usize,
 }
 
 /// IN, OUT, INOUT, VARIADIC, TABLE.

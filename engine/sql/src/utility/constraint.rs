@@ -9,6 +9,14 @@ use sqlparser::tokenizer::Token;
 impl Cursor<'_> {
     /// What stands behind a column's type: COLLATE and constraints (ColQualList).
     pub(super) fn column_qualifiers(&mut self) -> PgResult<(Option<ObjectName>, Vec<ColumnConstraint>)> {
+        self.qualifiers(false)
+    }
+
+    /// The same for a column or a domain.
+    pub(super) fn qualifiers(
+        &mut self,
+        of_domain: bool,
+    ) -> PgResult<(Option<ObjectName>, Vec<ColumnConstraint>)> {
         let mut collation = None;
         let mut constraints: Vec<ColumnConstraint> = Vec::new();
         loop {
@@ -20,6 +28,9 @@ impl Cursor<'_> {
                 }
                 collation = Some(self.any_name()?);
                 continue;
+            }
+            if of_domain {
+                self.refuse_domain_attribute()?;
             }
             if self.column_constraint_attribute(&mut constraints)?
                 || self.column_enforcement(&mut constraints)?
@@ -40,6 +51,18 @@ impl Cursor<'_> {
                 None => return Ok((collation, constraints)),
             }
         }
+    }
+
+    fn refuse_domain_attribute(&mut self) -> PgResult<()> {
+        let pos = Behavior::DefinitionErrorPositions.is_on().then(|| self.pos());
+        let (code, what) = if self.at("initially") || self.at_nth(usize::from(self.at("not")), "deferrable") {
+            (code::FEATURE_NOT_SUPPORTED, "deferrability")
+        } else if self.enforcement().is_some() {
+            (code::INVALID_OBJECT_DEFINITION, "enforceability")
+        } else {
+            return Ok(());
+        };
+        Err(PgError::new(code, format!("specifying constraint {what} not supported for domains")).at(pos))
     }
 
     /// DEFERRABLE and INITIALLY apply to the foreign key, unique or primary key before them.

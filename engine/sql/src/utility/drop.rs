@@ -205,6 +205,7 @@ impl Cursor<'_> {
                 false => self.type_name()?,
             };
             args.push(FunctionParameter {
+                pos: type_name.pos,
                 name: None,
                 mode: ParameterMode::Default,
                 type_name,

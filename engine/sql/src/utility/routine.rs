@@ -20,9 +20,10 @@ impl Cursor<'_> {
             if self.eat("table") {
                 self.expect_lparen()?;
                 params.extend(self.comma_list(|c| {
+                    let pos = c.pos();
                     let name = Some(c.type_function_name()?);
                     let type_name = c.function_type()?;
-                    Ok(FunctionParameter { name, mode: ParameterMode::Table, type_name, default: None })
+                    Ok(FunctionParameter { name, mode: ParameterMode::Table, type_name, default: None, pos })
                 })?);
                 self.expect_rparen()?;
                 returns_table = true;
@@ -96,6 +97,7 @@ impl Cursor<'_> {
 
     /// `[mode] [name] type [DEFAULT expr]`.
     pub(super) fn function_parameter(&mut self, with_default: bool) -> PgResult<FunctionParameter> {
+        let pos = self.pos();
         let mode = self.parameter_mode();
         let mut name = None;
         if self.at_parameter_name() {
@@ -111,7 +113,7 @@ impl Cursor<'_> {
             }
             false => None,
         };
-        Ok(FunctionParameter { name, mode, type_name, default })
+        Ok(FunctionParameter { name, mode, type_name, default, pos })
     }
 
     fn parameter_mode(&mut self) -> ParameterMode {
@@ -305,7 +307,7 @@ impl Cursor<'_> {
         let name = self.any_name()?;
         self.eat("as");
         let type_name = self.type_name()?;
-        let (collation, constraints) = self.column_qualifiers()?;
+        let (collation, constraints) = self.qualifiers(true)?;
         Ok(UtilityStatement::CreateDomain(CreateDomain { name, type_name, collation, constraints }))
     }
 

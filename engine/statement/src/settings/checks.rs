@@ -59,7 +59,9 @@ impl Settings {
                 None => Err(invalid_value(definition, text)),
             },
             Parameter::DefaultTableAccessMethod if text.is_empty() => {
-                Err(invalid_value(definition, text).detail("default_table_access_method cannot be empty."))
+                let quote = redoubt_version::Behavior::QuotedAccessMethodSetting.choose("\"", "");
+                Err(invalid_value(definition, text)
+                    .detail(format!("{quote}default_table_access_method{quote} cannot be empty.")))
             }
             Parameter::PlpgsqlExtraErrors | Parameter::PlpgsqlExtraWarnings => {
                 let known = ["none", "all", "shadowed_variables", "strict_multi_assignment", "too_many_rows"];

@@ -73,6 +73,7 @@ impl Family<'_, '_> {
 
     fn number(&self, member: &FamilyMember) -> PgResult<i16> {
         let most = match (IndexMethod::behind(self.method.oid), member.is_operator) {
+            (BTREE, false) if redoubt_version::Behavior::SkipSupportFunctions.is_on() => 6,
             (BTREE, _) => 5,
             (HASH | BLOOM, true) => 1,
             (_, true) => i16::MAX,
@@ -258,14 +259,20 @@ impl Family<'_, '_> {
 }
 
 fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) -> PgResult<()> {
+    let btree = redoubt_version::Behavior::SkipSupportFunctions.choose("ordering ", "btree ");
+    let kind = if method == BTREE && number < 6 { btree } else { "" };
     let (what, (count, takes), (result, gives)) = match (method, number) {
-        (BTREE, 1) => ("btree comparison functions", (2, "two arguments"), (types::INT4, "integer")),
-        (BTREE, 2) => ("btree sort support functions", (1, "one argument"), (types::VOID, "void")),
-        (BTREE, 3) => ("btree in_range functions", (5, "five arguments"), (types::BOOL, "boolean")),
+        (BTREE, 1) => ("comparison functions", (2, "two arguments"), (types::INT4, "integer")),
+        (BTREE, 2) => ("sort support functions", (1, "one argument"), (types::VOID, "void")),
+        (BTREE, 3) => ("in_range functions", (5, "five arguments"), (types::BOOL, "boolean")),
         (BTREE, 4) if is_cross_type => {
-            return Err(invalid("btree equal image functions must not be cross-type"));
+            return Err(invalid(format!("{kind}equal image functions must not be cross-type")));
         }
-        (BTREE, 4) => ("btree equal image functions", (1, "one argument"), (types::BOOL, "boolean")),
+        (BTREE, 4) => ("equal image functions", (1, "one argument"), (types::BOOL, "boolean")),
+        (BTREE, 6) if is_cross_type => {
+            return Err(invalid("btree skip support functions must not be cross-type"));
+        }
+        (BTREE, 6) => ("btree skip support functions", (1, "one argument"), (types::VOID, "void")),
         (HASH, 1) => ("hash function 1", (1, "one argument"), (types::INT4, "integer")),
         (HASH, 2) => ("hash function 2", (2, "two arguments"), (types::INT8, "bigint")),
         (BTREE | HASH, _) if is_cross_type => {
@@ -281,9 +288,9 @@ fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) 
         _ => return Ok(()),
     };
     if row.pronargs != count {
-        return Err(invalid(format!("{what} must have {takes}")));
+        return Err(invalid(format!("{kind}{what} must have {takes}")));
     }
-    if row.prorettype == result { Ok(()) } else { Err(invalid(format!("{what} must return {gives}"))) }
+    if row.prorettype == result { Ok(()) } else { Err(invalid(format!("{kind}{what} must return {gives}"))) }
 }
 
 fn word(is_operator: bool) -> &'static str {
