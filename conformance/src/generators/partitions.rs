@@ -12,7 +12,7 @@ const QUERIES_PER_SCHEMA: usize = 40;
 const TABLES: [&str; 3] = ["p", "q", "r"];
 /// Keys are below this.
 const KEYS: usize = 12;
-const SETTINGS: [(&str, usize); 9] = [
+const SETTINGS: [(&str, usize); 8] = [
     ("enable_partitionwise_join = on", 90),
     ("enable_partitionwise_aggregate = on", 80),
     ("enable_hashjoin = off", 30),
@@ -20,7 +20,6 @@ const SETTINGS: [(&str, usize); 9] = [
     ("enable_hashagg = off", 30),
     ("enable_seqscan = off", 20),
     ("random_page_cost = 0", 30),
-    ("redoubt.recheck_all_rows = on", 50),
     ("redoubt.datafusion_above_cost = 0", 15),
 ];
 

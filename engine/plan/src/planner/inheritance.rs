@@ -398,17 +398,6 @@ impl LevelPlanner<'_, '_> {
         if children.len() == 1 {
             return Ok(self.appended(range, children, RelSet::new(), order, Vec::new()));
         }
-        self.merged_as(RelSet::single(range), range, children, order)
-    }
-
-    /// The same for several paths that deliver the columns of `relids`.
-    pub(super) fn merged_as(
-        &self,
-        relids: RelSet,
-        range: usize,
-        children: Vec<Rc<Path>>,
-        order: Vec<PathKey>,
-    ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
         let comparison = 2.0 * settings.cpu_operator_cost;
         let count = children.len() as f64;
@@ -416,9 +405,9 @@ impl LevelPlanner<'_, '_> {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
         let startup = comparison * count * levels;
         let run = rows * (comparison * levels + 0.5 * settings.cpu_tuple_cost);
-        let keys = self.sort_items(&order, &relids)?;
+        let keys = self.sort_items(&order, &RelSet::single(range))?;
         Ok(Path {
-            relids,
+            relids: RelSet::single(range),
             outer: RelSet::new(),
             rows,
             startup: startup + children.iter().map(|child| child.startup).sum::<f64>(),

@@ -10,9 +10,9 @@ use super::equivalence::strip_relabel;
 use super::index_paths::over_range;
 use super::inspect;
 use super::level::{BaseKind, JoinRel, LevelPlanner};
-use super::path::{self, Path, PathKey, order_satisfies};
+use super::path::{self, Path};
 use super::relset::RelSet;
-use crate::facts::{PartitionFacts, Rewrite, TreeTable};
+use crate::facts::{PartitionFacts, TreeTable};
 use crate::partition::PartitionStrategy;
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
@@ -126,39 +126,17 @@ impl LevelPlanner<'_, '_> {
             && self.builder.ctx.catalog.strategy(operator, column.family)?.is_some())
     }
 
-    /// The ways to get the rows of all these parts: one part after the other, or merged if some part has the order anyway.
-    fn reunited(&self, parts: &[&[Rc<Path>]], rows: f64, order: &[PathKey]) -> PgResult<Vec<Path>> {
-        let (mut found, mut choices) = (Vec::new(), vec![path::cheapest_total as Choice]);
-        choices.extend((self.fraction > 0.0).then_some(path::cheapest_startup as Choice));
-        let has_order = |path: &Rc<Path>| path.outer.is_empty() && order_satisfies(&path.order, order);
-        let merges = !order.is_empty()
-            && self.builder.allows(Rewrite::OrderedAppend)
-            && parts.iter().any(|paths| paths.iter().any(has_order));
-        for choose in choices {
-            let chosen = parts.iter().map(|paths| choose(paths).cloned());
-            let Some(children) = chosen.collect::<Option<Vec<_>>>() else { continue };
+    /// The ways to get the rows of all these parts, one part after the other. They cannot be merged: a join or a grouping
+    /// expects its inputs' slots to stay as it left them.
+    fn reunited(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
+        let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);
             let items = relids.intersection(&self.from);
             let item = items.iter().chain(self.from.iter()).next().expect("parts are made of tables");
-            if merges {
-                let mut sorted = Vec::with_capacity(parts.len());
-                for paths in parts {
-                    let free = Vec::from_iter(paths.iter().filter(|path| path.outer.is_empty()).cloned());
-                    sorted.push(
-                        choose(&self.in_order(&free, order, 0.0)?).expect("any path can be sorted").clone(),
-                    );
-                }
-                found.push(Path {
-                    rows,
-                    width,
-                    ..self.merged_as(relids.clone(), item, sorted, order.to_vec())?
-                });
-            }
-            let all = self.appended(item, children, RelSet::new(), Vec::new(), Vec::new());
-            found.push(Path { relids, rows, width, ..all });
-        }
-        Ok(found)
+            Path { relids, rows, width, ..self.appended(item, children, RelSet::new(), Vec::new(), Vec::new()) }
+        };
+        let choices = [path::cheapest_total, path::cheapest_startup];
+        let choices = choices[..if self.fraction > 0.0 { 2 } else { 1 }].iter();
+        choices.filter_map(|choose| parts.iter().map(|paths| choose(paths).cloned()).collect()).map(appended).collect()
     }
 }
-
-type Choice = fn(&[Rc<Path>]) -> Option<&Rc<Path>>;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::planner::cost::clamp_rows;
-use crate::planner::path::AggregateSpec;
+use crate::planner::path::{AggregateSpec, PathKey};
 use redoubt_analyze::query::SortGroup;
 use redoubt_analyze::visit;
 
@@ -63,7 +63,7 @@ impl LevelPlanner<'_, '_> {
             )?);
         }
         let grouped = Vec::from_iter(grouped.iter().map(Vec::as_slice));
-        for path in self.reunited(&grouped, rows_of(paths), order.unwrap_or_default())? {
+        for path in self.reunited(&grouped, rows_of(paths)) {
             self.add(paths, path);
         }
         Ok(())

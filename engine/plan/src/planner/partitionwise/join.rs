@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
             parts.push(Part { rel, members: Vec::new() });
         }
         let paths = Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..]));
-        for path in self.reunited(&paths, rows, &self.wanted_order)? {
+        for path in self.reunited(&paths, rows) {
             let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
             path::add_path(&mut rel.paths, Rc::new(path), self.fraction > 0.0);
         }
@@ -94,7 +94,7 @@ impl LevelPlanner<'_, '_> {
         }
         let rows = parts.iter().map(|part| part.rel.rows).sum();
         let paths =
-            self.reunited(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows, &[])?;
+            self.reunited(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
         Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
     }
 
