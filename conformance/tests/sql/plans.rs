@@ -71,3 +71,18 @@ pub(crate) fn blocks(server: &Server, settings: &str, query: &str) -> u64 {
         .map(|name| plans[0]["Plan"][name].as_u64().unwrap())
         .sum()
 }
+
+#[test]
+fn few_rows_by_index_beat_a_scan_in_datafusion() {
+    let server = Server::start(&scratch_dir("plans").join("data"));
+    server.psql(
+        "CREATE TABLE t AS SELECT i * 7919 % 20000 k, i n, 'x'::char(200) pad FROM generate_series(1, 20000) i;
+         CREATE INDEX ON t (k); ANALYZE t",
+    );
+    for (rows, is_offloaded) in [(60, false), (2000, true)] {
+        let plan = server.psql(&format!(
+            "SET redoubt.datafusion_above_cost = 100; EXPLAIN SELECT sum(n) FROM t WHERE k < {rows}"
+        ));
+        assert_eq!(plan.contains("DataFusion"), is_offloaded, "{plan}");
+    }
+}

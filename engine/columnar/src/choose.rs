@@ -167,6 +167,34 @@ fn note_fetched(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
     }
 }
 
+/// How much less a plan's index scans cost if their pages are in memory, as DataFusion's columns are taken to be.
+pub fn saved_in_memory(plan: &Plan) -> f64 {
+    run_once(plan).map(|(root, _)| saved_by_run(plan, root)).sum()
+}
+
+fn saved_by_run(plan: &Plan, id: NodeId) -> f64 {
+    /// What a descent and a fetched row cost then.
+    const SEARCH_COST: f64 = 0.5;
+    const FETCH_COST: f64 = 0.2;
+    let estimate = |id: &NodeId| plan.nodes[id.index()].estimate;
+    let (total, kind) = (estimate(&id).total, &plan.nodes[id.index()].kind);
+    let saved = match kind {
+        NodeKind::IndexScan(scan) => total - SEARCH_COST - scan.fetched_rows * FETCH_COST,
+        NodeKind::BitmapHeapScan(scan) => total - SEARCH_COST - estimate(&scan.bitmap).rows * FETCH_COST,
+        NodeKind::NestedLoop(join) if !join.params.is_empty() => {
+            saved_by_run(plan, join.outer) + estimate(&join.outer).rows * saved_by_run(plan, join.inner)
+        }
+        _ => {
+            // A limit, a cache or a merge pays for only a part of its inputs.
+            let inputs = children(kind);
+            let paid =
+                (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
+            paid * inputs.iter().map(|input| saved_by_run(plan, *input)).sum::<f64>()
+        }
+    };
+    saved.min(total * (1.0 - CACHED_FACTOR)).max(0.0)
+}
+
 /// Whether a plan finds any rows by an index.
 pub fn uses_indexes(plan: &Plan) -> bool {
     run_once(plan).any(|(root, _)| has_index(plan, root))

@@ -55,7 +55,8 @@ mod window;
 pub use cache::{CachedTable, cached_tables, tables_in_use};
 pub use cache_file::cache_columns_in_file;
 pub use choose::{
-    INDEX_FACTOR, NAME, Rescans, offload_all, offload_parts, runs_subqueries_once, total_cost, uses_indexes,
+    INDEX_FACTOR, NAME, Rescans, offload_all, offload_parts, runs_subqueries_once, saved_in_memory,
+    total_cost, uses_indexes,
 };
 pub use distributed::{Peers, Readers, Sharing};
 pub use run::DataFusion;

@@ -108,6 +108,8 @@ pub struct IndexScan {
     pub conditions: Vec<IndexCondition>,
     /// The conditions as expressions, for EXPLAIN and for checking again.
     pub recheck: Filter,
+    /// How many rows the index is expected to find, before the filter.
+    pub fetched_rows: f64,
     /// Read from the high end.
     pub backward: bool,
     /// Columns come from the index entry where the page is all-visible: an index-only scan.

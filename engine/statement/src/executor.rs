@@ -5,7 +5,7 @@ use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
     DataFusion, INDEX_FACTOR, Peers, Rescans, Sharing, offload_all, offload_parts, runs_subqueries_once,
-    total_cost, uses_indexes, with_base_types,
+    saved_in_memory, total_cost, uses_indexes, with_base_types,
 };
 use redoubt_error::PgResult;
 use redoubt_functions::Env;
@@ -120,8 +120,11 @@ impl Transaction<'_> {
             offload_parts(replan(&self.columnar_settings())?, min_cost, &executor, has_indexes);
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
         // Look-ups are given up only if they would lose with all their pages in memory.
-        let factor = if look_ups > scans && has_indexes { INDEX_FACTOR } else { 1.0 };
-        let is_cheaper = total_cost(&other) - other_saved < (total_cost(&plan) - saved) * factor + rescans;
+        let by_rows = match look_ups > scans && has_indexes {
+            true => (total_cost(&plan) - saved) * INDEX_FACTOR,
+            false => total_cost(&plan) - saved - saved_in_memory(&plan),
+        };
+        let is_cheaper = total_cost(&other) - other_saved < by_rows + rescans;
         Ok(if is_another && is_cheaper { other } else { plan })
     }
 

@@ -392,6 +392,7 @@ impl LevelPlanner<'_, '_> {
         let unread = self.unread(range, index, restrictions, conditions);
         let (index, conditions) = (index.clone(), conditions.to_vec());
         let kind = PathKind::IndexScan {
+            fetched_rows: clamp_rows(index_cost.selectivity * base.tuples),
             range,
             index,
             conditions,

@@ -63,6 +63,7 @@ impl LevelPlanner<'_, '_> {
                 conditions: Vec::new(),
                 filter: filter.to_vec(),
                 backward: false,
+                fetched_rows: base.tuples,
                 index_only: false,
                 by_distance: Some(Box::new(order)),
                 unread: Vec::new(),

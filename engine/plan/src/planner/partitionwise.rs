@@ -133,10 +133,18 @@ impl LevelPlanner<'_, '_> {
             let (relids, width) = (children[0].relids.clone(), children[0].width);
             let items = relids.intersection(&self.from);
             let item = items.iter().chain(self.from.iter()).next().expect("parts are made of tables");
-            Path { relids, rows, width, ..self.appended(item, children, RelSet::new(), Vec::new(), Vec::new()) }
+            Path {
+                relids,
+                rows,
+                width,
+                ..self.appended(item, children, RelSet::new(), Vec::new(), Vec::new())
+            }
         };
         let choices = [path::cheapest_total, path::cheapest_startup];
         let choices = choices[..if self.fraction > 0.0 { 2 } else { 1 }].iter();
-        choices.filter_map(|choose| parts.iter().map(|paths| choose(paths).cloned()).collect()).map(appended).collect()
+        choices
+            .filter_map(|choose| parts.iter().map(|paths| choose(paths).cloned()).collect())
+            .map(appended)
+            .collect()
     }
 }

@@ -108,6 +108,7 @@ pub(crate) enum PathKind {
         conditions: Vec<IndexClause>,
         filter: Vec<Rc<Clause>>,
         backward: bool,
+        fetched_rows: f64,
         index_only: bool,
         by_distance: Option<Box<ByDistance>>,
         unread: Vec<i16>,

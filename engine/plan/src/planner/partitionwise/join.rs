@@ -93,8 +93,7 @@ impl LevelPlanner<'_, '_> {
             return self.rel_of_members(of.keys[0].item, &members);
         }
         let rows = parts.iter().map(|part| part.rel.rows).sum();
-        let paths =
-            self.reunited(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
+        let paths = self.reunited(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
         Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
     }
 
