@@ -1,4 +1,5 @@
-//! Points beside PostGIS: index builds, nearest neighbours, searches by radius, a join with polygons, and vector tiles.
+//! Points beside PostGIS: index builds, nearest neighbours, searches by radius, a join with polygons, vector tiles,
+//! a union and buffers.
 
 use super::pair::Pair;
 use super::{Run, Scenario, Size};
@@ -11,12 +12,17 @@ pub const SCENARIO: Scenario =
 const POINTS_PER_SCALE: u32 = 10_000;
 const SETTINGS: [&str; 2] = ["maintenance_work_mem=1GB", "jit=off"];
 
-/// Both servers get the same points, in ten degrees by ten, and 400 discs among them.
+/// Both servers get the same points, in ten degrees by ten, 400 discs among them, and 4,000 smaller ones that
+/// overlap. The coast is a ragged ring of 10,000 vertices.
 const LOAD: &str = "
     CREATE EXTENSION postgis;
     CREATE TABLE points AS SELECT id, ST_Transform(at, 3857) AS geom, at::geography AS geog
     FROM generate_series(1, :points) id, ST_Point(10 + hashint4(id) / 429496730::float8, 50 + hashint4(-id) / 429496730::float8, 4326) at;
-    CREATE TABLE areas AS SELECT id, ST_Buffer(geom, 20000) AS geom FROM points WHERE id <= 400";
+    CREATE TABLE areas AS SELECT id, ST_Buffer(geom, 20000) AS geom FROM points WHERE id <= 400;
+    CREATE TABLE discs AS SELECT ST_Buffer(geom, 12000) AS geom FROM points WHERE id <= 4000;
+    CREATE TABLE coast AS SELECT ST_MakePolygon(ST_MakeLine(ST_Point(reach * cos(angle), reach * sin(angle)) ORDER BY n)) AS geom
+    FROM generate_series(0, 10000) n, radians(n % 10000 * 0.036) angle,
+        abs(1000 + 100 * sin(7 * angle) + 20 * sin(61 * angle) + hashint4(n % 10000) / 5e9) reach";
 
 /// `:x` and `:y` lie between 0 and 999.
 const SEARCHES: [(&str, &str); 5] = [
@@ -30,7 +36,15 @@ const SEARCHES: [(&str, &str); 5] = [
          FROM points WHERE geom && ST_TileEnvelope(10, 530 + :x / 50, 335 + :y / 50)) p",
     ),
 ];
-const JOIN: &str = "SELECT count(*) FROM areas a JOIN points p ON ST_Contains(a.geom, p.geom)";
+/// Each gives a number, rounded to what both servers must agree on.
+const JOBS: [(&str, &str); 3] = [
+    ("points in polygons", "SELECT count(*) FROM areas a JOIN points p ON ST_Contains(a.geom, p.geom)"),
+    ("union", "SELECT round(ST_Area(ST_Union(geom)) / 1e6) FROM discs"),
+    (
+        "buffers",
+        "SELECT round(sum(ST_Area(ST_Buffer(geom, width))) / 1e4) FROM coast, unnest('{-10, 2, 10, 50}'::float8[]) width",
+    ),
+];
 
 fn measure(run: &mut Run<'_>) -> Result<(), String> {
     let theirs = Peer::start(
@@ -57,9 +71,9 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
             pair.in_turns(round, |port| run.tps(port, &["-f", &script]))
         })?;
     }
-    check_same(run, &pair, JOIN)?;
-    rounds(run, "points in polygons", "ms", |run, round| {
-        pair.time_ms(run, round, &format!("{JOIN} HAVING count(*) < 0"))
+    JOBS.into_iter().try_for_each(|(name, sql)| {
+        check_same(run, &pair, sql)?;
+        rounds(run, name, "ms", |run, round| pair.time_ms(run, round, &format!("SELECT WHERE ({sql}) < 0")))
     })
 }
 
