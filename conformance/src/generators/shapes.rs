@@ -11,7 +11,7 @@ use crate::dice::Dice;
 use crate::side_by_side::{Answers, SideBySide, compare, rows};
 use crate::{Tally, Target, copy_with_postgis, scratch_dir, unused_port};
 use questions::{Agreement, Questions};
-use random::{Space, shape};
+use random::{Space, dimensions, shape};
 
 pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
 
@@ -22,15 +22,22 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let home = scratch_dir("postgis");
     let mut postgis = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
     postgis.start_fresh()?;
-    let both = SideBySide::new(&Servers { their_port: postgis.port, ..*servers }, questions::SET_UP)?;
+    let mut both = SideBySide::new(&Servers { their_port: postgis.port, ..*servers }, questions::SET_UP)?;
+    if let Some(refusal) =
+        both.theirs.query(questions::SET_UP_POSTGIS).iter().find(|message| message.kind == b'E')
+    {
+        return Err(format!("PostGIS: {}", refusal.error()));
+    }
     let mut run = Run { both, dice: Dice::new(seed), tally: Tally::default() };
     for _ in 0..cases {
         let space = Space::random(&mut run.dice);
-        let [a, b] = [run.valid_shape(space)?, run.valid_shape(space)?];
+        let (dims, depth) = (dimensions(&mut run.dice), *run.dice.pick(&[0, 0, 2]));
+        let [a, b] = [run.valid_shape(space, dims, depth)?, run.valid_shape(space, dims, depth)?];
         let lists = match space {
-            Space::Grid => &[questions::PLANAR][..],
-            Space::Plane { .. } => &[questions::PLANAR, questions::WITHOUT_TIES],
-            Space::Globe { .. } => &[questions::GEODETIC],
+            Space::Globe { .. } => &[questions::GEODETIC][..],
+            _ if depth > 0 => &[questions::STRUCTURE, questions::COLLECTIONS],
+            Space::Grid => &[questions::STRUCTURE, questions::PLANAR],
+            Space::Plane { .. } => &[questions::STRUCTURE, questions::PLANAR, questions::WITHOUT_TIES],
         };
         lists.iter().for_each(|list| run.ask(list, &format!("(SELECT {a} a, {b} b) shapes")));
         let table = space.table();
@@ -52,9 +59,9 @@ struct Run {
 
 impl Run {
     /// Draws until PostGIS calls a shape valid. Each draw tests validation and repair.
-    fn valid_shape(&mut self, space: Space) -> Result<String, String> {
+    fn valid_shape(&mut self, space: Space, dims: &str, depth: usize) -> Result<String, String> {
         loop {
-            let shape = shape(&mut self.dice, space);
+            let shape = shape(&mut self.dice, space, dims, depth);
             if let Space::Globe { .. } = space {
                 return Ok(shape);
             }
@@ -90,10 +97,9 @@ impl Run {
             }
             (Agreement::PointSet(tolerance), ..) => {
                 rows(
-                    &self
-                        .both
-                        .theirs
-                        .query(&format!("SELECT same_points('{theirs}', '{ours}', {tolerance})")),
+                    &self.both.theirs.query(&format!(
+                        "SELECT same_points(filled('{theirs}'), filled('{ours}'), {tolerance})"
+                    )),
                 ) == ["t"]
             }
             _ => false,
@@ -103,7 +109,8 @@ impl Run {
     /// Asks Redoubt alone, which must use its index when it may.
     fn search(&mut self) -> Result<(), String> {
         let space = Space::random(&mut self.dice);
-        let (probe, table) = (self.valid_shape(space)?, space.table());
+        let (dims, depth) = (dimensions(&mut self.dice), self.dice.roll(3));
+        let (probe, table) = (self.valid_shape(space, dims, depth)?, space.table());
         let conditions = if let Space::Globe { .. } = space {
             questions::GEODETIC_SEARCHES
         } else {

@@ -61,6 +61,56 @@ fn each_member_of_a_collection_is_related_in_its_own_dimension() {
 }
 
 #[test]
+fn boundary_node_rules_count_the_lines_that_end_at_a_point() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    for (lines, matrices) in [
+        ("(0 0,1 0)", "FF10F0FF2 FF10F0FF2 0F1FFFFF2 FF10F0FF2"),
+        ("(0 0,1 0,1 1,0 0)", "0F1FFFFF2 FF10FFFF2 FF10FFFF2 0F1FFFFF2"),
+        ("(0 0,1 0),(0 0,0 1),(0 0,1 1)", "FF10F0FF2 FF10F0FF2 FF10FFFF2 0F1FF0FF2"),
+    ] {
+        let by_rule = format!(
+            "SELECT string_agg(ST_Relate('MULTILINESTRING({lines})', 'POINT(0 0)', n), ' ') FROM generate_series(1, 4) n"
+        );
+        assert_eq!(server.psql(&by_rule).trim(), matrices, "{lines}");
+    }
+}
+
+/// B-trees, hash indexes and hash partitions hold on to these.
+#[test]
+fn values_keep_their_order_and_their_hashes() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    let sorted = [
+        ("POINT EMPTY", "-1990532064 6102562990955169016"),
+        ("CIRCULARSTRING(0 0,1 2,3 1)", "81320611 -8745501195320489851"),
+        ("SRID=3857;LINESTRINGM(-0.1 0 7,1e6 2e6 8)", "-1813136568 -4001879799451730923"),
+        ("SRID=4326;POINT(13.4 52.5 -3)", "-1001687805 7702738420890025840"),
+        ("POINT(1 2)", "811540607 4660102994827428420"),
+    ];
+    let hashes = |name: &str, values: &str| {
+        server.psql(&format!("SELECT {name}_hash(g) || ' ' || {name}_hash_extended(g, 1) FROM unnest('{{{values}}}'::{name}[]) g ORDER BY g"))
+    };
+    let shuffled = [3, 0, 4, 2, 1].map(|at| sorted[at].0).join(":");
+    assert_eq!(Vec::from_iter(hashes("geometry", &shuffled).lines()), sorted.map(|one| one.1));
+    assert_eq!(hashes("geography", sorted[3].0).trim(), sorted[3].1);
+}
+
+#[test]
+fn constraints_describe_a_column_of_any_name() {
+    let server = start();
+    server.psql(r#"CREATE EXTENSION postgis;
+        CREATE TABLE odd (a geometry CHECK (ST_SRID(a) = 3857 AND ST_NDims(a) = 4), b geometry CHECK (ST_SRID(b) IN (1, 2)));
+        SELECT AddGeometryColumn('odd', 'c"(st_srid(x) = y) = 1', 4326, 'POINT', 3, false)"#);
+    let described =
+        "SELECT concat_ws(' ', srid, coord_dimension, type) FROM geometry_columns ORDER BY f_geometry_column";
+    assert_eq!(
+        Vec::from_iter(server.psql(described).lines()),
+        ["3857 4 GEOMETRY", "0 2 GEOMETRY", "4326 3 POINT"]
+    );
+}
+
+#[test]
 fn dumps_go_to_postgis_and_back() {
     let theirs = match start_postgis() {
         Ok(target) => target,

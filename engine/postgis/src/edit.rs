@@ -76,9 +76,12 @@ fn moved(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
 }
 
 /// With just the ordinates that have a default here.
-fn forced(g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
-    let had = g.dims;
-    moved(Geometry { dims: Dims { z: z.is_some(), m: m.is_some() }, ..g }, |at| Coord {
+fn forced(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
+    let (had, dims) = (g.dims, Dims { z: z.is_some(), m: m.is_some() });
+    if dims != had {
+        collections::clear_empty(&mut g.shape);
+    }
+    moved(Geometry { dims, ..g }, |at| Coord {
         z: z.filter(|_| !had.z).unwrap_or(at.z),
         m: m.filter(|_| !had.m).unwrap_or(at.m),
         ..at

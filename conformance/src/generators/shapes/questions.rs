@@ -19,6 +19,22 @@ pub const SET_UP: &str = "
     CREATE TABLE globe (id serial, a geography);
     CREATE INDEX ON plane USING gist (a);
     CREATE INDEX ON globe USING gist (a);
+    CREATE FUNCTION filled(a geometry) RETURNS geometry RETURN a;
+    CREATE FUNCTION members(a geography) RETURNS SETOF geography LANGUAGE sql AS 'SELECT a';
+    CREATE FUNCTION united(a geometry) RETURNS geometry RETURN a";
+
+/// PostGIS 3.3.2 loses distances or crashes at an empty member, and cannot relate or overlay members that overlap.
+/// On the globe it overlooks a member inside a polygon. So it gets the same points in a simpler form, where Redoubt
+/// gets the collection.
+pub const SET_UP_POSTGIS: &str = "
+    CREATE OR REPLACE FUNCTION filled(a geometry) RETURNS geometry LANGUAGE sql AS $$
+        SELECT CASE WHEN ST_IsEmpty(a) OR ST_AsText(a) NOT LIKE '%EMPTY%' THEN a
+            WHEN GeometryType(a) LIKE 'MULTI%' THEN ST_CollectionExtract(a)
+            ELSE (SELECT ST_ForceCollection(ST_Collect(filled(ST_GeometryN(a, n)))) FROM generate_series(1, ST_NumGeometries(a)) n
+                  WHERE NOT ST_IsEmpty(ST_GeometryN(a, n))) END $$;
+    CREATE OR REPLACE FUNCTION members(a geography) RETURNS SETOF geography LANGUAGE sql AS $$
+        SELECT geom::geography FROM ST_Dump(a::geometry) UNION ALL SELECT a WHERE ST_IsEmpty(a::geometry) $$;
+    CREATE OR REPLACE FUNCTION united(a geometry) RETURNS geometry RETURN ST_UnaryUnion(filled(a));
     CREATE FUNCTION lies_near(a geometry, b geometry, reach float8) RETURNS bool LANGUAGE sql AS $$
         SELECT coalesce(bool_and(ST_DWithin(geom, b, reach)), true) FROM ST_DumpPoints(ST_Segmentize(a, 0.1)) $$;
     CREATE FUNCTION same_points(theirs geometry, ours geometry, reach float8) RETURNS bool LANGUAGE sql AS $$
@@ -27,8 +43,53 @@ pub const SET_UP: &str = "
            AND abs(ST_Area(theirs) - ST_Area(ours)) <= reach * (1 + ST_Perimeter(theirs)) $$";
 
 pub const VALIDITY: Questions = &[
-    (Exact, &["ST_IsValid(a), ST_IsValid(a, 1), ST_IsSimple(a)"]),
-    (PointSet(1e-9), &["ST_MakeValid(a)", "ST_MakeValid(a, 'method=structure keepcollapsed=false')"]),
+    (Exact, &["ST_IsValid(a), ST_IsValid(a, 1), ST_IsSimple(filled(a))"]),
+    (
+        PointSet(1e-9),
+        &["ST_MakeValid(filled(a))", "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')"],
+    ),
+];
+
+pub const STRUCTURE: Questions = &[
+    (
+        Exact,
+        &[
+            "a, ST_AsText(a), ST_AsEWKT(a, 3), ST_AsBinary(a, 'XDR')",
+            "ST_NPoints(a), ST_NRings(a), ST_NumGeometries(a), ST_IsEmpty(a), ST_Zmflag(a)",
+            "ST_Dimension(a), ST_IsClosed(a), ST_GeometryN(a, 2)",
+            "Box3D(a), ST_Envelope(a), a && b, a &&& b",
+            "ARRAY(SELECT ST_Dump(a)), ARRAY(SELECT ST_DumpPoints(a))",
+            "ST_Reverse(a), ST_FlipCoordinates(a), ST_Points(a), ST_Multi(a)",
+            "ST_Force2D(a), ST_Force4D(a)",
+            "ST_CollectionExtract(a), ST_CollectionExtract(a, 2)",
+            "ST_CollectionHomogenize(a)",
+            "ST_SnapToGrid(a, 2)",
+            "ST_Collect(a, b), ST_Collect(ARRAY[a, b])",
+        ],
+    ),
+    (
+        Number(1e-9),
+        &[
+            "ST_3DLength(a) + ST_3DPerimeter(b)",
+            "ST_3DDistance(filled(a), ST_Translate(filled(b), 20, 3, 1))",
+        ],
+    ),
+];
+
+pub const COLLECTIONS: Questions = &[
+    (Exact, &["ST_Intersects(united(a), united(b))", "ST_DWithin(filled(a), filled(b), 1.2345)"]),
+    (Number(1e-9), &["ST_Distance(filled(a), filled(b))", "ST_Area(a)", "ST_Length(a) + ST_Perimeter(b)"]),
+    (
+        PointSet(1e-9),
+        &[
+            "ST_UnaryUnion(filled(a))",
+            "ST_Union(ARRAY[filled(a), filled(b)])",
+            "ST_Intersection(united(a), united(b))",
+            "ST_ConvexHull(a)",
+            "ST_Centroid(a)",
+        ],
+    ),
+    (PointSet(0.02), &["ST_Buffer(a, 0.77)"]),
 ];
 
 pub const PLANAR: Questions = &[
@@ -36,6 +97,8 @@ pub const PLANAR: Questions = &[
         Exact,
         &[
             "ST_Relate(a, b)",
+            // PostGIS ignores the rule if the boxes are apart.
+            "CASE WHEN a && b THEN ST_Relate(a, b, 2) END",
             "ST_Intersects(a, b), ST_Disjoint(a, b), ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b)",
             "ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)",
             "ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
@@ -49,6 +112,7 @@ pub const PLANAR: Questions = &[
             // PostGIS 3.3.2 finds no greatest distance for some shapes whose boxes meet.
             "ST_MaxDistance(a, ST_Translate(b, 20, 3))",
             "ST_HausdorffDistance(a, b)",
+            "ST_ZMax(ST_Union(a, b))",
             "ST_Area(a)",
             "ST_Length(a) + ST_Perimeter(b)",
             "ST_MinimumClearance(a)",
@@ -70,6 +134,8 @@ pub const PLANAR: Questions = &[
     ),
     // PostGIS's buffers leave out dents of a hundredth of their width.
     (PointSet(0.02), &["ST_Buffer(a, 0.77)", "ST_Buffer(a, -0.33)"]),
+    // PostGIS leaves a hole in the wide buffer of a line that comes back on itself.
+    (PointSet(0.1), &["ST_Buffer(ST_CollectionExtract(a, 3), 6)"]),
 ];
 
 /// Of equal candidates, these may choose either.
@@ -80,6 +146,8 @@ pub const WITHOUT_TIES: Questions = &[(
         "CASE WHEN ST_Disjoint(a, b) THEN ST_ShortestLine(a, b) END",
         "ST_PointOnSurface(ST_CollectionExtract(a, 3))",
         "ST_Simplify(a, 0.7)",
+        "ST_SimplifyVW(a, 0.7)",
+        "ST_WrapX(ST_Force3D(a), ST_XMin(a) + 1, 20)",
         // PostGIS loses thin triangles along the hull, so the points get a frame.
         "ST_DelaunayTriangles(ST_Collect(ARRAY[a, b, ST_Expand(ST_Collect(a, b), 3)]), 0, 1)",
         "ST_VoronoiLines(a)",
@@ -89,10 +157,21 @@ pub const WITHOUT_TIES: Questions = &[(
 )];
 
 pub const GEODETIC: Questions = &[
-    (Exact, &["ST_Intersects(a, b)", "ST_DWithin(a, b, 200000)"]),
+    (
+        Exact,
+        &[
+            "(SELECT bool_or(ST_Intersects(p, q)) FROM members(a) p, members(b) q)",
+            "(SELECT bool_or(ST_DWithin(p, q, 200000)) FROM members(a) p, members(b) q)",
+        ],
+    ),
     (
         Number(1e-7),
-        &["ST_Distance(a, b)", "ST_Distance(a, b, false)", "ST_Area(a)", "ST_Length(a) + ST_Perimeter(b)"],
+        &[
+            "(SELECT ST_Distance(p, q) FROM members(a) p, members(b) q ORDER BY ST_Distance(p, q, false) LIMIT 1)",
+            "(SELECT min(ST_Distance(p, q, false)) FROM members(a) p, members(b) q)",
+            "ST_Area(a)",
+            "ST_Length(a) + ST_Perimeter(b)",
+        ],
     ),
 ];
 

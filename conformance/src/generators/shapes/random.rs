@@ -30,38 +30,63 @@ impl Space {
         if let Space::Globe { .. } = self { "globe" } else { "plane" }
     }
 
-    /// A place of the square, as text.
-    fn position(self, [x, y]: [f64; 2]) -> String {
+    /// Where a place of the square lies.
+    fn position(self, [x, y]: [f64; 2]) -> [f64; 2] {
         match self {
-            Space::Grid => format!("{} {}", x.round() + 0.0, y.round() + 0.0),
-            Space::Plane { offset } => format!("{} {}", x + offset, y + offset),
+            Space::Grid => [x.round() + 0.0, y.round() + 0.0],
+            Space::Plane { offset } => [x + offset, y + offset],
             Space::Globe { longitude, latitude } => {
                 // The square touches the globe and is seen from its center, so that segments become great circles.
                 let ([east, north], (sin, cos)) =
                     ([x, y].map(|along| (along - 4.0).to_radians()), latitude.to_radians().sin_cos());
                 let (out, up) = (cos - north * sin, sin + north * cos);
                 let longitude = (longitude + east.atan2(out).to_degrees() + 540.0) % 360.0 - 180.0;
-                format!("{longitude} {}", up.atan2(out.hypot(east)).to_degrees())
+                [longitude, up.atan2(out.hypot(east)).to_degrees()]
             }
         }
     }
 }
 
-pub fn shape(dice: &mut Dice, space: Space) -> String {
-    let on_globe = matches!(space, Space::Globe { .. });
-    let kind = *dice.pick(&["POINT", "LINESTRING", "LINESTRING", "POLYGON", "POLYGON", "POLYGON", "POLYGON"]);
-    let text = match dice.roll(40) {
-        0 => format!("{kind} EMPTY"),
-        1..15 if !(on_globe && kind == "POLYGON") => {
-            format!("MULTI{kind}{}", list((0..dice.between(2, 3)).map(|_| member(dice, space, kind))))
-        }
-        _ => format!("{kind}{}", member(dice, space, kind)),
-    };
-    format!("'{text}'::{}", if on_globe { "geography" } else { "geometry" })
+/// What follows the name of a kind. The shapes of a case share it.
+pub fn dimensions(dice: &mut Dice) -> &'static str {
+    ["", "", "", "Z", "M", "ZM"][dice.roll(6)]
 }
 
-fn member(dice: &mut Dice, space: Space, kind: &str) -> String {
-    let path = |places: &[[f64; 2]]| list(places.iter().map(|place| space.position(*place)));
+/// Collections lie `depth` deep in it at most.
+pub fn shape(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
+    let on_globe = matches!(space, Space::Globe { .. });
+    format!("'{}'::{}", text(dice, space, dims, depth), if on_globe { "geography" } else { "geometry" })
+}
+
+fn text(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
+    if depth > 0 && dice.in_hundred(if depth > 1 { 80 } else { 20 }) {
+        let members = Vec::from_iter((0..dice.roll(5)).map(|_| text(dice, space, dims, depth - 1)));
+        return format!(
+            "GEOMETRYCOLLECTION {dims} {}",
+            if members.is_empty() { "EMPTY".into() } else { list(members) }
+        );
+    }
+    let kind = *dice.pick(&["POINT", "LINESTRING", "LINESTRING", "POLYGON", "POLYGON", "POLYGON", "POLYGON"]);
+    let part = |dice: &mut Dice| {
+        if depth > 0 && dice.in_hundred(15) { "EMPTY".into() } else { member(dice, space, dims, kind) }
+    };
+    match dice.roll(40) {
+        0 => format!("{kind} {dims} EMPTY"),
+        1..15 if !matches!((space, kind), (Space::Globe { .. }, "POLYGON")) => {
+            format!("MULTI{kind} {dims} {}", list((0..dice.between(2, 3)).map(|_| part(dice))))
+        }
+        _ => format!("{kind} {dims} {}", part(dice)),
+    }
+}
+
+fn member(dice: &mut Dice, space: Space, dims: &str, kind: &str) -> String {
+    // Z and M each lie in a plane, so that polygons are flat and all ways to interpolate agree.
+    let position = |place: &[f64; 2]| {
+        let [x, y] = space.position(*place);
+        let more = dims.chars().map(|letter| format!(" {}", if letter == 'Z' { x + 2.0 * y } else { x - y }));
+        format!("{x} {y}{}", String::from_iter(more))
+    };
+    let path = |places: &[[f64; 2]]| list(places.iter().map(position));
     let ring = |places: &[[f64; 2]]| path(&[places, &places[..1]].concat());
     let scattered = [(); 6].map(|()| [8.0 * fraction(dice), 8.0 * fraction(dice)]);
     match kind {
@@ -85,7 +110,7 @@ fn member(dice: &mut Dice, space: Space, kind: &str) -> String {
 
 /// Corners that go once around a center, in either direction.
 fn star(dice: &mut Dice, [x, y]: [f64; 2], radius: f64) -> Vec<[f64; 2]> {
-    let (corners, turn) = (*dice.pick(&[4, 4, 5, 7, 20]), *dice.pick(&[TAU, -TAU]));
+    let (corners, turn) = (*dice.pick(&[4, 4, 5, 7, 20, 70]), *dice.pick(&[TAU, -TAU]));
     let corner = |index: i32| {
         let (sin, cos) = (turn * (f64::from(index) + fraction(dice) / 2.0) / f64::from(corners)).sin_cos();
         let reach = radius * (1.0 + fraction(dice)) / 2.0;

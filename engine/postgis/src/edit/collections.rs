@@ -79,8 +79,18 @@ fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
     Ok(both)
 }
 
+/// A collection of nothing but empty members loses them, at any depth.
+pub(super) fn clear_empty(shape: &mut Shape) {
+    match shape {
+        Shape::Collection(_, members) if members.iter().all(Shape::is_empty) => members.clear(),
+        Shape::Collection(_, members) => members.iter_mut().for_each(clear_empty),
+        _ => {}
+    }
+}
+
 /// The simplest form: at most one member for each kind, and no collection of one.
-pub(crate) fn homogenized(shape: Shape) -> Shape {
+pub(crate) fn homogenized(mut shape: Shape) -> Shape {
+    clear_empty(&mut shape);
     let simplest =
         |members: Vec<Shape>| <[Shape; 1]>::try_from(members).map_or_else(Shape::collect, |[only]| only);
     match shape {

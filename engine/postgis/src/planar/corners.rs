@@ -36,8 +36,8 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
     let mut all = node(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
     all.iter_mut().for_each(|ring| ring.0.truncate(ring.0.len().max(2) - 1));
     let mut vertices = RTree::bulk_load(all.iter().flatten().map(|at| [at.x, at.y]).collect());
-    for ring in &mut all {
-        let wanted = ((ring.0.len() as f64 * fraction).ceil() as usize).max(4) - 1;
+    for (ring, given) in all.iter_mut().zip(polygons.iter().flat_map(rings)) {
+        let wanted = (((given.0.len() - 1) as f64 * fraction).ceil() as usize).max(4) - 1;
         *ring = without_left_turns(ring, wanted, &mut vertices)?;
     }
     let mut all = all.into_iter();

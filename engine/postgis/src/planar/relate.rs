@@ -1,16 +1,18 @@
 //! The intersection matrix. `geo` takes all of a collection to have its highest dimension, so it is given the points,
 //! the lines and the area one by one, and the matrices are put together here.
 
-use super::noding::check_crossings;
+use super::noding::{check_crossings, node};
 use super::overlay::{Operation, overlay, union_polygons};
 use super::parts::{Indexed, Parts, rings};
 use super::prepared::Prepared;
-use super::segments::by_position;
+use super::segments::{by_position, key};
 use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
 use geo::dimensions::Dimensions::{self, Empty, OneDimensional, TwoDimensional, ZeroDimensional};
 use geo::relate::IntersectionMatrix;
-use geo::{Coord, Geometry, MultiLineString, PreparedGeometry, Relate};
+use geo::{Coord, Geometry, LineString, PreparedGeometry, Relate};
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::interrupts;
+use rustc_hash::FxHashSet;
 
 const PLACES: [CoordPos; 3] = [Inside, OnBoundary, Outside];
 
@@ -53,6 +55,38 @@ pub fn matrix(a: &Prepared, b: &Prepared) -> PgResult<IntersectionMatrix> {
     text(cell).parse().map_err(|_| PgError::internal("an intersection matrix is malformed"))
 }
 
+/// Whether a point at which so many lines end is on their boundary. OGC's rule, and `geo`'s, is that the number is odd.
+pub type BoundaryRule = fn(usize) -> bool;
+
+/// Another rule moves only single points. So the cells of a lower dimension than a line are found again, from the nodes.
+pub fn text_by_rule(a: &Prepared, b: &Prepared, rule: BoundaryRule) -> PgResult<String> {
+    if a.may_overlap || b.may_overlap {
+        return Err(PgError::unsupported("ST_Relate of a collection with a boundary node rule"));
+    }
+    let (usual, shapes) = (matrix(a, b)?, [&a.indexed, &b.indexed]);
+    let noded = node(&Vec::from_iter(shapes.iter().flat_map(|shape| shape.parts.paths()).cloned()))?;
+    let outlines = <[_; 2]>::from(noded.split_at(a.indexed.parts.paths().count()))
+        .map(|paths| FxHashSet::from_iter(paths.iter().flatten().map(|at| key(*at))));
+    let boundaries = shapes.map(|shape| line_boundary(&shape.parts.lines, rule));
+    let place =
+        |side: usize, at: Coord| match (shapes[side].parts.dimension(), outlines[side].contains(&key(at))) {
+            (Some(2), true) => OnBoundary,
+            (Some(2), false) => shapes[side].locate(at),
+            _ if boundaries[side].binary_search_by(|end| by_position(end, &at)).is_ok() => OnBoundary,
+            (_, false) if !shapes[side].covers(at) => Outside,
+            _ => Inside,
+        };
+    let mut at_nodes = [[Empty; 3]; 3];
+    for &at in noded.iter().flatten().chain(shapes.iter().flat_map(|shape| &shape.parts.points)) {
+        interrupts::check()?;
+        at_nodes[place(0, at) as usize][place(1, at) as usize] = ZeroDimensional;
+    }
+    Ok(text(|in_a, in_b| match usual.get(in_a, in_b) {
+        Empty | ZeroDimensional => at_nodes[in_a as usize][in_b as usize],
+        higher => higher,
+    }))
+}
+
 /// The nine letters of a matrix.
 pub fn text(cell: impl Fn(CoordPos, CoordPos) -> Dimensions) -> String {
     let letter = |in_a, in_b| match cell(in_a, in_b) {
@@ -83,7 +117,7 @@ fn outside(
             // The layer's own lines were cut at rounded places.
             Geometry::MultiLineString(lines) if leave_all(shape.indexed.parts.lines.clone())? => {
                 interior = OneDimensional;
-                if loose_ends(lines).into_iter().any(|at| !other.covers(at)) {
+                if line_boundary(&lines.0, |ends| ends % 2 == 1).into_iter().any(|at| !other.covers(at)) {
                     boundary = ZeroDimensional;
                 }
             }
@@ -99,10 +133,10 @@ fn outside(
     Ok([interior, boundary])
 }
 
-/// Where an odd number of lines end.
-fn loose_ends(lines: &MultiLineString) -> Vec<Coord> {
+/// Ordered by position.
+fn line_boundary(lines: &[LineString], rule: BoundaryRule) -> Vec<Coord> {
     let mut ends =
         Vec::from_iter(lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten().copied());
     ends.sort_by(by_position);
-    ends.chunk_by(|a, b| a == b).filter(|same| same.len() % 2 == 1).map(|same| same[0]).collect()
+    ends.chunk_by(|a, b| a == b).filter(|same| rule(same.len())).map(|same| same[0]).collect()
 }

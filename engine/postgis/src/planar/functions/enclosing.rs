@@ -26,10 +26,10 @@ const MAX_HULL_CORNERS: usize = 20_000;
 pub fn define(x: &mut Definition) {
     x.function(
         "st_convexhull(geometry) geometry",
-        scalar!(|g: Geometry| result_from(
-            &[&g],
-            convex_hull(&Parts::of(&g.shape)?).shape_or_empty(g.kind())
-        )),
+        scalar!(|g: Geometry| match g.is_empty() {
+            true => Ok(g),
+            false => result_from(&[&g], convex_hull(&Parts::of(&g.shape)?).shape_or_empty(g.kind())),
+        }),
     );
     x.function(
         "st_concavehull(param_geom geometry, param_pctconvex float8, param_allow_holes bool = false) geometry",

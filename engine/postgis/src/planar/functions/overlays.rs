@@ -60,7 +60,11 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_unaryunion(geometry, gridsize float8 = -1.0) geometry",
-        scalar!(|g: Geometry, grid: Option<f64>| union_all(vec![g], grid)),
+        scalar!(|g: Geometry, grid: Option<f64>| if g.is_empty() {
+            Ok(Some(g))
+        } else {
+            union_all(vec![g], grid)
+        }),
     );
     x.function(
         "st_reduceprecision(geom geometry, gridsize float8) geometry",
@@ -169,7 +173,7 @@ fn parts_of_all(all: &[Geometry]) -> PgResult<Parts> {
 fn union_all(all: Vec<Geometry>, grid: Option<f64>) -> PgResult<Option<Geometry>> {
     check_one_srid(&all, "ST_Union")?;
     if all.iter().all(Geometry::is_empty) {
-        return Ok(all.into_iter().max_by_key(Geometry::kind));
+        return Ok(all.iter().max_by_key(|g| g.kind()).map(|g| g.with(Shape::empty(g.kind()))));
     }
     let mut parts = parts_of_all(&all)?;
     let empty = KINDS[parts.dimension().unwrap_or(0)];

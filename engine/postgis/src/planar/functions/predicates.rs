@@ -12,7 +12,7 @@ use crate::scalar;
 use geo::coordinate_position::CoordPos;
 use geo::relate::IntersectionMatrix;
 use geo::{Intersects, Line, Orientation};
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::{ScalarFn, interrupts};
 
@@ -39,7 +39,10 @@ pub fn define(x: &mut Definition) {
             &format!("st_relate({PAIR}{rule}) text"),
             of_operands!(|a, b, rule: Option<i32>| match rule {
                 None | Some(1) => matrix_text(a, b),
-                Some(rule) => Err(PgError::unsupported(format!("ST_Relate with boundary node rule {rule}"))),
+                Some(2) => matrix_by_rule(a, b, |_| true),
+                Some(3) => matrix_by_rule(a, b, |ends| ends > 1),
+                Some(4) => matrix_by_rule(a, b, |ends| ends == 1),
+                Some(rule) => Err(error(format!("Invalid boundary node rule {rule}"))),
             }),
         );
     }
@@ -138,6 +141,11 @@ fn matrix_text(a: Operand, b: Operand) -> PgResult<String> {
     a.stored.check_same_srid(&b.stored, "relate_full")?;
     let matrix = relate(a, b)?;
     Ok(relate::text(|in_a, in_b| matrix.get(in_a, in_b)))
+}
+
+fn matrix_by_rule(a: Operand, b: Operand, rule: relate::BoundaryRule) -> PgResult<String> {
+    a.stored.check_same_srid(&b.stored, "relate_full")?;
+    relate::text_by_rule(&*a.prepared()?, &*b.prepared()?, rule)
 }
 
 fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
