@@ -21,9 +21,12 @@ pub(crate) fn deliver_with_places(
     frame: &mut [Datum],
 ) -> PgResult<()> {
     let unread = Heap::referenced_columns(row)?;
-    let (late, present): (Vec<_>, Vec<_>) =
-        scan.columns.iter().partition(|(attno, _)| unread.contains(&(*attno as usize - 1)));
-    for (attno, slot) in late {
+    let mut present = Vec::with_capacity(scan.columns.len());
+    for &(attno, slot) in &scan.columns {
+        if !unread.contains(&(attno as usize - 1)) {
+            present.push((attno, slot));
+            continue;
+        }
         let place = vec![
             Datum::Int8(scan.range as i64),
             Datum::Int2(attno),

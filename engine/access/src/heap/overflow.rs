@@ -199,7 +199,8 @@ impl Heap {
         is_wanted: impl Fn(usize) -> bool,
         scratch: &'a mut Vec<u8>,
     ) -> PgResult<TupleRef<'a>> {
-        if !row.has(mask::EXTERNAL) {
+        if !row.has(mask::EXTERNAL) || !references(row.bytes())?.iter().any(|(column, _)| is_wanted(*column))
+        {
             return Ok(row);
         }
         *scratch = self.resolve(row.bytes(), &is_wanted)?;
@@ -394,11 +395,12 @@ impl Heap {
 
 /// The references in a row, with their columns.
 fn references(row: &[u8]) -> PgResult<Vec<(usize, Reference)>> {
-    if TupleRef::new(row).is_none_or(|row| !row.has(mask::EXTERNAL)) {
-        return Ok(Vec::new());
+    let Some(row) = TupleRef::new(row).filter(|row| row.has(mask::EXTERNAL)) else { return Ok(Vec::new()) };
+    let (mut values, mut found) = (row.values(), Vec::new());
+    for column in 0..row.natts() {
+        found.extend(Reference::decode(values.raw()?).map(|reference| (column, reference)));
     }
-    let values = raw_values(row)?;
-    Ok(values.iter().enumerate().filter_map(|(at, value)| Some((at, Reference::decode(value)?))).collect())
+    Ok(found)
 }
 
 /// The references in a row version.
