@@ -76,6 +76,7 @@ impl RandomQueries {
         let (from, own) = self.views_joined(depth);
         let (a, b) = (self.computed(&own), self.computed(&[&own, beside].concat()));
         let condition = match beside {
+            _ if self.dice.in_hundred(25) => return format!("SELECT {a}, {b} FROM {from}"),
             [] => self.view_filter(&own),
             _ => format!("{} = {}", self.dice.pick(&own), self.operand(beside)),
         };
@@ -103,6 +104,10 @@ impl RandomQueries {
             3 => format!("{value} IS DISTINCT FROM {other}"),
             4 => format!("{value} <@ int4range(1, {})", self.dice.pick(&["3", "NULL"])),
             5 => format!("{}EXISTS (SELECT FROM s3 y WHERE y.a = {value})", self.dice.pick(&["", "NOT "])),
+            6 => format!(
+                "EXISTS (SELECT FROM s3 y WHERE y.a = {value} AND {}EXISTS (SELECT FROM s2 z WHERE z.b = {other}))",
+                self.dice.pick(&["", "NOT "])
+            ),
             _ => "true".into(),
         }
     }

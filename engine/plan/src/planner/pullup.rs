@@ -137,7 +137,9 @@ impl LevelPlanner<'_, '_> {
             return None;
         }
         let mut own = Vec::new();
-        super::clause::conjuncts(query.jointree.quals.take()?, &mut own);
+        if let Some(condition) = query.jointree.quals.take() {
+            super::clause::conjuncts(condition, &mut own);
+        }
         let lateral = Vec::from_iter(own.extract_if(.., |condition| inspect::mentions(condition, left)));
         query.jointree.quals = Some(Expr::And(own));
         // Columns that read the left side become placeholders.

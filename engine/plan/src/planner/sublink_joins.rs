@@ -34,17 +34,27 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// A join other than an inner one. Those subqueries of its condition that concern the right side alone are joined there.
+    /// A join other than an inner one. Those subqueries of its condition that concern the right side alone are joined there,
+    /// and in a semi join those of the left side too.
     fn special_join_over(
         &mut self,
         join: JoinType,
-        (left, right): (JoinTree, JoinTree),
+        (mut left, right): (JoinTree, JoinTree),
         mut quals: Vec<Expr>,
         beside: &RelSet,
     ) -> JoinTree {
         let mut right = self.pull_up_sublinks(right, beside);
         let (available, others) = (right.relids(), beside.union(&left.relids()));
         for qual in std::mem::take(&mut quals) {
+            if join == JoinType::Semi && !inspect::mentions(&qual, &available.union(beside)) {
+                match self.sublink_join(qual, &left.relids(), beside) {
+                    Ok((join, inner, quals)) => {
+                        left = self.special_join_over(join, (left, inner), quals, beside)
+                    }
+                    Err(qual) => quals.push(*qual),
+                }
+                continue;
+            }
             if join == JoinType::Full || inspect::mentions(&qual, &others) {
                 quals.push(qual);
                 continue;
