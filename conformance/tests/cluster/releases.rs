@@ -163,6 +163,8 @@ fn nodes_of_both_releases_give_each_other_pages() {
             let name = format!("node-{node}");
             members::kill_9(&dir, &name);
             fs::remove_dir_all(dir.join(name)).expect("removed");
+            // As on a machine of its own, which the upgrade has not reached.
+            fs::write(dir.join("REDOUBT_VERSION"), "4 processes\n").expect("written");
             restarted.push(members::Member::run_binary(
                 binary,
                 &dir,

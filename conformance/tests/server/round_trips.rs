@@ -117,7 +117,7 @@ fn count_bytes(network: &Network) -> Bytes {
     const COMMITS: u32 = 100;
     let dir = scratch_dir("bytes").join("data");
     let run_pgbench = |server: &Server, options: &str| {
-        let words = format!("-h 127.0.0.1 -U postgres -p {} {options}", server.port);
+        let words = format!("-h 127.0.0.1 -U postgres -p {} {options} postgres", server.port);
         let ran = Command::new(pgbench()).args(words.split(' ')).output().expect("pgbench runs");
         assert!(ran.status.success(), "{ran:?}");
     };

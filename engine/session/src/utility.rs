@@ -7,7 +7,8 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_routines::routine;
 use redoubt_sql::tree::{
-    DiscardTarget, ObjectType, SetAction, SetStatement, TransactionStatement, UtilityStatement,
+    AlterTableCommand, DiscardTarget, ObjectType, SetAction, SetStatement, TransactionStatement,
+    UtilityStatement,
 };
 use redoubt_statement::block::{Action, Control, State};
 use redoubt_statement::client::Client;
@@ -148,8 +149,9 @@ impl Session {
                 ddl::truncate(self.tx(), relations, *restart_identity, *behavior)?;
             }
             UtilityStatement::AlterTable(alter) => {
-                // It may alter the sequence of an identity column.
-                self.instance.recover_sequences()?;
+                if alter.commands.iter().any(may_alter_sequence) {
+                    self.instance.recover_sequences()?;
+                }
                 ddl::alter_table(self.tx(), alter)?;
             }
             UtilityStatement::CreateSchema(create) => {
@@ -254,6 +256,7 @@ impl Session {
                 ddl::move_type(self.tx(), *object, &target.name, new_schema)?;
             }
             UtilityStatement::CreateDatabase { name, options } => {
+                self.instance.recover_sequences()?;
                 ddl::create_database(self.tx(), self, name, options)?
             }
             UtilityStatement::AlterDatabase { name, options } => {
@@ -537,4 +540,9 @@ fn is_function(object: ObjectType) -> bool {
 
 fn is_type(object: ObjectType) -> bool {
     matches!(object, ObjectType::Type | ObjectType::Domain)
+}
+
+/// That of an identity column.
+fn may_alter_sequence(command: &AlterTableCommand) -> bool {
+    matches!(command, AlterTableCommand::SetIdentity { .. } | AlterTableCommand::AlterType { .. })
 }
