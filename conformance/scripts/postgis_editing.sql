@@ -47,3 +47,5 @@ SELECT round(ST_Area(hull)), ST_NRings(hull) FROM unnest('{f,t}'::bool[]) holes,
 SELECT md5(ST_AsMVT(t, '', 256, 'geom', 'id')) FROM (SELECT n AS id, n % 7 AS rest, 'name ' || n AS name, ST_Point(n - 50, 200 - n * n) AS geom FROM generate_series(1, 200) n) t;
 SELECT ST_AsText(ST_CollectionHomogenize(g)), ST_AsText(ST_Force3D(g)), ST_AsText(ST_ConvexHull(g))
 FROM unnest('{GEOMETRYCOLLECTION(POINT(1 1),MULTIPOINT(EMPTY)):GEOMETRYCOLLECTION(POLYGON EMPTY)}'::geometry[]) g;
+SELECT round(ST_Area(b) / 100), ST_NRings(b) FROM ST_Buffer(ST_MakePolygon(ST_Boundary(ST_MakeEnvelope(-90, -90, 90, 90)),
+    ARRAY(SELECT ST_Boundary(ST_Expand(ST_Point(n % 7, n / 7), 0.25)) FROM generate_series(0, 48) n)), -30) b;

@@ -84,7 +84,8 @@ pub const COLLECTIONS: Questions = &[
         &[
             "ST_UnaryUnion(filled(a))",
             "ST_Union(ARRAY[filled(a), filled(b)])",
-            "ST_Intersection(united(a), united(b))",
+            // PostGIS misses a point on the line of a mixed collection.
+            "CASE WHEN least(ST_Length(a) + ST_Area(a), ST_Length(b) + ST_Area(b)) > 0 THEN ST_Intersection(united(a), united(b)) END",
             "ST_ConvexHull(a)",
             "ST_Centroid(a)",
         ],

@@ -273,8 +273,11 @@ fn is_ring(path: &[Coord]) -> bool {
 
 fn is_tangled(outlines: &[Outline]) -> bool {
     let mut squares = FxHashMap::<_, usize>::default();
-    for at in outlines.iter().flat_map(|outline| outline.detours.iter().map(|at| *at / outline.width)) {
-        *squares.entry((at.x.floor() as i64, at.y.floor() as i64)).or_default() += 1;
+    for outline in outlines {
+        // The outlines of many small holes cross each other as detours do.
+        for at in outline.detours.iter().chain(outline.vertices.first()).map(|at| *at / outline.width) {
+            *squares.entry((at.x.floor() as i64, at.y.floor() as i64)).or_default() += 1;
+        }
     }
     let count: usize = squares.values().sum();
     count > FEW_DETOURS && squares.values().map(|own| own * own).sum::<usize>() > count * MAX_DETOUR_DENSITY
