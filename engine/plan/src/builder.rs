@@ -65,6 +65,8 @@ pub(crate) struct Builder<'a> {
     pub trails: Vec<Vec<SubPlanId>>,
     /// For about how many rows the node under construction computes its expressions: its own, or an input's if more.
     pub expression_rows: f64,
+    /// About how often nested loops start that node.
+    pub expression_loops: f64,
     /// The last one that was given out.
     pub last_identity: Identity,
     /// The plans of each written subquery: one, unless rewrites have put its copies over different columns.
@@ -210,6 +212,7 @@ impl<'a> Builder<'a> {
             folds_stable: Cell::new(false),
             copy_condition: None,
             expression_rows: 0.0,
+            expression_loops: 1.0,
             last_identity: Identity::default(),
             planned_sublinks: BTreeMap::new(),
             proc_costs: RefCell::default(),

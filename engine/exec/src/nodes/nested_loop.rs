@@ -1,7 +1,7 @@
 //! NestedLoop.
 
 use crate::exec::Exec;
-use crate::look_ahead::{LookAhead, add_first_scans};
+use crate::look_ahead::{LookAhead, add_first_scans, is_order_free};
 use crate::node::{Node, PlanState};
 use redoubt_access::Lookups;
 use redoubt_error::PgResult;
@@ -41,11 +41,19 @@ fn add_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<
     add_first_scans(x, node.inner, lookups)
 }
 
+/// Whether an inner input without rows stays so, and nothing would show that the other outer rows are not read.
+fn ends_with_empty(x: &Exec<'_>, inner: NodeId) -> PgResult<bool> {
+    Ok(matches!(x.plan.nodes[inner.index()].kind, NodeKind::Material(_))
+        && x.plan.read_only
+        && is_order_free(x)?)
+}
+
 impl Node for NestedLoopState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::NestedLoop(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            if !self.open {
+            let is_first = !self.open;
+            if is_first {
                 if !self.outer.next(x)? {
                     return Ok(false);
                 }
@@ -63,6 +71,9 @@ impl Node for NestedLoopState {
                 if !self.matched && matches!(node.join, JoinType::Left | JoinType::Anti) {
                     null_slots(x, self.inner.id());
                     return Ok(true);
+                }
+                if is_first && node.params.is_empty() && ends_with_empty(x, node.inner)? {
+                    return Ok(false);
                 }
                 continue;
             }

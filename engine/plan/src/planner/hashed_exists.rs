@@ -44,7 +44,7 @@ impl Builder<'_> {
         let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
         // Without an index, a call that finds nothing reads it all.
         let first_row = each.startup + (each.total - each.startup) / each.rows.max(1.0);
-        let calls = self.expression_rows.clamp(1.0, MAX_CALLS);
+        let calls = (self.expression_rows * self.expression_loops).clamp(1.0, MAX_CALLS);
         let pays = whole.total >= all.total || whole.total > LOOK_UP_COST && first_row * calls >= all.total;
         if !pays || all.rows * self.hashed_row_bytes(&query.target_list)? > memory_bytes {
             return Ok(None);

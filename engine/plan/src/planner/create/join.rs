@@ -30,7 +30,12 @@ impl Builder<'_> {
 
     fn create_nested_loop(&mut self, level: &Level, join: &JoinPath) -> PgResult<NodeId> {
         let outer = self.create(level, &join.outer)?;
+        let loops = self.expression_loops;
+        if !matches!(join.inner.kind, PathKind::Material(_)) {
+            self.expression_loops *= join.outer.rows;
+        }
         let mut inner = self.create(level, &join.inner)?;
+        self.expression_loops = loops;
         // VALUES is computed at each scan, but every outer row has to meet the same rows.
         if let PathKind::Values { range, .. } = join.inner.kind
             && join.inner.outer.is_empty()
