@@ -48,6 +48,9 @@ fn queries_get_their_plans_and_each_rewrite_has_a_switch() {
         blocks(&server, &format!("SET {LATE_VALUES} = {value};"), "SELECT * FROM notes ORDER BY id LIMIT 1")
     });
     assert!(late * 5 < early, "{late} blocks against {early}");
+    let beside_nothing =
+        blocks(&server, "", "SELECT * FROM sales s JOIN notes n ON n.id < s.shop WHERE n.id % 2 > 1");
+    assert!(beside_nothing < 10, "a loop ends at an empty inner side, but has read {beside_nothing} blocks");
     let by_index = blocks(&server, "", "SELECT seller FROM sales ORDER BY seller");
     assert!(
         by_index < 100,
