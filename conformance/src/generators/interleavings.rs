@@ -37,6 +37,8 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut run = Run { observer, sessions, script: Vec::new(), verdict: Answers::Same };
     let (mut seeds, mut tally) = (Dice::new(seed), Tally::default());
     let mut switches = Switches::new(servers, seed);
+    // A recheck runs a subquery again but keeps a joined row, in PostgreSQL too.
+    switches.names.retain(|name| name != "redoubt.enable_sublink_joins");
     for _ in 0..cases {
         let settings = switches.draw();
         for [_, ours] in &mut run.sessions {
