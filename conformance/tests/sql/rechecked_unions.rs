@@ -31,6 +31,15 @@ const CASES: &[(&str, &str)] = &[
     ("UPDATE t SET n = v FROM u WHERE u.k = t.k RETURNING n", "20"),
     ("DELETE FROM t WHERE k IN (SELECT k FROM u) RETURNING k", "2"),
     ("DELETE FROM t WHERE NOT EXISTS (SELECT FROM u WHERE u.k = t.k - 1) RETURNING k", ""),
+    // The first union's new row changes the partner in the second.
+    (
+        "SELECT u.v, w.v FROM t LEFT JOIN u ON u.k = t.k - 1 JOIN u w ON w.k = coalesce(u.k, 5) FOR UPDATE OF t",
+        "10|10",
+    ),
+    (
+        "SELECT u.v, w.v FROM t LEFT JOIN u ON u.k = t.k - 1 LEFT JOIN u w ON w.k = coalesce(u.k, 5) FOR UPDATE OF t",
+        "10|10",
+    ),
     // Tables and other subqueries keep their row.
     (
         "SELECT t.k, c FROM t LEFT JOIN (SELECT k, coalesce(v, 0) c FROM a) s ON s.k = t.k * 2 - 1 FOR UPDATE OF t",

@@ -87,19 +87,27 @@ impl<'a> Exec<'a> {
 
     /// Whether the candidates make a row of `input`, with other rows of the unions where theirs do not join.
     fn join_candidates(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
-        let found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
-        let is_missed = |mark: &&SourceMark| mark.is_searchable && (!found || self.get(mark.table).is_null());
-        let searched = Vec::from_iter(recheck.marks.iter().filter(is_missed).map(|mark| mark.range));
-        if searched.is_empty() {
-            return Ok(found);
+        let mut found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
+        let mut searched = Vec::new();
+        // One union's new row may not join the marked row of the next.
+        loop {
+            let known = searched.len();
+            for mark in recheck.marks.iter().filter(|mark| mark.is_searchable) {
+                if (!found || self.get(mark.table).is_null()) && !searched.contains(&mark.range) {
+                    searched.push(mark.range);
+                }
+            }
+            if searched.len() == known {
+                return Ok(found);
+            }
+            let earlier = self.set_aside(&recheck.written);
+            let outcome = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
+            // Who has run in any round must be seen to have run.
+            for (at, state) in earlier.ctes {
+                self.ctes[at] = self.ctes[at].take().or(state);
+            }
+            found = outcome?;
         }
-        let first_results = self.set_aside(&recheck.written);
-        let found = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
-        // Who has run in either round must be seen to have run.
-        for (at, state) in first_results.ctes {
-            self.ctes[at] = self.ctes[at].take().or(state);
-        }
-        found
     }
 
     /// Puts another version of one table's row into the current row of `input`, whatever the conditions say.
