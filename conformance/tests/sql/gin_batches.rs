@@ -29,3 +29,24 @@ fn entries_share_their_descents_and_are_there_for_whoever_looks() {
     );
     assert_eq!(seen, "{100,101,102,103,104}");
 }
+
+#[test]
+fn the_query_of_a_stable_function_finds_earlier_entries() {
+    let server = Server::start(&scratch_dir("gin-batches-queries").join("data"));
+    server.psql(
+        "CREATE EXTENSION tablefunc; CREATE TABLE t (a int[]); CREATE INDEX ON t USING gin (a);
+         CREATE FUNCTION found() RETURNS int LANGUAGE plpgsql SET enable_seqscan = off
+             AS 'BEGIN RETURN count(*) FROM t WHERE a @> ARRAY[-1]; END';
+         CREATE VIEW v AS SELECT found()",
+    );
+    for count in [
+        "substring(table_to_xml('v', true, i > 0, '')::text FROM '<found>(.)')::int",
+        "(SELECT n FROM crosstab('SELECT 1, 1, found() LIMIT ' || i) AS (k int, n int))",
+    ] {
+        let seen = server.psql(&format!(
+            "TRUNCATE t; INSERT INTO t SELECT ARRAY[-1, {count}] FROM generate_series(1, 3) i;
+             SELECT array_agg(a[2] ORDER BY a) FROM t"
+        ));
+        assert_eq!(seen, "{0,1,2}", "{count}");
+    }
+}

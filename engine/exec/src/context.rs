@@ -177,7 +177,8 @@ pub trait Relations {
     /// The events that wait for the end of the transaction.
     fn deferred(&self) -> &RefCell<DeferredEvents>;
 
-    /// `provolatile` of a function of the server or of its extensions; nothing for a user's code.
+    /// `provolatile` of a function of the server or of its extensions; nothing for a user's code, and for a stable function
+    /// that runs a user's query.
     ///
     /// # Errors
     /// Those of reading the catalogs.

@@ -513,11 +513,14 @@ impl Relations for StatementScope<'_> {
     fn native_volatility(&self, function: Oid) -> PgResult<Option<char>> {
         /// The languages `internal` and `c`.
         const NATIVE: [Oid; 2] = [12, 13];
+        /// In the symbols of those that are stable, and yet run a query, which may call anything.
+        const RUN_QUERIES: [&str; 3] = ["_to_xml", "crosstab", "connectby"];
         let row = self.catalog().proc_by_oid(function)?;
         Ok(row
             .filter(|row| {
                 row.oid < redoubt_catalog::memory::FIRST_NORMAL_OID || NATIVE.contains(&row.prolang)
             })
+            .filter(|row| row.provolatile != 's' || !RUN_QUERIES.iter().any(|part| row.prosrc.contains(part)))
             .map(|row| row.provolatile))
     }
 
