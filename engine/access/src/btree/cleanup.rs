@@ -21,17 +21,22 @@ pub(super) const WORTH_JUDGING: usize = 8;
 const SPARE_BYTES: usize = 256;
 /// Rows that are judged to decide whether all of a leaf's are.
 const SAMPLES: usize = 8;
-/// A posting list of more entries is long.
-const SHORT_LIST_ENTRIES: usize = 8;
 
 /// The kinds of a leaf's items, whose rows are sampled and judged apart.
 #[derive(Clone, Copy, PartialEq)]
 enum Class {
-    /// Single entries that share their key, and short posting lists. Updates and rollbacks leave these behind.
+    /// Single entries that share their key. Updates and rollbacks leave these behind.
     Duplicates,
     Unique,
+    ShortLists,
     /// A leaf has thousands of rows in them, which a dead row elsewhere says nothing about.
     LongLists,
+}
+
+impl Class {
+    fn is_of_lists(self) -> bool {
+        matches!(self, Class::ShortLists | Class::LongLists)
+    }
 }
 
 /// How many passes of vacuum had ended before some entries were read. While it is the tree's, the places in these
@@ -70,7 +75,7 @@ impl BTree {
         let has_room = || leaf.pin.read().fits(wanted);
         let has_duplicates =
             classified(Node::new(&leaf.pin.read())?).any(|(class, _)| class != Class::Unique);
-        for class in [Class::Duplicates, Class::LongLists, Class::Unique] {
+        for class in [Class::Duplicates, Class::ShortLists, Class::LongLists, Class::Unique] {
             if let Some(heap) = heap.filter(|_| (has_duplicates || class == Class::Unique) && !has_room()) {
                 self.delete_bottom_up(leaf, heap, class)?;
             }
@@ -107,7 +112,7 @@ impl BTree {
         let mut rows: Vec<Tid> =
             items_of_class(Node::new(&leaf.pin.read())?, class).flat_map(LeafItem::tids).collect();
         heap.keep_dead(&mut rows, &horizon);
-        self.delete_rows(leaf, &rows, cycle)
+        self.delete_rows(leaf, &rows, cycle, |item| class.is_of_lists() || !item.is_list())
     }
 
     /// Deletes the entries of the dead ones among `rows` from the leaf of `key`, and the leaf if that empties it.
@@ -132,7 +137,7 @@ impl BTree {
         }
         let _deferred = redoubt_buffer::DeferredThrottle::begin();
         let leaf = self.find(key, 0)?;
-        self.delete_rows(&leaf, &rows, cycle)?;
+        self.delete_rows(&leaf, &rows, cycle, |_| true)?;
         let is_empty = Node::new(&leaf.pin.read())?.len() == 0;
         if is_empty && let Some(alone) = self.leaf_deletion.try_lock() {
             self.delete_leaf(&leaf, &alone)?;
@@ -140,11 +145,17 @@ impl BTree {
         Ok(true)
     }
 
-    /// `dead` ascends.
-    fn delete_rows(&self, leaf: &Found, dead: &[Tid], cycle: VacuumCycle) -> PgResult<()> {
+    /// From the items that `is_concerned`. `dead` ascends.
+    fn delete_rows(
+        &self,
+        leaf: &Found,
+        dead: &[Tid],
+        cycle: VacuumCycle,
+        is_concerned: impl Fn(LeafItem<'_>) -> bool,
+    ) -> PgResult<()> {
         let Some(first) = dead.first() else { return Ok(()) };
         self.edit(leaf, |node| match self.vacuum_cycle() == cycle {
-            true => without(node, &mut |tid| tid >= *first && dead.binary_search(&tid).is_ok()),
+            true => without(node, is_concerned, &mut |tid| tid >= *first && dead.binary_search(&tid).is_ok()),
             false => Edits::new(),
         })
     }
@@ -160,10 +171,14 @@ impl BTree {
     }
 }
 
-/// What removes the entries of some rows from a leaf. `is_dead` is asked once for each entry.
-pub(super) fn without(node: Node<'_>, is_dead: &mut dyn FnMut(Tid) -> bool) -> Edits {
+/// What removes the entries of some rows from some items of a leaf. `is_dead` is asked once for each of their entries.
+pub(super) fn without(
+    node: Node<'_>,
+    is_concerned: impl Fn(LeafItem<'_>) -> bool,
+    is_dead: &mut dyn FnMut(Tid) -> bool,
+) -> Edits {
     let (mut edits, mut tids) = (Edits::new(), Vec::new());
-    for (slot, item) in (FIRST..).zip(node.leaf_items(FIRST)) {
+    for (slot, item) in (FIRST..).zip(node.leaf_items(FIRST)).filter(|(_, item)| is_concerned(*item)) {
         tids.clear();
         tids.extend(item.tids());
         let before = tids.len();
@@ -218,9 +233,10 @@ fn classified(node: Node<'_>) -> impl Iterator<Item = (Class, LeafItem<'_>)> {
         let equals_next = items.peek().is_some_and(|next| next.key == item.key);
         let shares_key = std::mem::replace(&mut equals_last, equals_next) || equals_next;
         let class = match item.is_list() {
-            true if item.tids().nth(SHORT_LIST_ENTRIES).is_some() => Class::LongLists,
+            true if item.is_long_list() => Class::LongLists,
+            true => Class::ShortLists,
             false if !shares_key => Class::Unique,
-            _ => Class::Duplicates,
+            false => Class::Duplicates,
         };
         Some((class, item))
     })

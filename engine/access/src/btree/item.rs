@@ -56,6 +56,12 @@ impl<'a> LeafItem<'a> {
         !self.deltas.is_empty()
     }
 
+    /// Whether it has more than about a dozen places. They are not decoded for that.
+    pub(super) fn is_long_list(self) -> bool {
+        const SHORT_LIST_BYTES: usize = 24;
+        self.deltas.len() > SHORT_LIST_BYTES
+    }
+
     /// Its places, ascending.
     #[inline]
     pub(super) fn tids(self) -> impl Iterator<Item = Tid> {

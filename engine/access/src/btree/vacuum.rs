@@ -131,7 +131,7 @@ impl BTree {
                 let mut keys =
                     node.leaf_items(FIRST).flat_map(LeafItem::tids).count() - auxiliary_places(node).count();
                 auxiliary = 0;
-                without(node, &mut |tid| {
+                without(node, |_| true, &mut |tid| {
                     let goes = is_dead(tid);
                     stats.entries_removed += u64::from(goes && keys > 0);
                     auxiliary += u64::from(!goes && keys == 0);

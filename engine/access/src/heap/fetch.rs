@@ -194,6 +194,9 @@ impl Heap {
         for rows in all.chunk_by(|a, b| a.block == b.block).filter(|rows| rows[0].block < self.nblocks()) {
             let Some(pin) = self.space.pin_cached(&self.main, rows[0].block) else { continue };
             let page = pin.read();
+            if super::visibility_map::is_all_visible(&page) {
+                continue;
+            }
             let is_dead = |(_, tuple)| matches!(super::prune::is_dead(tuple, horizon), Ok(true));
             roots.extend(rows.iter().filter(|root| Chain::new(&page, root.slot).all(is_dead)));
         }
