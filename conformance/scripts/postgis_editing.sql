@@ -49,3 +49,7 @@ SELECT ST_AsText(ST_CollectionHomogenize(g)), ST_AsText(ST_Force3D(g)), ST_AsTex
 FROM unnest('{GEOMETRYCOLLECTION(POINT(1 1),MULTIPOINT(EMPTY)):GEOMETRYCOLLECTION(POLYGON EMPTY)}'::geometry[]) g;
 SELECT round(ST_Area(b) / 100), ST_NRings(b) FROM ST_Buffer(ST_MakePolygon(ST_Boundary(ST_MakeEnvelope(-90, -90, 90, 90)),
     ARRAY(SELECT ST_Boundary(ST_Expand(ST_Point(n % 7, n / 7), 0.25)) FROM generate_series(0, 48) n)), -30) b;
+SELECT ST_AsText(ST_LineToCurve('LINESTRING(0 0,1 1,1 1,1 1,1 1,2 0)'));
+SELECT ST_AsText(ST_SimplifyVW('LINESTRING Z(0 0 NaN,20 90 3,40 0 5)', 1));
+SELECT ST_NPoints(ST_SimplifyPolygonHull('POLYGON((0 0,4 0,2 0,0 0))', 0.5));
+SELECT ST_Area(ST_ConcaveHull(ST_Collect(ST_Point(n % 5, n / 5)), 0)) < 14 FROM generate_series(0, 24) n;

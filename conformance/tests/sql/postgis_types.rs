@@ -76,6 +76,23 @@ fn boundary_node_rules_count_the_lines_that_end_at_a_point() {
     }
 }
 
+#[test]
+fn points_along_a_line_or_a_curve_are_triangulated() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    for (y, expected) in [("n", "0 0 2100"), ("(n = 1)::int", "2098 1 2100"), ("n * n", "2098 2098 2100")] {
+        let counts = format!(
+            "SELECT concat_ws(' ', ST_NumGeometries(ST_DelaunayTriangles(g)),
+                ST_NumGeometries(ST_TriangulatePolygon(ST_ConvexHull(g))), ST_NumGeometries(ST_VoronoiPolygons(g)))
+            FROM (SELECT ST_Collect(ST_Point(n, {y})) g FROM generate_series(1, 2100) n) t"
+        );
+        assert_eq!(server.psql(&counts).trim(), expected, "{y}");
+    }
+    // Too many for quadratic time.
+    let line = "ST_Segmentize('LINESTRING(0 0,500000 0)'::geometry, 1)";
+    assert_eq!(server.psql(&format!("SELECT ST_NPoints(ST_DelaunayTriangles({line}))")).trim(), "0");
+}
+
 /// B-trees, hash indexes and hash partitions hold on to these.
 #[test]
 fn values_keep_their_order_and_their_hashes() {

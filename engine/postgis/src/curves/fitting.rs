@@ -45,7 +45,7 @@ fn curve(mut path: &[Coord]) -> Shape {
 
 /// With the number of segments that it replaces. Vertices lie on a circle if all turns are equal, and every other length.
 fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
-    let (_, radius) = circle_through(*path.first_chunk()?)?;
+    let (_, radius) = circle_through(*path.first_chunk()?).filter(|(_, radius)| *radius > 0.0)?;
     let step = |at: usize| geo::Coord::from(path[at + 1]) - path[at].into();
     let turn = |at: usize| step(at - 1).wedge_product(step(at)).atan2(step(at - 1).dot_product(step(at)));
     let is_equal = |a: f64, b: f64| (a - b).abs() <= TOLERANCE * b.abs();

@@ -11,7 +11,7 @@ use std::collections::BinaryHeap;
 /// Its face is on its left.
 type Edge<'a> = DirectedEdgeHandle<'a, Coord, (), (), ()>;
 
-/// `ratio` places the longest edge that may stay between the shortest and the longest of all.
+/// `ratio` places the longest edge that may stay between the shortest and the longest of all. At 0, any edge may go.
 pub fn eroded(
     mesh: &DelaunayTriangulation<Coord>,
     ratio: f64,
@@ -20,7 +20,7 @@ pub fn eroded(
     let lengths = || mesh.directed_edges().map(length);
     let (least, most) = (lengths().fold(f64::MAX, f64::min), lengths().fold(0.0, f64::max));
     let mut hull = Hull {
-        longest: least + (most - least) * ratio,
+        longest: if ratio == 0.0 { 0.0 } else { least + (most - least) * ratio },
         is_removed: vec![false; mesh.num_all_faces()],
         is_on_border: vec![false; mesh.num_vertices()],
         exposed: BinaryHeap::new(),

@@ -39,6 +39,11 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
     for (ring, given) in all.iter_mut().zip(polygons.iter().flat_map(rings)) {
         let wanted = (((given.0.len() - 1) as f64 * fraction).ceil() as usize).max(4) - 1;
         *ring = without_left_turns(ring, wanted, &mut vertices)?;
+        ring.close();
+        // A ring without an area may collapse, and its WKT could not be read back.
+        if ring.0.len() < 4 {
+            ring.clone_from(given);
+        }
     }
     let mut all = all.into_iter();
     let hull =
@@ -101,7 +106,9 @@ impl Corners<'_> {
     fn offer(&mut self, at: usize) {
         let [before, after] = self.neighbours[at];
         self.queue.remove(&(self.areas[at].to_bits(), at));
-        self.areas[at] = triangle_area([at, before, after].map(|at| self.path[at])).max(self.least_area);
+        let area = triangle_area([at, before, after].map(|at| self.path[at]));
+        // A corner of unknown height stays.
+        self.areas[at] = if area.is_nan() { f64::INFINITY } else { area.max(self.least_area) };
         self.queue.insert((self.areas[at].to_bits(), at));
     }
 

@@ -8,10 +8,10 @@ use crate::planar::convert::{flat_result, result_from};
 use crate::planar::hulls::{convex_hull, sites};
 use crate::planar::noding::node;
 use crate::planar::parts::{Indexed, Parts};
-use crate::planar::segments::{Window, by_position, edge_key, key, segments, widened};
+use crate::planar::segments::{Window, by_position, edge_key, key, segments, turn, widened};
 use crate::planar::{check_limit, check_vertices, claim_vertices};
 use crate::scalar;
-use geo::{Area, Line, LineString, Triangle};
+use geo::{Area, Line, LineString, Orientation, Triangle};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::interrupts;
@@ -20,8 +20,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use spade::{ConstrainedDelaunayTriangulation, DelaunayTriangulation, InsertionError, Triangulation};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 
-/// A triangulation cannot be cancelled.
 const MAX_SITES: usize = 2_000_000;
+/// Loading in bulk cannot be cancelled, and takes quadratic time for sites along a line or a curve.
+const MAX_BULK_SITES: usize = 1000;
 
 pub fn define(x: &mut Definition) {
     x.function(
@@ -78,9 +79,29 @@ fn edges(triangles: &[Triangle]) -> Vec<Line> {
         .collect()
 }
 
-pub fn mesh(sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
+/// Of distinct sites, and empty if they lie on one line. A sample is loaded in bulk, and then doubled again and again,
+/// each time with neighbours in a row (Amenta, Choi and Rote, 2003).
+pub fn mesh(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
-    DelaunayTriangulation::bulk_load_stable(sites).map_err(refused)
+    let is_sampled = sites.len() > MAX_BULK_SITES;
+    if is_sampled {
+        sites.sort_by_cached_key(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one(key(*at)));
+    }
+    let is_aside = |at: &usize| turn(sites[0], sites[1], sites[*at]) != Orientation::Collinear;
+    let Some(aside) = (2..sites.len()).find(is_aside) else { return Ok(DelaunayTriangulation::new()) };
+    if is_sampled {
+        sites.swap(2, aside);
+    }
+    let mut count = sites.len().min(MAX_BULK_SITES);
+    let mut mesh = DelaunayTriangulation::bulk_load_stable(sites[..count].to_vec()).map_err(refused)?;
+    while count < sites.len() {
+        for site in RTree::bulk_load(sites[count..].iter().take(count).map(|at| [at.x, at.y]).collect()) {
+            interrupts::check()?;
+            mesh.insert(geo::Coord::from(site)).map_err(refused)?;
+        }
+        count *= 2;
+    }
+    Ok(mesh)
 }
 
 fn refused(reason: InsertionError) -> PgError {
@@ -138,13 +159,12 @@ fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
 fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
     let area = Indexed::new(Parts::of(&g.shape)?.only(2));
     let outline = Parts::of_lines(node(&Vec::from_iter(area.parts.rings().cloned()))?);
-    let sites = sites(&outline);
-    check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
-    let numbers: FxHashMap<_, _> = sites.iter().map(|at| key(*at)).zip(0..).collect();
-    let sides =
-        segments(&outline.lines).map(|side| [side.line.start, side.line.end].map(|at| numbers[&key(at)]));
-    let mesh = ConstrainedDelaunayTriangulation::<geo::Coord>::bulk_load_cdt(sites, sides.collect())
-        .map_err(refused)?;
+    let mut mesh = ConstrainedDelaunayTriangulation::from(mesh(sites(&outline))?);
+    let vertices: FxHashMap<_, _> = mesh.vertices().map(|at| (key(*at.data()), at.fix())).collect();
+    for side in segments(&outline.lines).filter(|_| !vertices.is_empty()) {
+        interrupts::check()?;
+        mesh.add_constraint(vertices[&key(side.line.start)], vertices[&key(side.line.end)]);
+    }
     let mut all = triangles(&mesh);
     all.retain(|one| {
         area.area_covers(one.to_array().into_iter().fold(geo::Coord::zero(), |sum, at| sum + at) / 3.0)
@@ -164,10 +184,10 @@ fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind:
     };
     let size = |of: Window| (of.upper()[0] - of.lower()[0]).max(of.upper()[1] - of.lower()[1]);
     let asked = extent.map(|extent| Parts::of(&extent.shape)).transpose()?.and_then(|parts| parts.window());
-    let (frame, count) = (widened(own, size(own)).merged(&asked.unwrap_or(own)), sites.len());
+    let frame = widened(own, size(own)).merged(&asked.unwrap_or(own));
     sites.extend(Parts::of_window(widened(frame, 4.0 * size(frame))).coords().take(4));
     let (mesh, mut all, mut seen) = (mesh(sites)?, Parts::default(), FxHashSet::default());
-    for site in mesh.vertices().take(count) {
+    for site in mesh.vertices().filter(|site| own.contains_point(&(*site.data()).into())) {
         interrupts::check()?;
         let centers =
             site.out_edges().filter_map(|edge| edge.face().as_inner()).map(|face| face.circumcenter());
