@@ -10,6 +10,7 @@ use std::process::Command;
 /// Sparse pages make few rows enough.
 const SCHEMA: &str = "
     CREATE EXTENSION vector;
+    CREATE EXTENSION amcheck;
     CREATE TABLE people (id int, code text, note text) WITH (fillfactor = 10);
     INSERT INTO people SELECT i, md5(i::text), 'n' FROM generate_series(1, 10000) i;
     ALTER TABLE people ADD PRIMARY KEY (id) WITH (fillfactor = 10), ADD UNIQUE (code) WITH (fillfactor = 10);

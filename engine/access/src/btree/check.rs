@@ -3,13 +3,14 @@
 //! Nodes are copied one at a time. What one says of another holds only until it changes, so a contradiction is damage
 //! only if the node that was copied first is still the same. The caller's snapshot keeps blocks from being used again.
 
-use redoubt_buffer::{Access, BlockNo};
+use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
 
+use crate::Direction;
 use crate::btree::node::{FIRST, NONE, Node};
-use crate::btree::{BTree, TID_BYTES, corrupted};
+use crate::btree::{BTree, KeyRange, TID_BYTES, corrupted};
 use crate::census::{Census, visit_blocks};
 use crate::tuple::Tid;
 
@@ -46,6 +47,7 @@ impl BTree {
     /// `XX002` for the first thing found wrong, or what the volume says.
     pub fn verify(&self, check: TreeCheck, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
         let (mut first, top) = self.reload_root()?;
+        let mut ahead = ReadAhead::default();
         for level in (0..=top).rev() {
             let (mut block, mut left) = (first, None::<Copied>);
             for steps in 0.. {
@@ -56,9 +58,10 @@ impl BTree {
                     self.unless_changed(&[left], self.check_sibling(&left.page, &copied.page))?;
                 }
                 if level == 0 {
+                    self.read_leaves_ahead(node, &mut ahead);
                     self.check_leaf(&copied, check, visit)?;
                 } else if check.parents {
-                    self.check_children(&copied)?;
+                    self.check_children(&copied, &mut ahead)?;
                 }
                 if steps == 0 {
                     first = node.child(FIRST);
@@ -108,6 +111,14 @@ impl BTree {
         Ok(Copied { block, page })
     }
 
+    fn read_leaves_ahead(&self, leaf: Node<'_>, ahead: &mut ReadAhead) {
+        if let (window @ 1.., Some(high)) = (ahead.step(self.pool()), leaf.high()) {
+            let leaves = self.leaves_from(high, &KeyRange::all(), Direction::Forward);
+            ahead.end_window_after(leaves.len());
+            self.space.read_ahead(&self.main, leaves.into_iter().take(window), Access::Normal);
+        }
+    }
+
     fn unless_changed(&self, witnesses: &[&Copied], verdict: PgResult<()>) -> PgResult<()> {
         for witness in witnesses.iter().filter(|_| verdict.is_err()) {
             if self.pin(witness.block)?.read().lsn() != witness.page.lsn() {
@@ -149,11 +160,16 @@ impl BTree {
     }
 
     /// Each child, with what has been split off it and is not entered yet, ends where the next begins and leads to it.
-    fn check_children(&self, parent: &Copied) -> PgResult<()> {
+    fn check_children(&self, parent: &Copied, ahead: &mut ReadAhead) -> PgResult<()> {
         let node = Node::new(&parent.page)?;
         let sibling = (node.right() != NONE).then(|| self.copy(node.right(), 0)).transpose()?;
         let witnesses = [parent, sibling.as_ref().unwrap_or(parent)];
         for slot in FIRST..node.end() {
+            if let window @ 1.. = ahead.step(self.pool()) {
+                ahead.end_window_after(usize::from(node.end() - slot));
+                let children = (slot..node.end()).take(window).map(|slot| node.child(slot));
+                self.space.read_ahead(&self.main, children, Access::Normal);
+            }
             let expected = match &sibling {
                 _ if slot + 1 < node.end() => (Some(node.bound(slot + 1)), node.child(slot + 1)),
                 Some(sibling) => (node.high(), Node::new(&sibling.page)?.child(FIRST)),

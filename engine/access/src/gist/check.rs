@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use redoubt_buffer::{Access, BlockNo};
+use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
@@ -56,9 +56,11 @@ impl Gist {
     ) -> PgResult<()> {
         let (mut seen, mut page) = (BTreeSet::new(), Page::absent(PageId::new(0)));
         let mut nodes = vec![(ROOT, None::<Downlink>)];
+        let mut ahead = ReadAhead::default();
         while let Some((block, downlink)) = nodes.pop() {
             interrupts::check()?;
-            page.copy_from(&self.pin(block)?.read());
+            let following = nodes.iter().rev().map(|(block, _)| *block);
+            page.copy_from(&self.space.pin_and_read_ahead(&self.main, block, &mut ahead, following)?.read());
             if page.validate().is_err() {
                 return Err(corrupted(&page, "its slots are malformed"));
             }
