@@ -154,7 +154,11 @@ impl<S: Storage> Shard<S> {
         let node = &self.nodes[slot];
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
-        core.is_some_and(|core| core.scl() >= upto)
+        core.is_some_and(|core| {
+            // `upto` may be another group's LSN, above this one's last record.
+            let positions = core.persisted_positions();
+            core.scl() >= upto || positions.vdl >= upto && core.scl() >= positions.pg_tail
+        })
     }
 
     /// Whether every whole store has the same image and delta of a page.
