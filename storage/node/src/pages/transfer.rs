@@ -91,3 +91,37 @@ fn received(stored: &StoredPage) -> [Option<Blob>; 2] {
         })
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_page::{
+        Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
+    };
+
+    #[test]
+    fn a_delta_counts_in_both_forms() {
+        let (id, before, lsn) = (PageId::new(4), Lsn::new(8), Lsn::new(9));
+        let mut page = Page::absent(id);
+        apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
+        finish(&mut page, before);
+        let (mut ops, mut record) = (OpsBuf::new(), Vec::new());
+        ops.push(&Op::InsertItem { slot: 0, bytes: b"row", shift: true });
+        let header = RecordHeader {
+            lsn,
+            page_id: id,
+            pg: PgId::new(0),
+            prev_pg_lsn: before,
+            prev_page_lsn: before,
+            prev_volume_lsn: before,
+            flags: RecordFlags::CPL,
+        };
+        encode_record(&header, ops.as_bytes(), &mut record);
+        let stored = StoredPage { lsn, delta: Some(sent(Blob::plain(record))), ..stored_form(page) };
+        let update = PageUpdate::of_peer(&stored).expect("sound");
+        let taken = assemble(id, Entry::at(update.lsn), update.image, update.delta).expect("it reads back");
+        for page in [taken, whole_form(&stored).expect("sound")] {
+            assert_eq!((page.lsn(), page.item(0)), (lsn, Some(&b"row"[..])));
+        }
+    }
+}
