@@ -3,7 +3,7 @@
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use redoubt_embedded::{ShardPlan, Shards};
+use redoubt_embedded::{Connect, ShardPlan, Shards};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, block_on};
 use redoubt_node::{ShardError, ShardIdentity};
@@ -55,8 +55,9 @@ pub(crate) fn start(
     )
     .context(&name)?;
     let plan = ShardPlan { nodes: vec![node], executors, is_pinned: is_alone, options };
-    let connect = |shard| server.add_shard(shard).map_err(std::io::Error::other);
-    let shards = Shards::start(&storage, &plan, connect, stop_when_failed).context(&name)?;
+    let mut connect =
+        |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as Connect);
+    let shards = Shards::start_on_disk(&storage, &plan, &mut connect, stop_when_failed).context(&name)?;
     let address = server.into_address(shards.placement());
     endpoints.publish(node, &address)?;
     Ok(Running { shards, listen: address.shards[0], is_new, executors, reader: storage.reader_for_peers() })

@@ -14,5 +14,5 @@ mod wiring;
 pub use cluster::{ClusterError, ClusterHandle, EmbeddedCluster};
 pub use metadata::ControlFileMetadata;
 pub use options::{EmbeddedOptions, MIN_LOG_BYTES, OnFailure};
-pub use shards::{ShardPlan, Shards, random, shard_storages};
+pub use shards::{Connect, ShardPlan, Shards, random, shard_storages};
 pub use shared_metadata::SharedFileMetadata;

@@ -11,7 +11,7 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
 use futures_util::future::{Either, select, try_join_all};
-use redoubt_io::{Storage, Within, block_on};
+use redoubt_io::{DiskStorage, Storage, Within, block_on};
 use redoubt_node::{
     Counters, MAX_SHARDS, Outbound, PageWork, Placement, Shard, ShardError, ShardHandle, ShardIdentity,
     ShardOptions,
@@ -37,6 +37,9 @@ pub struct ShardPlan {
     /// Each shard's log and caches.
     pub options: ShardOptions,
 }
+
+/// Opens a shard's way out, on the shard's thread.
+pub type Connect = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + Send>;
 
 /// Keeps shards running. They stop, after what was asked of them before, when this is dropped.
 pub struct Shards {
@@ -111,6 +114,19 @@ impl Shards {
             starting.iter().map(|started| started.recv().map_err(ended)?).collect::<Result<_, _>>()?;
         shards.nudging = Some(start_nudging(shards.handles.clone(), statistics)?);
         Ok(shards)
+    }
+
+    /// [`Self::start`] without type parameters, so that the caller's crate does not compile the whole storage node again.
+    ///
+    /// # Errors
+    /// As `start`.
+    pub fn start_on_disk(
+        storage: &DiskStorage,
+        plan: &ShardPlan,
+        connect: &mut dyn FnMut(ShardHandle) -> io::Result<Connect>,
+        on_end: fn(&Result<(), ShardError>),
+    ) -> Result<Self, ShardError> {
+        Self::start(storage, plan, connect, on_end)
     }
 
     /// The ways into the shards.
