@@ -37,7 +37,10 @@ impl FrameWriter {
         if let Message::Images(head @ Images { images: PageImages::Stored(pages), .. }) = message
             && !self.compresses
         {
-            return with_whole_pages(head, pages).iter().for_each(|whole| self.push(whole));
+            return match with_whole_pages(head, pages) {
+                Some(whole) => self.push(&whole),
+                None => tracing::warn!("page images were not sent to a peer: one cannot be decompressed"),
+            };
         }
         let before = self.last.len();
         let is_written = self.compresses && compress(message, &mut self.last);

@@ -30,6 +30,7 @@ const MADE_PAGES: usize = 32;
 const MADE_AT_ONCE: usize = 16;
 /// The most stored pages that are looked at for one.
 const LOOK_PAGES: usize = 1024;
+const _: () = assert!(MADE_PAGES < LOOK_PAGES, "`collect_images` would skip pages that are only in the log");
 /// A peer that has not asked for so many looks has gone. In a cluster of processes there are six in a second.
 const PATIENCE_LOOKS: u64 = 30;
 /// A segment that lacks records of more than so many chunks is given pages, even if all of the records are left: a page
