@@ -1,11 +1,15 @@
 //! The checks of `amcheck` find damage that is planted in pages.
 
 use crate::common::{NODE, begin, row, table};
-use redoubt_access::{BulkBuilder, Engine, HeapCheck, InsertOptions, Tid, TreeCheck, VacuumOptions};
+use redoubt_access::{
+    BTree, BTreeScan, BulkBuilder, Direction, Engine, HeapCheck, InsertOptions, KeyRange, Tid, TreeCheck,
+    VacuumOptions,
+};
 use redoubt_buffer::{Fork, RelKey};
 use redoubt_page::Op;
 use redoubt_page::PatchTarget::{self, Slot, Special};
 use redoubt_txn::Xid;
+use std::sync::Arc;
 
 fn plant(engine: &Engine, fork: Fork, block: u32, op: &Op<'_>) {
     let relation = engine.space().existing_relation(RelKey { node: NODE, fork }).unwrap();
@@ -54,6 +58,27 @@ fn in_a_table() {
     }
 }
 
+fn two_levels(engine: &Engine) -> Arc<BTree> {
+    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let mut builder = BulkBuilder::new(tree.clone(), None).unwrap();
+    (0..3000).for_each(|n| builder.add(format!("{n:08}").as_bytes(), Tid::new(n, 1), &[]).unwrap());
+    builder.finish().unwrap();
+    tree
+}
+
+#[test]
+fn a_search_ends_when_the_root_is_its_own_child() {
+    let (engine, _volume) = Engine::in_memory().unwrap();
+    let tree = two_levels(&engine);
+    let root = tree.census().unwrap().root.0;
+    plant(&engine, Fork::Main, root, &patch(Slot(1), 0, &root.to_le_bytes()));
+    for direction in [Direction::Forward, Direction::Backward] {
+        let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(b"0000000"));
+        let error = scan.advance(direction).unwrap_err();
+        assert!(error.message().contains("links form a cycle"), "{}", error.message());
+    }
+}
+
 #[test]
 fn in_a_btree() {
     const LEAF: Option<u32> = Some(2);
@@ -70,10 +95,7 @@ fn in_a_btree() {
         (ROOT, patch(Slot(2), 0, &[6]), false, true, "search from the root"),
     ] {
         let (engine, _volume) = Engine::in_memory().unwrap();
-        let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
-        let mut builder = BulkBuilder::new(tree.clone(), None).unwrap();
-        (0..3000).for_each(|n| builder.add(format!("{n:08}").as_bytes(), Tid::new(n, 1), &[]).unwrap());
-        builder.finish().unwrap();
+        let tree = two_levels(&engine);
         let verify = || tree.verify(TreeCheck { parents, descents }, &mut |_, _| ());
         verify().unwrap();
         plant(&engine, Fork::Main, block.unwrap_or(tree.census().unwrap().root.0), &op);
