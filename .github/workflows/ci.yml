@@ -37,8 +37,6 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - name: Install systemd-analyze, which checks the units
-        run: apt-get update -qq && apt-get install --yes --no-install-recommends systemd
       - uses: actions/cache@v4
         with:
           path: |
