@@ -1,13 +1,36 @@
 //! When to stop: at SIGINT, at SIGTERM, and, for a member that another process owns, when that process has gone.
 
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag;
 use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, oneshot};
 
 static STOP: Notify = Notify::const_new();
 static REPLACED_INPUT: OnceLock<OwnedFd> = OnceLock::new();
+/// Whether SIGINT or SIGTERM has come. Once they have had a listener, they no longer end the process by themselves.
+static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
+    let is_signalled = Arc::default();
+    for number in [SIGINT, SIGTERM] {
+        flag::register(number, Arc::clone(&is_signalled)).expect("these signals can be caught");
+    }
+    is_signalled
+});
+
+/// Exits if SIGINT or SIGTERM has come, or as soon as one does. For a process that is about to `exec`, which forgets them.
+pub(crate) fn exit_when_signalled() -> std::io::Result<()> {
+    for number in [SIGINT, SIGTERM] {
+        flag::register_conditional_shutdown(number, 0, Arc::new(AtomicBool::new(true)))?;
+    }
+    if IS_SIGNALLED.load(Ordering::SeqCst) {
+        tracing::info!("told to stop: not starting again");
+        std::process::exit(0);
+    }
+    Ok(())
+}
 
 /// The standard input that the process was first started with.
 pub(crate) fn standard_input() -> std::io::Result<OwnedFd> {
@@ -31,6 +54,7 @@ pub(crate) async fn told_to_stop(owned: bool) {
     let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
     match (interrupt, terminate) {
         (Ok(mut interrupt), Ok(mut terminate)) => {
+            LazyLock::force(&IS_SIGNALLED);
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}

@@ -2,10 +2,11 @@
 
 use crate::moments::load;
 use crate::{Home, folder, redoubt, restore, start, wait_until};
-use redoubt_conformance::members::status;
+use redoubt_conformance::members::{is_running, status};
 use redoubt_conformance::{OpenSession, Server};
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 pub(crate) const OFTEN: &str = "redoubt.archive_interval_ms=50";
 
@@ -132,6 +133,22 @@ fn a_standby_follows_crashes_and_backtracks() {
     let _may_be_cut_off = standby.try_psql("SELECT pg_promote(false)");
     wait_until("it is promoted", || standby.try_psql("SELECT pg_is_in_recovery()").as_deref() == Ok("f"));
     assert_eq!(standby.psql(&format!("DELETE FROM t WHERE n = 1; {rows}")), "1799");
+}
+
+#[test]
+fn sigterm_during_a_promotion_stops_the_server() {
+    let home = Home::new("terminated");
+    let primary = start(&home.0, &[]);
+    primary.psql("CREATE TABLE t AS SELECT 1; COMMIT; SELECT pg_switch_wal()");
+    let (there, standby) = standby_of(&home.0, &[]);
+    catch_up(&primary, &standby);
+    primary.kill();
+    let _is_cut_off = standby.try_psql("SELECT pg_promote(); SELECT pg_sleep(600)");
+    let pid = standby.pid();
+    assert!(Command::new("kill").arg(pid.to_string()).status().expect("kill runs").success());
+    wait_until("it has stopped", || !is_running(pid));
+    drop(standby);
+    assert_eq!(start(&there.0, &[]).psql("SELECT pg_is_in_recovery(), * FROM t"), "f|1");
 }
 
 #[test]
