@@ -22,16 +22,16 @@ pub(crate) fn version() -> &'static str {
     VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
 }
 
-/// Replaces this process by a new run of its command line, or ends it if it was told to stop. Returns only if that fails.
+/// Replaces this process by a new run of its command line. Returns only if that fails.
 pub(crate) fn start_again() -> Result<()> {
     start_again_reading(Stdio::inherit())
 }
 
 /// The same with another standard input.
 pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
-    crate::signals::exit_when_signalled()?;
-    let error =
-        Command::new(binary()?).args(std::env::args_os().skip(1)).env(RESTARTED, "1").stdin(input).exec();
+    let mut next_run = Command::new(binary()?);
+    crate::signals::pass_on(&mut next_run)?;
+    let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
 }
 

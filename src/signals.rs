@@ -4,6 +4,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
+use std::process::{self, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -20,14 +21,17 @@ static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     is_signalled
 });
 
-/// Exits if SIGINT or SIGTERM has come, or as soon as one does. For a process that is about to `exec`, which forgets them.
-pub(crate) fn exit_when_signalled() -> std::io::Result<()> {
+/// Names a process that was told to stop before it started itself again. Its children inherit the variable, and are not meant.
+const STOPPING_PID: &str = "REDOUBT_STOPPING_PID";
+
+/// Passes a SIGINT or SIGTERM on to the next run of this process, which takes over what this one leaves and then stops cleanly.
+/// From here until that run listens, they kill the process, as at any start.
+pub(crate) fn pass_on(next_run: &mut Command) -> std::io::Result<()> {
     for number in [SIGINT, SIGTERM] {
-        flag::register_conditional_shutdown(number, 0, Arc::new(AtomicBool::new(true)))?;
+        flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
     }
     if IS_SIGNALLED.load(Ordering::SeqCst) {
-        tracing::info!("told to stop: not starting again");
-        std::process::exit(0);
+        next_run.env(STOPPING_PID, process::id().to_string());
     }
     Ok(())
 }
@@ -55,6 +59,9 @@ pub(crate) async fn told_to_stop(owned: bool) {
     match (interrupt, terminate) {
         (Ok(mut interrupt), Ok(mut terminate)) => {
             LazyLock::force(&IS_SIGNALLED);
+            if std::env::var(STOPPING_PID) == Ok(process::id().to_string()) {
+                return;
+            }
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}

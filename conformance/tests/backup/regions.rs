@@ -143,7 +143,7 @@ fn sigterm_during_a_promotion_stops_the_server() {
     let (there, standby) = standby_of(&home.0, &[]);
     catch_up(&primary, &standby);
     primary.kill();
-    let _is_cut_off = standby.try_psql("SELECT pg_promote(); SELECT pg_sleep(600)");
+    let _is_cut_off = standby.try_psql("SELECT pg_promote(); SELECT pg_sleep(60)");
     let pid = standby.pid();
     assert!(Command::new("kill").arg(pid.to_string()).status().expect("kill runs").success());
     wait_until("it has stopped", || !is_running(pid));
