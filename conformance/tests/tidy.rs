@@ -47,7 +47,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// The modules of the binary, from the bottom. Each may import those before it.
 const BINARY_LAYERS: &str =
-    "error program progress signals import datadir instance backup cluster admin launch cli lib main";
+    "error signals program progress import datadir instance backup cluster admin launch cli lib main";
 
 /// Longest source file.
 const MAX_LINES: usize = 600;
