@@ -17,8 +17,8 @@ use redoubt_page::{
     apply_op, finish,
 };
 use redoubt_protocol::{
-    Address, Append, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History, Member,
-    Membership, Message, NodeId, Origin, ReadPage, RecordBatch, RequestId, Seal, SegmentId, VolumeId,
+    Address, Append, AskImages, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History,
+    Member, Membership, Message, NodeId, Origin, ReadPage, RecordBatch, RequestId, Seal, SegmentId, VolumeId,
     WriteHistory, Zone,
 };
 
@@ -279,6 +279,20 @@ impl Nodes {
     /// Tells these nodes what is durable, and that nobody reads anything older.
     pub fn announce(&mut self, nodes: &[usize]) {
         self.append(nodes, true, None);
+    }
+
+    /// A peer asks a node for all pages, as of whatever point that has reached.
+    pub fn begin_transfer(&mut self, node: usize, peer: usize) {
+        self.tell(Message::AskImages(AskImages {
+            to: address(node),
+            from: address(peer).segment,
+            epochs: Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) },
+            source: FillSource::Peer,
+            at: Lsn::ZERO,
+            pg_tail: Lsn::ZERO,
+            above: Lsn::ZERO,
+            first_page: PageId::new(0),
+        }));
     }
 
     /// Checks a page, as of now, from a node that must serve it.

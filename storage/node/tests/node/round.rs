@@ -137,3 +137,21 @@ fn a_recovery_says_what_is_durable_to_a_full_log() {
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     assert_eq!(nodes.scl(0), nodes.last);
 }
+
+/// Peers without room for the pages begin again and again. The point of their first attempt must not hold images back, and with
+/// them the space that a DROP frees.
+#[test]
+fn a_transfer_that_begins_anew_releases_its_old_point() {
+    let mut nodes = Nodes::new(12);
+    (0..3).for_each(|page| nodes.put(page, LONG, &all(), true));
+    let peers = [1, 2];
+    peers.iter().for_each(|peer| nodes.begin_transfer(0, *peer));
+    (0..250).for_each(|n| nodes.put(n % 3, LONG, &all(), true));
+    for peer in peers {
+        assert_eq!(nodes.counters().chunks_recycled, 0, "peer {peer} needs the old point");
+        nodes.begin_transfer(0, peer);
+        nodes.announce(&all());
+    }
+    assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
+    (0..3).for_each(|page| nodes.check(0, page));
+}
