@@ -5,7 +5,7 @@
 //! loop asks `pinned`. A peer that stops asking is forgotten after some looks, and so is everybody when records
 //! wait for space: whoever asks on begins anew then, as of a later point.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -278,21 +278,27 @@ impl<S: Storage> Shard<S> {
         self.nodes.iter().filter_map(of_node).min()
     }
 
-    /// Forgets peers that do not ask any more; all of them when records wait for space that images would free.
+    /// Forgets peers that do not ask any more; all of them when records wait for space that images would free. Each pin
+    /// then moves to the lowest point that is still asked for.
     pub(super) fn forget_givings(&self) {
         let (looks, is_starved) = (self.handle.looks(), self.starved.get());
         let mut giving = self.giving.borrow_mut();
-        let before = giving.len();
+        let sources: BTreeSet<SegmentId> = giving.iter().map(|g| g.segment).collect();
         giving.retain(|g| g.is_making || (!is_starved && looks <= g.asked_at + PATIENCE_LOOKS));
-        if giving.len() == before {
-            return;
+        let mut lowest = BTreeMap::new();
+        for g in giving.iter() {
+            // A message that is being made may be of an earlier point.
+            let at = if g.is_making { Lsn::ZERO } else { g.at };
+            lowest.entry(g.segment).and_modify(|lowest| *lowest = at.min(*lowest)).or_insert(at);
         }
-        for node in &self.nodes {
-            for (segment, core) in node.segments.borrow_mut().iter_mut() {
-                if core.image_pin().is_some() && giving.iter().all(|g| g.segment != *segment) {
-                    core.release_images();
-                    self.background_wanted.set();
-                }
+        for segment in sources {
+            let Some(slot) = self.slot_of_segment(segment) else { continue };
+            let mut segments = self.nodes[slot].segments.borrow_mut();
+            let core = segments.get_mut(&segment).expect("the segment was just found");
+            let before = core.image_pin();
+            core.release_images(lowest.get(&segment).copied());
+            if core.image_pin() != before {
+                self.background_wanted.set();
             }
         }
     }

@@ -108,9 +108,9 @@ impl SegmentCore {
         self.image_pin
     }
 
-    /// See `image_pin`.
-    pub fn release_images(&mut self) {
-        self.image_pin = None;
+    /// Raises `image_pin` to the lowest point that is still asked for, or ends it if there is none.
+    pub fn release_images(&mut self, still_asked: Option<Lsn>) {
+        self.image_pin = self.image_pin.zip(still_asked).map(|(pin, asked)| pin.max(asked));
     }
 
     /// Takes images in the place of records.

@@ -204,7 +204,7 @@ impl World {
         let limit = core.coalesce_limit().min(core.image_pin().unwrap_or(Lsn::MAX));
         let limit = limit.min(core.restore_point().linked);
         if self.rng.percent(40) {
-            core.release_images();
+            core.release_images(None);
         }
         if limit <= self.nodes[at].disk.images_to {
             return;

@@ -156,7 +156,7 @@ fn an_older_point_is_served_for_as_long_as_no_image_passes_it() {
     };
     ask(&mut core);
     check(&mut core, "images@2 0..5 at 5 from 2");
-    core.release_images();
+    core.release_images(None);
     core.on_coalesced(lsn(9));
     ask(&mut core);
     check(&mut core, "images@2 0..9 at 9 from 0");
