@@ -118,9 +118,13 @@ pub fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &
     for (at, (operator, (new, old))) in index.exclusion.iter().zip(new.iter().zip(old)).enumerate() {
         let arg_types = [operator.type_oid; 2];
         let collation = index.columns[at].collation;
-        let context =
-            CallContext { collation, ..CallContext::new(ctx.env).with_types(&arg_types, types::BOOL) };
-        if !matches!((operator.function)(&context, &[new.clone(), old.clone()])?, Datum::Bool(true)) {
+        let (call, function) = operator.function;
+        let context = CallContext {
+            collation,
+            function,
+            ..CallContext::new(ctx.env).with_types(&arg_types, types::BOOL)
+        };
+        if !matches!(call(&context, &[new.clone(), old.clone()])?, Datum::Bool(true)) {
             return Ok(false);
         }
     }

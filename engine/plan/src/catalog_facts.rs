@@ -231,7 +231,7 @@ impl<'a> CatalogFacts<'a> {
                 let operator = self.view.operator_by_oid(oid)?.ok_or_else(lost)?;
                 let member = self.view.strategy_in_family(oid, column.opfamily)?.ok_or_else(lost)?;
                 let (symbol, _) = self.symbol(operator.oprcode)?;
-                let function = self.host.function(&symbol);
+                let function = self.host.function(&symbol).map(|function| (function, operator.oprcode));
                 Ok(ExclusionOperator {
                     strategy: member.amopstrategy,
                     function: function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?,
@@ -483,8 +483,8 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     }
 
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
-        let found = self.view.strategy_in_family(operator, family)?;
-        Ok(found.map(|row| row.amopstrategy))
+        let Some(member) = self.view.strategy_in_family(operator, family)? else { return Ok(None) };
+        Ok(self.follows_key_order(&member)?.then_some(member.amopstrategy))
     }
 
     fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>> {

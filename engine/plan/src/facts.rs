@@ -95,7 +95,7 @@ pub struct ExclusionOperator {
     /// Its strategy number in the column's operator family.
     pub strategy: i16,
     /// Its function.
-    pub function: ScalarFn,
+    pub function: SupportFunction,
     /// The type of the values that it compares.
     pub type_oid: Oid,
 }
@@ -490,7 +490,7 @@ pub trait PlanCatalog {
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>>;
     /// All B-tree families of an operator, also that of `*=`, which joins cannot use.
     fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
-    /// An operator's strategy in an index's operator family, whatever the access method; none if it is no member.
+    /// An operator's strategy in an index's operator family, whatever the access method; none if it is no member, or one that no index can serve.
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let members = self.btree_members(operator)?;
         let member = members.iter().find(|member| member.family == family);
