@@ -315,6 +315,9 @@ impl Session {
             UtilityStatement::Lock { relations, mode, nowait } => {
                 table_locks::lock_named_tables(self.tx(), relations, *mode, *nowait)?
             }
+            UtilityStatement::AlterDatabaseTablespace { .. } => {
+                return Err(PgError::unsupported("ALTER DATABASE ... SET TABLESPACE"));
+            }
             UtilityStatement::NotYet { what } => return Err(PgError::unsupported(what)),
             other => return Err(PgError::unsupported(other.tag())),
         }
