@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
     /// Only this database.
     #[arg(short, long, value_name = "NAME")]
     database: Option<String>,
-    /// Only this table, named as in SQL, with its partitions and children. May be repeated.
+    /// Only this table, named as in SQL, with its partitions and children. Needs `--database`. May be repeated.
     #[arg(short, long = "table", value_name = "NAME", requires = "database")]
     tables: Vec<String>,
     /// How long to wait for a table that is locked exclusively before reporting it as not checked; 0 is without limit.
