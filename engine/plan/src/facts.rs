@@ -238,10 +238,15 @@ pub struct ProcFacts {
 }
 
 impl ProcFacts {
+    /// Whether its code is part of the binary.
+    pub(crate) fn is_built_in(&self) -> bool {
+        matches!(&*self.language, "internal" | "c")
+    }
+
     /// The C symbol to call it by: its own, or that of its language's call handler.
     pub fn symbol(&self) -> &str {
         match &*self.language {
-            "internal" | "c" => &self.source,
+            _ if self.is_built_in() => &self.source,
             "sql" => "fmgr_sql",
             "plpgsql" => "plpgsql_call_handler",
             _ => "",

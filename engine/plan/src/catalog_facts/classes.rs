@@ -3,6 +3,7 @@
 use super::CatalogFacts;
 use crate::bloom::{BloomColumn, BloomLayout};
 use crate::facts::{IndexForm, PlanCatalog};
+use crate::prune::EQUAL;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgAmop;
 use redoubt_catalog::{BRIN, BTREE, GIN, Index, IndexColumn};
@@ -35,12 +36,11 @@ impl CatalogFacts<'_> {
             return Ok(true);
         }
         let function = self.view.operator_by_oid(operator)?.map_or(0, |row| row.oprcode);
-        Ok(self.proc(function)?.is_some_and(|proc| matches!(&*proc.language, "internal" | "c")))
+        Ok(self.proc(function)?.is_some_and(|proc| proc.is_built_in()))
     }
 
     /// Whether an inequality has one of a minmax class's five strategies, but not the one that it has in its type's order.
     fn reorders_brin(&self, member: &PgAmop) -> PgResult<bool> {
-        const EQUAL: u8 = 3;
         let orders = self.btree_members(member.amopopr)?;
         let built_in = orders.iter().min_by_key(|order| order.family);
         Ok(built_in.filter(|order| order.strategy != EQUAL && member.amopstrategy <= 5).is_some_and(

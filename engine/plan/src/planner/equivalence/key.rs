@@ -40,11 +40,7 @@ impl Builder<'_> {
     /// Whether a comparison agrees with how keys of its type are hashed and sorted. A user's function need not.
     pub(crate) fn compares_by_type(&self, call: &Call) -> PgResult<bool> {
         Ok(call.proc_oid < FIRST_NORMAL_OID
-            || self
-                .ctx
-                .catalog
-                .proc(call.proc_oid)?
-                .is_some_and(|proc| matches!(&*proc.language, "internal" | "c")))
+            || self.ctx.catalog.proc(call.proc_oid)?.is_some_and(|proc| proc.is_built_in()))
     }
 
     /// The type by which an operator that is declared for one type compares an operand of the `actual` one.
