@@ -11,7 +11,7 @@
 use crate::builder::{Builder, CteState};
 use crate::node::Permission;
 use crate::planner::inspect;
-use crate::planner::sublink::outer_columns;
+use crate::planner::plan::sublink::outer_columns;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;

@@ -5,83 +5,16 @@
 //! grouping, windows, DISTINCT, ORDER BY and LIMIT are put on top. The cheapest path then becomes
 //! nodes, and a last pass works out which slots live where.
 
-mod anti_joins;
-pub(crate) mod base;
-mod bitmap;
-pub(crate) mod clause;
 pub(crate) mod collation;
-mod common_conjuncts;
-mod constraint_proof;
-pub(crate) mod cost;
-mod create;
-pub(crate) mod cte;
-mod deconstruct;
-mod demand;
-mod driven_subquery;
-mod drivers;
-mod element_selectivity;
-pub(crate) mod equivalence;
-mod estimated;
-mod exclusion;
-mod expand;
-mod extremes;
-mod finish;
-mod fold;
-mod generic;
-mod grouped_subquery;
-mod grouping;
-mod grouping_keys;
-mod hashed_exists;
-pub(crate) mod implied;
-mod index_bounds;
-mod index_cost;
-mod index_paths;
+pub(crate) mod conditions;
+pub(crate) mod estimate;
 mod infallible;
-mod inheritance;
 pub(crate) mod inspect;
-mod join_cost;
-mod join_paths;
-mod join_size;
-mod joining;
-mod joint;
 pub(crate) mod level;
-mod liveness;
-mod modify;
-mod modify_targets;
-mod modify_tree;
-mod nearest;
-mod or_restrictions;
-mod order;
-mod outer_joins;
-mod partial_index;
-mod partitionwise;
 pub(crate) mod path;
-mod pattern_selectivity;
-pub(crate) mod placeholder;
-mod prepare;
-mod pruning;
-mod pullup;
-mod pushdown;
-mod range_bounds;
+pub(crate) mod plan;
+pub(crate) mod prep;
 pub(crate) mod relset;
-mod returned;
-mod routing;
-mod row_bounds;
-mod row_lists;
-mod row_marks;
-mod row_security;
-mod run_condition;
-mod select;
-pub(crate) mod selectivity;
-mod setop;
-mod skip_scan;
-pub(crate) mod sublink;
-mod sublink_joins;
-mod support;
-mod tid_paths;
-mod unread_columns;
-mod virtual_columns;
-mod windows;
 
 use crate::builder::Builder;
 use crate::facts::{PlannerContext, Rewrite};
@@ -104,10 +37,10 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
         let rewritten = Some(Box::new(Rewritten { command, others, place, counted, kind }));
         return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
     }
-    expand::expand_sql_calls(&mut query, ctx)?;
-    virtual_columns::expand(&mut query, ctx)?;
+    prep::expand::expand_sql_calls(&mut query, ctx)?;
+    prep::virtual_columns::expand(&mut query, ctx)?;
     if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
-        row_lists::make_subqueries(&mut query);
+        prep::row_lists::make_subqueries(&mut query);
     }
     let mut builder = Builder::new(ctx);
     builder.flatten_statement(&mut query)?;
@@ -156,10 +89,10 @@ pub(crate) struct TopPlan {
 impl<'a> Builder<'a> {
     /// Plans a query level; the caller picks a path and makes it a plan.
     pub(crate) fn plan_level(&mut self, query: Query, fraction: f64) -> PgResult<PlannedLevel> {
-        self.plan_level_for(query, &demand::Demand { fraction, order: Vec::new() })
+        self.plan_level_for(query, &path::demand::Demand { fraction, order: Vec::new() })
     }
 
-    fn plan_level_for(&mut self, query: Query, demand: &demand::Demand) -> PgResult<PlannedLevel> {
+    fn plan_level_for(&mut self, query: Query, demand: &path::demand::Demand) -> PgResult<PlannedLevel> {
         self.ctx.env.check_interrupts()?;
         let mut planner = LevelPlanner::new(self, query, demand.fraction);
         planner.demanded_order = demand.order_in(&mut planner.query);
@@ -243,16 +176,16 @@ impl<'a> Builder<'a> {
             base_types: Default::default(),
             rewritten: None,
         };
-        liveness::annotate(&mut plan, &fixed, self.ctx.settings.verifies_plans)?;
+        plan::liveness::annotate(&mut plan, &fixed, self.ctx.settings.verifies_plans)?;
         Ok(plan)
     }
 }
 
 pub use crate::node::children;
-pub use constraint_proof::is_implied;
-pub use estimated::unless_failed;
-pub(crate) use inheritance::over_columns;
+pub use conditions::constraint_proof::is_implied;
+pub use estimate::estimated::unless_failed;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
-pub(crate) use order::DISABLE_COST;
-pub use skip_scan::skips_among;
+pub(crate) use path::inheritance::over_columns;
+pub(crate) use path::order::DISABLE_COST;
+pub use path::skip_scan::skips_among;

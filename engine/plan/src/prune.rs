@@ -5,7 +5,7 @@
 
 use crate::facts::PartitionFacts;
 use crate::partition::{HASH_SEED, PartitionStrategy, combine_hashes};
-use crate::planner::implied::order_of_datums;
+use crate::planner::conditions::implied::order_of_datums;
 use crate::program::Value;
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};

@@ -7,7 +7,7 @@
 use super::ExplainContext;
 use super::names::Names;
 use crate::node::{NodeKind, Plan};
-use crate::planner::placeholder;
+use crate::planner::prep::placeholder;
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{CallForm, Expr, Var};

@@ -1,7 +1,7 @@
 //! Which expressions give a value for every row, and so may be computed for rows that nobody asks for.
 
-use super::equivalence::strip_relabel;
 use crate::builder::Builder;
+use crate::planner::conditions::equivalence::strip_relabel;
 use redoubt_analyze::query::*;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_functions::{Datum, Oid, collation, types};

@@ -29,7 +29,7 @@ pub(crate) fn varies_by_row(expr: &Expr) -> bool {
 /// All copies of such a subquery share one plan and one value.
 pub(super) fn runs_once(link: &SubLink) -> bool {
     matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
-        && super::sublink::outer_ranges(&link.query).is_empty()
+        && crate::planner::plan::sublink::outer_ranges(&link.query).is_empty()
 }
 
 /// Whether it matters how often or how far a query runs. What a stored WITH query calls is out of sight here.
@@ -111,7 +111,7 @@ pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
         | Expr::Collate { arg, .. }
         | Expr::ArrayCoerce { arg, .. }
         | Expr::Not(arg) => null(arg),
-        Expr::Case { .. } => super::placeholder::parts(expr)
+        Expr::Case { .. } => crate::planner::prep::placeholder::parts(expr)
             .is_some_and(|(presence, value)| is_null(&Expr::Var(*presence)) || null(value)),
         // Over an empty array ANY is false and ALL is true, even for a NULL.
         Expr::ScalarArrayOp { call, .. } => {

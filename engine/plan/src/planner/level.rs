@@ -1,12 +1,12 @@
 //! One query level while it is planned, and what is left of it for making the plan.
 
-use super::clause::Clause;
-use super::equivalence::EquivalenceClass;
 use super::path::Path;
 use super::relset::RelSet;
 use crate::builder::Builder;
 use crate::facts::{IndexFacts, RelationSize};
 use crate::join::JoinType;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::EquivalenceClass;
 use redoubt_analyze::query::*;
 use rustc_hash::FxHashMap;
 use std::rc::Rc;
@@ -109,7 +109,7 @@ pub(crate) struct BaseRel {
     /// Of a LATERAL subquery whose rows may be cached: the columns that they depend on.
     pub cache_keys: Vec<Expr>,
     /// Of a subquery that join conditions may move into: what it was before it was planned.
-    pub unplanned: Option<Box<super::driven_subquery::Unplanned>>,
+    pub unplanned: Option<Box<crate::planner::path::driven_subquery::Unplanned>>,
     /// Of a subquery: the serial numbers of the ORs of which it tests its own part.
     pub pushed_ors: Vec<usize>,
     /// Relations of this level that it refers to laterally.
@@ -204,11 +204,11 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// The relations whose join order is being searched.
     pub searched: RelSet,
     /// The level's aggregates, if all are `min` or `max`.
-    pub extremes: Vec<super::extremes::Extreme>,
+    pub extremes: Vec<crate::planner::path::extremes::Extreme>,
     /// The order that the query around would like.
     pub demanded_order: Vec<SortGroup>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
     /// The relations that can be computed in parts, if a setting asks for that.
-    pub partitioned: FxHashMap<RelSet, Rc<super::partitionwise::Partitioned>>,
+    pub partitioned: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::Partitioned>>,
 }

@@ -3,11 +3,38 @@
 //! As PostgreSQL's `Path` (src/include/nodes/pathnodes.h): cheap to make in numbers, shared
 //! between the larger paths built on them, and compared by cost, order and parameters.
 
-use super::clause::Clause;
+pub(crate) mod base;
+pub(crate) mod bitmap;
+pub(crate) mod cte;
+pub(crate) mod demand;
+pub(crate) mod driven_subquery;
+pub(crate) mod drivers;
+pub(crate) mod extremes;
+pub(crate) mod finish;
+pub(crate) mod grouping;
+pub(crate) mod index_bounds;
+pub(crate) mod index_paths;
+pub(crate) mod inheritance;
+pub(crate) mod join_paths;
+pub(crate) mod joining;
+pub(crate) mod nearest;
+pub(crate) mod order;
+pub(crate) mod partial_index;
+pub(crate) mod partitionwise;
+pub(crate) mod row_bounds;
+pub(crate) mod run_condition;
+pub(crate) mod select;
+pub(crate) mod setop;
+pub(crate) mod skip_scan;
+pub(crate) mod support;
+pub(crate) mod tid_paths;
+pub(crate) mod windows;
+
 use super::level::Level;
 use super::relset::RelSet;
 use crate::facts::IndexFacts;
 use crate::join::JoinType;
+use crate::planner::conditions::clause::Clause;
 use redoubt_analyze::query::{Expr, SetOp};
 use redoubt_functions::Oid;
 use std::rc::Rc;

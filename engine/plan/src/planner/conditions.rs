@@ -1,0 +1,11 @@
+//! Where each condition is tested, and what follows from it.
+
+pub(crate) mod clause;
+pub(crate) mod constraint_proof;
+pub(crate) mod deconstruct;
+pub(crate) mod equivalence;
+pub(crate) mod exclusion;
+pub(crate) mod implied;
+pub(crate) mod or_restrictions;
+pub(crate) mod pruning;
+pub(crate) mod row_security;

@@ -1,0 +1,113 @@
+//! How the values of a key compare. The operator says so, not the expression: a `varchar` that is compared with a
+//! `char(n)` ignores trailing blanks, and one that is compared with a `text` does not.
+
+use crate::builder::Builder;
+use crate::node::KeyEquality;
+use crate::planner::conditions::clause::Equality;
+use crate::planner::inspect::is_polymorphic;
+use crate::program::{CallSite, SiteId};
+use redoubt_analyze::query::{Call, ColumnType, Expr};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, ScalarFn, collation, types};
+
+/// Strategy numbers of B-tree operator families.
+pub(crate) const LESS: u8 = 1;
+pub(crate) const EQUAL: u8 = 3;
+
+impl Builder<'_> {
+    /// What makes a call of this operator an equality to hash, merge or reason by. Without it, the call must be made for
+    /// every pair of values.
+    pub(crate) fn resolve_equality(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
+        let catalog = self.ctx.catalog;
+        let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
+        if !facts.can_merge && !facts.can_hash || !self.compares_by_type(call)? {
+            return Ok(None);
+        }
+        let mut families = Vec::new();
+        if facts.can_merge {
+            let members = catalog.btree_members(operator)?;
+            families
+                .extend(members.iter().filter(|member| member.strategy == EQUAL).map(|member| member.family));
+        }
+        if !self.is_deterministic(call.input_collation) {
+            families.retain(|family| !collation::is_pattern_family(*family));
+        }
+        let (left_type, right_type) = (facts.left_type, facts.right_type);
+        Ok(Some(Equality { operator, left_type, right_type, families, hashable: facts.can_hash }))
+    }
+
+    /// Whether a comparison agrees with how keys of its type are hashed and sorted. A user's function need not.
+    pub(crate) fn compares_by_type(&self, call: &Call) -> PgResult<bool> {
+        Ok(call.proc_oid < FIRST_NORMAL_OID
+            || self.ctx.catalog.proc(call.proc_oid)?.is_some_and(|proc| proc.is_built_in()))
+    }
+
+    /// The type by which an operator that is declared for one type compares an operand of the `actual` one.
+    pub(crate) fn compared_type(&self, declared: Oid, actual: Oid) -> PgResult<Oid> {
+        self.base_type(if is_polymorphic(declared) { actual } else { declared })
+    }
+
+    /// The expression, cast to the operator's type if its own would compare otherwise.
+    pub(crate) fn key_operand(&self, expr: Expr, declared: Oid) -> PgResult<Expr> {
+        let (own, catalog) = (expr.ty(), self.ctx.catalog);
+        if own.type_oid == declared
+            || is_polymorphic(declared)
+            || catalog.default_btree_family(own.type_oid)? == catalog.default_btree_family(declared)?
+        {
+            return Ok(expr);
+        }
+        let collation = self.ctx.env.type_info(declared)?.map_or(0, |info| info.collation);
+        let ty = ColumnType { type_oid: declared, typmod: -1, collation }.under(own.collation);
+        Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit: false })
+    }
+
+    /// How hashed values of two types compare: by the operator's type, or by its function if it has two types.
+    pub(crate) fn key_equality(
+        &mut self,
+        operator: Oid,
+        left: Oid,
+        right: Oid,
+        collation: Oid,
+    ) -> PgResult<KeyEquality> {
+        if collation == collation::INDETERMINATE {
+            return Err(collation::indeterminate("string hashing"));
+        }
+        let lost = || PgError::internal(format!("cache lookup failed for operator {operator}"));
+        let facts = self.ctx.catalog.operator(operator)?.ok_or_else(lost)?;
+        let compared =
+            [self.compared_type(facts.left_type, left)?, self.compared_type(facts.right_type, right)?];
+        let function =
+            (compared[0] != compared[1]).then(|| self.key_test(operator, compared, collation)).transpose()?;
+        Ok(KeyEquality {
+            type_oid: compared[0],
+            function,
+            collator: collation::for_equality(self.ctx.env, collation)?,
+        })
+    }
+
+    /// A built-in operator, ready to be called with two keys.
+    pub(crate) fn key_test(
+        &mut self,
+        operator: Oid,
+        compared: [Oid; 2],
+        collation: Oid,
+    ) -> PgResult<(ScalarFn, SiteId)> {
+        let site = CallSite {
+            arg_types: compared.into(),
+            result_type: types::BOOL,
+            result_desc: None,
+            collation,
+            variadic: false,
+            proc_oid: 0,
+            name: "".into(),
+        };
+        Ok((self.operator_function(operator)?, self.site(site)))
+    }
+}
+
+/// Whether values of two types of an operator family can be ordered against each other without calling an operator.
+pub(crate) fn have_one_order([left, right]: [Oid; 2]) -> bool {
+    let is_integer = |type_oid| matches!(type_oid, types::INT2 | types::INT4 | types::INT8);
+    left == right || is_integer(left) && is_integer(right)
+}

@@ -1,0 +1,317 @@
+//! Tables that need not be read: what their rows satisfy contradicts what the query asks for
+//! (`relation_excluded_by_constraints` in PostgreSQL's plancat.c, `predicate_refuted_by` in predtest.c).
+
+use super::clause::{Clause, conjuncts, operator_of};
+use super::equivalence::strip_relabel;
+use super::implied::order_of_values;
+use crate::equal::same;
+use crate::facts::ConstraintExclusion;
+use crate::partition::SATISFIES_HASH;
+use crate::planner::inspect;
+use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::path::index_paths::over_range;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_functions::collation::nests_loose_domain;
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::rc::Rc;
+
+/// Strategy number of `=` in B-tree operator families.
+const EQUAL: u8 = 3;
+
+/// Longest array whose elements are looked at one by one.
+const MAX_ELEMENTS: usize = 100;
+/// ORs that are taken apart at once.
+const MAX_DEPTH: usize = 3;
+
+/// Something that is known of every row.
+struct Known {
+    expr: Expr,
+    /// True, as opposed to true or NULL.
+    never_null: bool,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Whether no row of a table can satisfy these conditions, as far as the setting wants that looked at.
+    pub(crate) fn is_excluded(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<bool> {
+        let setting = self.builder.ctx.settings.constraint_exclusion;
+        let parent = self.builder.ranges[range].parent;
+        let is_partition = parent.is_some_and(|parent| self.builder.is_partitioned(parent));
+        let never = |clause: &&Rc<Clause>| matches!(inspect::constant_bool(&clause.expr), Some(value) if value != Some(true));
+        if clauses.iter().any(|clause| never(&clause)) {
+            return Ok(true);
+        }
+        let looked_at = match setting {
+            ConstraintExclusion::On => true,
+            _ if is_partition => self.builder.ctx.settings.enable_partition_pruning,
+            ConstraintExclusion::Partition => parent.is_some(),
+            ConstraintExclusion::Off => false,
+        };
+        let BaseKind::Table { relid, .. } = self.bases[&range].kind else { return Ok(false) };
+        if !looked_at || clauses.is_empty() {
+            return Ok(false);
+        }
+        let mut wanted = Vec::with_capacity(clauses.len());
+        for clause in clauses.iter().filter(|clause| !inspect::is_volatile(&clause.expr)) {
+            conjuncts(self.spelled_out(&clause.expr)?, &mut wanted);
+        }
+        let mut known = Vec::new();
+        for constraint in self.builder.ctx.catalog.table_constraints(relid)? {
+            let mut parts = Vec::new();
+            conjuncts(over_range(&constraint.expr, range), &mut parts);
+            parts.retain(|part| self.holds_for_stored_rows(part));
+            for part in parts {
+                let expr = self.spelled_out(&part)?;
+                if self.has_other_hash(&expr, &wanted)? {
+                    return Ok(true);
+                }
+                known.push(Known { expr, never_null: constraint.never_null });
+            }
+        }
+        // Conditions may contradict each other as well.
+        known.extend(wanted.iter().map(|expr| Known { expr: expr.clone(), never_null: true }));
+        self.contradict(&known, &wanted, MAX_DEPTH)
+    }
+
+    /// Whether a constraint is true of the rows that once passed it. `expires > now()` need not be.
+    fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
+        let is_exact =
+            |var: &Var| matches!(nests_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
+        redoubt_analyze::is_immutable(constraint)
+            && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
+    }
+
+    /// Whether a partition by hash codes cannot have rows with the values that conditions ask for.
+    fn has_other_hash(&mut self, known: &Expr, wanted: &[Expr]) -> PgResult<bool> {
+        let Expr::Call(call) = known else { return Ok(false) };
+        if call.proc_oid != SATISFIES_HASH {
+            return Ok(false);
+        }
+        let mut call = call.clone();
+        for arg in call.args.iter_mut().filter(|arg| !matches!(arg, Expr::Const { .. })) {
+            let ty = arg.ty();
+            let mut given = None;
+            for condition in wanted {
+                // Values that are equal have the same hash code, as long as they are of one type.
+                given = self.comparison(condition)?.filter(|found| {
+                    found.strategy == EQUAL
+                        && found.order.type_oid == ty.type_oid
+                        && found.order.collator.is_none_or(|collator| collator.deterministic)
+                        && same(&found.column, arg)
+                });
+                if given.is_some() {
+                    break;
+                }
+            }
+            let Some(given) = given else { return Ok(false) };
+            *arg = Expr::Const { value: given.value, ty };
+        }
+        let mut expr = Expr::Call(call);
+        self.builder.fold(&mut expr)?;
+        Ok(inspect::constant_bool(&expr) == Some(Some(false)))
+    }
+
+    fn contradict(&self, known: &[Known], wanted: &[Expr], depth: usize) -> PgResult<bool> {
+        for fact in known {
+            if self.refutes(&fact.expr, fact.never_null, wanted)? {
+                return Ok(true);
+            }
+        }
+        if depth == 0 {
+            return Ok(false);
+        }
+        // An OR is impossible if each of its arms is.
+        for (at, condition) in wanted.iter().enumerate() {
+            let Expr::Or(arms) = condition else { continue };
+            let mut possible = false;
+            for arm in arms {
+                let mut others: Vec<Expr> = wanted.to_vec();
+                others.swap_remove(at);
+                conjuncts(arm.clone(), &mut others);
+                if !self.contradict(known, &others, depth - 1)? {
+                    possible = true;
+                    break;
+                }
+            }
+            if !possible {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether something that is known cannot be together with all these conditions.
+    fn refutes(&self, known: &Expr, never_null: bool, wanted: &[Expr]) -> PgResult<bool> {
+        match known {
+            Expr::And(parts) => {
+                for part in parts {
+                    if self.refutes(part, never_null, wanted)? {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
+            }
+            Expr::Or(parts) => {
+                for part in parts {
+                    if !self.refutes(part, never_null, wanted)? {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+            Expr::Not(excluded) => {
+                let conditions: Vec<&Expr> = wanted.iter().collect();
+                self.implies(&conditions, excluded)
+            }
+            _ => {
+                for condition in wanted {
+                    if self.is_contradiction(known, never_null, condition)? {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
+            }
+        }
+    }
+
+    fn is_contradiction(&self, known: &Expr, never_null: bool, wanted: &Expr) -> PgResult<bool> {
+        if let Expr::Not(denied) = wanted
+            && same(denied, known)
+        {
+            return Ok(true);
+        }
+        if let Expr::IsNull { arg, negated: false, row: false } = wanted
+            && let Expr::Var(null) = strip_relabel(arg)
+        {
+            let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
+            return Ok(never_null && inspect::rejects_nulls(known, &of_null));
+        }
+        if let Expr::IsNull { arg, negated: false, row: false } = known
+            && let Expr::Var(null) = strip_relabel(arg)
+        {
+            let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
+            return Ok(inspect::rejects_nulls(wanted, &of_null));
+        }
+        if self.are_negations(known, wanted)? {
+            return Ok(true);
+        }
+        let (Some(a), Some(b)) = (self.comparison(known)?, self.comparison(wanted)?) else {
+            return Ok(false);
+        };
+        if a.family != b.family || !same(&a.column, &b.column) {
+            return Ok(false);
+        }
+        let order = order_of_values(self.builder.ctx.env, &a, &b);
+        Ok(order.is_some_and(|order| strategies_exclude(a.strategy, b.strategy, order)))
+    }
+
+    /// `x <> 1` and `x = 1`.
+    fn are_negations(&self, a: &Expr, b: &Expr) -> PgResult<bool> {
+        let (Some((one, first)), Some((other, second))) = (operator_of(a), operator_of(b)) else {
+            return Ok(false);
+        };
+        if !self.builder.same_equality(one.input_collation, other.input_collation)
+            || !one.args.iter().zip(&other.args).all(|(a, b)| same(a, b))
+        {
+            return Ok(false);
+        }
+        let facts = self.builder.ctx.catalog.operator(first)?;
+        Ok(facts.is_some_and(|facts| facts.negator == second && second != 0))
+    }
+
+    /// The condition with `x = ANY ('{...}')` written as an OR.
+    fn spelled_out(&self, expr: &Expr) -> PgResult<Expr> {
+        Ok(match expr {
+            Expr::And(parts) => {
+                Expr::And(parts.iter().map(|part| self.spelled_out(part)).collect::<PgResult<_>>()?)
+            }
+            Expr::Or(parts) => {
+                Expr::Or(parts.iter().map(|part| self.spelled_out(part)).collect::<PgResult<_>>()?)
+            }
+            Expr::Not(part) => Expr::Not(Box::new(self.spelled_out(part)?)),
+            Expr::ScalarArrayOp { call, any } => {
+                self.elements_of(call, *any)?.unwrap_or_else(|| expr.clone())
+            }
+            other => other.clone(),
+        })
+    }
+
+    fn elements_of(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
+        let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
+        let mut list = Cow::Borrowed(strip_relabel(&call.args[1]));
+        // Constraints are not folded, and `varchar IN (...)` casts its whole array.
+        if matches!(*list, Expr::ArrayCoerce { .. }) {
+            self.builder.fold(list.to_mut())?;
+        }
+        let values = match &*list {
+            Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ELEMENTS => {
+                let element = self.builder.ctx.env.type_info(ty.type_oid)?.map_or(0, |info| info.elem);
+                let ty = ColumnType { type_oid: element, typmod: -1, collation: ty.collation };
+                array.elems.iter().map(|value| Expr::Const { value: value.clone(), ty }).collect()
+            }
+            Expr::Array { elements, multidim: false, .. } if elements.len() <= MAX_ELEMENTS => {
+                elements.clone()
+            }
+            _ => Vec::new(),
+        };
+        let mut parts = Vec::with_capacity(values.len());
+        for value in values {
+            match self.operator_expr(oid, call.args[0].clone(), value, call.input_collation)? {
+                Some(part) => parts.push(part),
+                None => return Ok(None),
+            }
+        }
+        if parts.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(match (any, parts.len()) {
+            (_, 1) => parts.swap_remove(0),
+            (true, _) => Expr::Or(parts),
+            (false, _) => Expr::And(parts),
+        }))
+    }
+}
+
+/// Whether no x is both `x one a` and `x other b`, where `order` is how a compares with b. Strategies are
+/// 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
+fn strategies_exclude(one: u8, other: u8, order: Ordering) -> bool {
+    match (one, other) {
+        (1, 3..=5) | (2, 5) | (3, 5) => order.is_le(),
+        (2, 3 | 4) | (3, 4) => order.is_lt(),
+        (3..=5, 1) | (5, 2 | 3) => order.is_ge(),
+        (3 | 4, 2) | (4, 3) => order.is_gt(),
+        (3, 3) => order.is_ne(),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strategies_exclude_exactly_what_cannot_be() {
+        let holds = |strategy: u8, x: i32, bound: i32| match strategy {
+            1 => x < bound,
+            2 => x <= bound,
+            3 => x == bound,
+            4 => x >= bound,
+            _ => x > bound,
+        };
+        for one in 1..=5 {
+            for other in 1..=5 {
+                for a in -2..=2 {
+                    for b in -2..=2 {
+                        // Between two bounds there is always another value: twice as fine a scale.
+                        let possible = (-20..=20).any(|x| holds(one, x, 4 * a) && holds(other, x, 4 * b));
+                        let excluded = strategies_exclude(one, other, a.cmp(&b));
+                        assert_eq!(excluded, !possible, "{one} {a} and {other} {b}");
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Whether conditions imply others: for partial indexes.
+//!
+//! A small part of PostgreSQL's predtest.c: a predicate is implied if each of its conjuncts is one
+//! of the conditions, or says NOT NULL of something that a strict condition mentions, or is an
+//! inequality with a constant that a tighter one with a constant implies.
+
+use super::clause::operator_of;
+use super::equivalence::strip_relabel;
+use crate::equal::same;
+use crate::planner::inspect;
+use crate::planner::level::LevelPlanner;
+use redoubt_analyze::query::*;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_functions::collation::{self, ValueOrder};
+use std::cmp::Ordering;
+
+/// A longer OR proves nothing: the effort grows with its square.
+const MAX_ARMS: usize = 16;
+
+impl LevelPlanner<'_, '_> {
+    /// Whether the predicate holds wherever all the conditions do.
+    pub(crate) fn implies(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
+        match predicate {
+            Expr::And(parts) => {
+                for part in parts {
+                    if !self.implies(conditions, part)? {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+            Expr::Or(parts) => {
+                for part in parts {
+                    if self.implies(conditions, part)? {
+                        return Ok(true);
+                    }
+                }
+                self.implied_by_one(conditions, predicate)
+            }
+            _ => self.implied_by_one(conditions, predicate),
+        }
+    }
+
+    fn implied_by_one(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
+        for condition in conditions {
+            if same(condition, predicate) || implies_not_null(condition, predicate) {
+                return Ok(true);
+            }
+            if let Expr::And(parts) = condition {
+                let parts: Vec<&Expr> = parts.iter().collect();
+                if self.implied_by_one(&parts, predicate)? {
+                    return Ok(true);
+                }
+            }
+            if let Expr::Or(arms) = condition
+                && arms.len() <= MAX_ARMS
+                && arms
+                    .iter()
+                    .try_fold(true, |all, arm| PgResult::Ok(all && self.implies(&[arm], predicate)?))?
+            {
+                return Ok(true);
+            }
+            if self.comparison_implies(condition, predicate)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// `x < 3` implies `x < 5`, `x = 4` implies `x > 2`, and so on, within one B-tree family.
+    fn comparison_implies(&self, condition: &Expr, predicate: &Expr) -> PgResult<bool> {
+        let (Some(known), Some(wanted)) = (self.comparison(condition)?, self.comparison(predicate)?) else {
+            return Ok(false);
+        };
+        if known.family != wanted.family || !same(&known.column, &wanted.column) {
+            return Ok(false);
+        }
+        let order = order_of_values(self.builder.ctx.env, &known, &wanted);
+        Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
+    }
+
+    /// The parts of `column op constant`.
+    pub(crate) fn comparison(&self, expr: &Expr) -> PgResult<Option<Comparison>> {
+        let Some((call, operator)) = operator_of(expr) else { return Ok(None) };
+        let catalog = self.builder.ctx.catalog;
+        let (column, value, operator) = match (strip_relabel(&call.args[0]), strip_relabel(&call.args[1])) {
+            (column, Expr::Const { value, .. }) => (column, value, operator),
+            (Expr::Const { value, .. }, column) => {
+                let commutator = catalog.operator(operator)?.map_or(0, |facts| facts.commutator);
+                (column, value, commutator)
+            }
+            _ => return Ok(None),
+        };
+        // A user's function may order values in any way.
+        if value.is_null() || !self.builder.compares_by_type(call)? {
+            return Ok(None);
+        }
+        let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
+        let collation = if collation::is_pattern_family(member.family) { 0 } else { call.input_collation };
+        let Ok(collator) = collation::for_order(self.builder.ctx.env, collation) else { return Ok(None) };
+        Ok(Some(Comparison {
+            family: member.family,
+            strategy: member.strategy,
+            order: ValueOrder { type_oid: member.right_type, collator },
+            column: column.clone(),
+            value: value.clone(),
+        }))
+    }
+}
+
+/// `column op constant`.
+pub(crate) struct Comparison {
+    pub family: redoubt_functions::Oid,
+    pub strategy: u8,
+    pub order: ValueOrder,
+    pub column: Expr,
+    pub value: Datum,
+}
+
+/// How the constants of two comparisons within one operator family compare, if they are of one kind.
+pub(crate) fn order_of_values(
+    env: &dyn redoubt_functions::Env,
+    a: &Comparison,
+    b: &Comparison,
+) -> Option<Ordering> {
+    match (&a.value, &b.value) {
+        _ if a.order.collator != b.order.collator => None,
+        (Datum::Record(_), Datum::Record(_)) | (Datum::Array(_), Datum::Array(_)) => {
+            b.order.compare_in(env, &a.value, &b.value).ok()
+        }
+        _ => order_of_datums(b.order, &a.value, &b.value),
+    }
+}
+
+/// How two values of one operator family compare, if they are of one kind.
+pub(crate) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
+    let integer = |value: &Datum| match value {
+        Datum::Int2(value) => Some(i64::from(*value)),
+        Datum::Int4(value) => Some(i64::from(*value)),
+        Datum::Int8(value) => Some(*value),
+        _ => None,
+    };
+    if let (Some(a), Some(b)) = (integer(a), integer(b)) {
+        return Some(a.cmp(&b));
+    }
+    let alike = std::mem::discriminant(a) == std::mem::discriminant(b);
+    alike.then(|| order.compare(a, b))
+}
+
+/// Whether `x known a` implies `x wanted b`, where `order` is how a compares with b. Strategies are
+/// 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
+fn strategy_implies(known: u8, wanted: u8, order: Ordering) -> bool {
+    match (known, wanted) {
+        (1..=3, 2) | (1, 1) => order.is_le(),
+        (2 | 3, 1) => order.is_lt(),
+        (3..=5, 4) | (5, 5) => order.is_ge(),
+        (3 | 4, 5) => order.is_gt(),
+        (3, 3) => order.is_eq(),
+        _ => false,
+    }
+}
+
+/// `x IS NOT NULL` follows from a condition that is not true for a NULL x.
+fn implies_not_null(condition: &Expr, predicate: &Expr) -> bool {
+    let Expr::IsNull { arg, negated: true, row: false } = predicate else { return false };
+    let Expr::Var(wanted) = strip_relabel(arg) else { return false };
+    inspect::rejects_nulls(condition, &|var| var.rt == wanted.rt && var.attno == wanted.attno)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strategies_imply_exactly_what_holds() {
+        let holds = |strategy: u8, x: i32, bound: i32| match strategy {
+            1 => x < bound,
+            2 => x <= bound,
+            3 => x == bound,
+            4 => x >= bound,
+            _ => x > bound,
+        };
+        for known in 1..=5 {
+            for wanted in 1..=5 {
+                for a in -3..=3 {
+                    for b in -3..=3 {
+                        if strategy_implies(known, wanted, a.cmp(&b)) {
+                            let sound = (-10..=10).all(|x| !holds(known, x, a) || holds(wanted, x, b));
+                            assert!(sound, "{known} {a} must not imply {wanted} {b}");
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` implies `a.x = 1 OR a.x = 3`, which a scan of `a` can test.
+
+use super::clause::Clause;
+use crate::facts::Rewrite;
+use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
+use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::{Expr, Query};
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// A condition that passes more than this is not worth testing twice.
+const MAX_SELECTIVITY: f64 = 0.9;
+
+impl LevelPlanner<'_, '_> {
+    /// The ORs among a relation's join conditions, each with what it implies for the relation.
+    fn implied_by_ors(&self, base: &BaseRel) -> Vec<(Rc<Clause>, Expr)> {
+        let movable = base.join_clauses.iter().filter(|clause| clause.pushed_down && !clause.delayed);
+        let ors = movable.filter(|clause| {
+            matches!(clause.expr, Expr::Or(_)) && self.builder.allows(Rewrite::OrRestrictions)
+        });
+        ors.filter_map(|or| Some((or.clone(), self.implied_for(base.range, &or.expr)?))).collect()
+    }
+
+    /// Gives them to the branches of a UNION ALL, before it is planned.
+    pub(crate) fn push_down_ors(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
+        for (or, implied) in self.implied_by_ors(base) {
+            if is_plain_union_all(query)
+                && push_down(self.builder, query, base.range, &implied)? != Pushed::Nowhere
+            {
+                base.pushed_ors.push(or.serial);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds them to a table's conditions.
+    pub(crate) fn restrict_by_ors(&mut self, range: usize) -> PgResult<()> {
+        let is_table = matches!(self.bases[&range].kind, BaseKind::Table { .. } | BaseKind::Tree { .. });
+        for (or, implied) in self.implied_by_ors(&self.bases[&range]) {
+            if !is_table && !self.bases[&range].pushed_ors.contains(&or.serial) {
+                continue;
+            }
+            let clause = self.make_clause(implied, true, false, None, RelSet::new())?;
+            let selectivity = self.clause_selectivity(&clause)?;
+            if selectivity > 0.0 && selectivity <= MAX_SELECTIVITY {
+                // The join yields as many rows as before.
+                or.selectivity.set((self.clause_selectivity(&or)? / selectivity).min(1.0));
+                if is_table {
+                    self.place_clause(Rc::new(clause));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Only of parts that cannot fail: they meet rows that the whole condition would not.
+    fn implied_for(&self, range: usize, expr: &Expr) -> Option<Expr> {
+        match expr {
+            Expr::Or(arms) => {
+                arms.iter().map(|arm| self.implied_for(range, arm)).collect::<Option<_>>().map(Expr::Or)
+            }
+            Expr::And(parts) => {
+                let mut own: Vec<_> = parts.iter().filter_map(|part| self.implied_for(range, part)).collect();
+                if own.len() > 1 { Some(Expr::And(own)) } else { own.pop() }
+            }
+            _ => {
+                let mut is_own = self.local_relids(expr).singleton() == Some(range);
+                crate::planner::inspect::each_var(expr, &mut |var| is_own &= var.rt == range);
+                (is_own && self.builder.is_leakproof(expr) && !crate::planner::inspect::is_volatile(expr))
+                    .then(|| expr.clone())
+            }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Row security in plans. A table's security conditions stay with its scan. No other condition sees a row before they
+//! have passed it, as a filter or in an index, unless it is leakproof.
+
+use super::clause::Clause;
+use crate::builder::Builder;
+use crate::modify::ModifyTable;
+use crate::planner::inspect;
+use crate::planner::level::LevelPlanner;
+use crate::planner::plan::modify::Target;
+use crate::planner::plan::modify_tree::TABLEOID;
+use crate::planner::prep::common_conjuncts::canonical_conjuncts;
+use crate::planner::relset::RelSet;
+use crate::slot::Slot;
+use redoubt_analyze::query::{CheckedRow, CommandType, Expr, PolicyCheck};
+use redoubt_analyze::visit;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
+use std::rc::Rc;
+
+/// A leakproof condition goes before the security conditions if it costs fewer operators than this.
+const CHEAP_OPERATORS: f64 = 10.0;
+
+impl LevelPlanner<'_, '_> {
+    /// Makes a table's security conditions its first restrictions.
+    pub(crate) fn add_security_quals(&mut self, range: usize) -> PgResult<()> {
+        let quals = self.query.rtable[self.builder.local_index[range]].security_quals.clone();
+        for (level, mut qual) in quals.into_iter().enumerate() {
+            self.builder.fold_condition(&mut qual)?;
+            let mut conjuncts = Vec::new();
+            canonical_conjuncts(qual, &mut conjuncts);
+            for expr in conjuncts {
+                let clause =
+                    self.make_clause(expr, true, false, Some(RelSet::single(range)), RelSet::new())?;
+                self.place_clause(Rc::new(Clause { security_level: Some(level), ..clause }));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a clause may be tested on rows of a table that its security conditions have not passed yet.
+    pub(crate) fn may_go_first(&self, range: usize) -> impl Fn(&Clause) -> bool {
+        let table = self.builder.ranges[range].parent.unwrap_or(range);
+        let first = self.bases[&table].restrictions.iter().filter_map(|known| known.security_level).min();
+        move |clause| {
+            first.is_none() || clause.security_level == first || self.builder.is_leakproof(&clause.expr)
+        }
+    }
+}
+
+impl Builder<'_> {
+    /// A clause's turn in a filter that has security conditions; cost decides within a turn.
+    pub(crate) fn security_turn(&self, clause: &Clause, cost: f64) -> usize {
+        let is_cheap = cost < CHEAP_OPERATORS * self.ctx.settings.cpu_operator_cost;
+        if is_cheap && self.is_leakproof(&clause.expr) {
+            0
+        } else {
+            clause.security_level.unwrap_or(usize::MAX)
+        }
+    }
+
+    /// Whether an expression tells of a row by its result alone: not by an error, a notice or a side effect.
+    pub(crate) fn is_leakproof(&self, expr: &Expr) -> bool {
+        let catalog = self.ctx.catalog;
+        !visit::any(expr, &mut |node, _| {
+            let is_harmless = match node {
+                Expr::Var(_)
+                | Expr::And(_)
+                | Expr::Or(_)
+                | Expr::Not(_)
+                | Expr::IsNull { .. }
+                | Expr::BooleanTest { .. }
+                | Expr::Collate { .. } => true,
+                Expr::Call(call)
+                | Expr::ScalarArrayOp { call, .. }
+                | Expr::Distinct { equality: call, .. } => {
+                    matches!(catalog.proc(call.proc_oid), Ok(Some(facts)) if facts.leakproof)
+                }
+                Expr::Relabel { ty, .. } => matches!(catalog.has_constraints(ty.type_oid), Ok(false)),
+                _ => false,
+            };
+            !is_harmless && visit::any(node, &mut |inner, _| matches!(inner, Expr::Var(_)))
+        })
+    }
+
+    /// Gives the checks to each table that the statement writes to.
+    pub(crate) fn add_policy_checks(
+        &mut self,
+        root: &mut ModifyTable,
+        target: &Target,
+        checks: &[PolicyCheck<Expr>],
+    ) -> PgResult<()> {
+        for check in checks {
+            if root.tree.is_none() && root.routing.is_none() || root.operation == CommandType::Merge {
+                self.add_policy_check(root, target, check)?;
+            }
+            for table in root.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
+                self.add_policy_check(&mut table.node, target, check)?;
+            }
+            for leaf in root.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
+                self.add_policy_check(&mut leaf.node, target, check)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_policy_check(
+        &mut self,
+        node: &mut ModifyTable,
+        target: &Target,
+        check: &PolicyCheck<Expr>,
+    ) -> PgResult<()> {
+        let (row, mut condition) = (check.row, check.condition.clone());
+        match (row, node.old_row) {
+            (CheckedRow::Inserted | CheckedRow::Updated, _) => {
+                self.over_slots(&mut condition, node, target, node.new_row)?
+            }
+            (CheckedRow::Conflicting, Some(old)) => self.over_slots(&mut condition, node, target, old)?,
+            (CheckedRow::Conflicting, None) => {
+                return Err(PgError::internal("ON CONFLICT DO UPDATE keeps the old row"));
+            }
+            // The join delivers these.
+            (CheckedRow::MatchedForUpdate | CheckedRow::MatchedForDelete, _) => {}
+        }
+        self.fold(&mut condition)?;
+        node.policy_checks.push(PolicyCheck {
+            row,
+            message: check.message.clone(),
+            condition: self.compile(&condition)?,
+        });
+        Ok(())
+    }
+
+    /// Makes a condition over the statement's target one over a row of the node's table, which begins at `first`.
+    fn over_slots(
+        &mut self,
+        condition: &mut Expr,
+        node: &ModifyTable,
+        target: &Target,
+        first: Slot,
+    ) -> PgResult<()> {
+        let range = self.row_range(target.range, target.new_row, target.desc.len());
+        for (attno, column) in (1..).zip(target.desc.attrs.iter()).filter(|(_, column)| !column.dropped) {
+            let at = node
+                .rules
+                .desc
+                .position(&column.name)
+                .ok_or_else(|| PgError::internal("a table lacks a column"))?;
+            self.columns.insert((range, attno), first.plus(at));
+        }
+        let mut result = Ok(());
+        inspect::replace_vars(condition, &mut |var| {
+            if var.rt != target.range || var.attno >= 0 {
+                return None;
+            }
+            if var.attno != TABLEOID {
+                result = Err(PgError::unsupported("a system column in a policy for written rows"));
+            }
+            Some(Expr::Const { value: Datum::Oid(node.relid), ty: Expr::Var(*var).ty() })
+        });
+        self.replace_row(condition, target.range, range);
+        result
+    }
+}

@@ -1,0 +1,11 @@
+//! Row counts and costs.
+
+pub(crate) mod cost;
+pub(crate) mod element_selectivity;
+pub(crate) mod estimated;
+pub(crate) mod index_cost;
+pub(crate) mod join_cost;
+pub(crate) mod join_size;
+pub(crate) mod joint;
+pub(crate) mod pattern_selectivity;
+pub(crate) mod selectivity;

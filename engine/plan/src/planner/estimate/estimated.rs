@@ -1,0 +1,110 @@
+//! The values that estimates compare statistics with.
+
+use crate::builder::Builder;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::level::{BaseKind, LevelPlanner};
+use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
+use redoubt_analyze::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_functions::{CallContext, Datum, ScalarFn};
+
+impl Builder<'_> {
+    /// The value that an expression of constants and built-in stable functions has now. It is good for estimates only.
+    pub(crate) fn estimated(&self, expr: &Expr) -> PgResult<Option<Datum>> {
+        if let Expr::Const { value, .. } = strip_relabel(expr) {
+            return Ok(Some(value.clone()));
+        }
+        if visit::any(expr, &mut |node, _| {
+            matches!(node, Expr::Var(_) | Expr::Param { .. } | Expr::SubLink(_))
+        }) {
+            return Ok(None);
+        }
+        let mut expr = expr.clone();
+        self.folds_stable.set(true);
+        let folded = self.fold(&mut expr);
+        self.folds_stable.set(false);
+        Ok(match (unless_failed(folded)?, strip_relabel(&expr)) {
+            (Some(()), Expr::Const { value, .. }) => Some(value.clone()),
+            _ => None,
+        })
+    }
+
+    /// The code of a call that may be made now: an immutable one, or for an estimate a harmless stable one.
+    pub(crate) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
+        if call.volatility == 'i' || !is_harmless(call) {
+            return Ok(call.function.filter(|_| call.volatility == 'i'));
+        }
+        let facts = self.ctx.catalog.proc(call.proc_oid)?.filter(|facts| &*facts.language == "internal");
+        Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
+    }
+
+    /// `CURRENT_DATE` and its kin, at full precision.
+    pub(crate) fn current_value(&self, function: SqlValueFunction) -> PgResult<Option<Datum>> {
+        let now = Datum::TimestampTz(self.ctx.env.transaction_timestamp_us());
+        let (source, args) = match function {
+            SqlValueFunction::CurrentTimestamp => return Ok(Some(now)),
+            SqlValueFunction::CurrentDate => ("timestamptz_date", &[now][..]),
+            SqlValueFunction::LocalTimestamp => ("timestamptz_timestamp", &[now][..]),
+            SqlValueFunction::CurrentUser => ("current_user", &[][..]),
+            _ => return Ok(None),
+        };
+        self.ctx.catalog.function(source).map(|call| call(&CallContext::new(self.ctx.env), args)).transpose()
+    }
+}
+
+impl LevelPlanner<'_, '_> {
+    /// The side of an operator's column, and the value on the other if it is known. Where a policy hides rows, only a
+    /// leakproof operator gets the value: the estimate would tell of those rows.
+    pub(crate) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
+        let side = usize::from(self.local_relids(&call.args[0]).is_empty());
+        let is_hidden = visit::any(
+            &call.args[side],
+            &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)),
+        );
+        if is_hidden && !self.builder.ctx.catalog.proc(call.proc_oid)?.is_some_and(|facts| facts.leakproof) {
+            return Ok((side, None));
+        }
+        Ok((side, self.builder.estimated(&call.args[1 - side])?))
+    }
+
+    /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
+    pub(crate) fn has_hidden_rows(&self, var: &Var) -> bool {
+        let inner = self.bases.get(&var.rt).and_then(|base| match &base.kind {
+            BaseKind::Subquery(planned) => Some(&planned.level.from),
+            _ => None,
+        });
+        self.hides_rows(var.rt) || inner.is_some_and(|from| from.overlaps(&self.builder.hiding))
+    }
+
+    pub(crate) fn hides_rows(&self, range: usize) -> bool {
+        self.builder.hiding.contains(self.builder.ranges[range].parent.unwrap_or(range))
+    }
+}
+
+/// Whether a stable built-in cannot reach a user's code, as others do through views and domains. An error in such code must
+/// not be ignored without a rollback.
+fn is_harmless(call: &Call) -> bool {
+    use redoubt_functions::types::{DATE, INTERVAL, TIMESTAMP, TIMESTAMPTZ, TSQUERY};
+    const OTHERS: [&str; 6] = ["current_setting", "concat", "format", "to_char", "extract", "date_part"];
+    call.proc_oid < FIRST_NORMAL_OID
+        && call.arg_types.iter().all(|oid| *oid < FIRST_NORMAL_OID)
+        && (matches!(call.ty.type_oid, DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | TSQUERY)
+            || OTHERS.contains(&&*call.name))
+}
+
+/// The result of an attempt that a statement can do without, such as an estimate. If the error matters, running the
+/// statement meets it again.
+///
+/// # Errors
+/// Those that may come only once: an interrupt, a deadlock, a lack of resources.
+pub fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
+    let ends_statement = |error: &PgError| {
+        matches!(&error.code().as_str()[..2], "40" | "53" | "57")
+            || error.fields().severity >= Severity::Fatal
+    };
+    match result {
+        Err(error) if ends_statement(&error) => Err(error),
+        other => Ok(other.ok()),
+    }
+}

@@ -1,0 +1,302 @@
+//! Estimates for expressions, and for columns that are not independent, from statistics objects.
+
+use super::selectivity::ColumnFacts;
+use crate::equal::same;
+use crate::joint_stats::JointStats;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::inspect;
+use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::range::RangeKind;
+use redoubt_analyze::query::{CallForm, Expr, Var};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, types};
+use std::cmp::Reverse;
+use std::rc::Rc;
+
+/// A set of an object's keys, a bit for each.
+type Keys = u8;
+
+impl LevelPlanner<'_, '_> {
+    /// The selectivity of conjuncts, if all are about one table and that has statistics objects.
+    pub(crate) fn joint_selectivity(&self, clauses: &[Rc<Clause>]) -> PgResult<Option<f64>> {
+        let Some(first) =
+            clauses.first().filter(|first| clauses.len() > 1 || matches!(first.expr, Expr::Or(_)))
+        else {
+            return Ok(None);
+        };
+        let is_one_table = first.relids.len() == 1
+            && clauses.iter().all(|clause| clause.relids == first.relids && !clause.constant);
+        let Some(range) = first.relids.iter().next().filter(|_| is_one_table) else { return Ok(None) };
+        let objects = self.joint_stats(range)?;
+        let may_leak = |clause: &Rc<Clause>| !self.builder.is_leakproof(&clause.expr);
+        if objects.is_empty() || self.hides_rows(range) && clauses.iter().any(may_leak) {
+            return Ok(None);
+        }
+        self.share_of(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true).map(Some)
+    }
+
+    /// The statistics of an expression that is a key of an object, or of an index over all rows.
+    pub(crate) fn expression_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
+        let Some(base) = self.local_relids(expr).iter().next().and_then(|range| self.bases.get(&range))
+        else {
+            return Ok(None);
+        };
+        let mut stats = self
+            .joint_stats(base.range)?
+            .iter()
+            .find_map(|object| object.of_keys[place(object, expr)?].clone());
+        for index in base.indexes.iter().filter(|index| index.predicate.is_none()) {
+            for (attno, column) in (1..).zip(&index.columns) {
+                let Some(mut key) = column.expr.clone().filter(|_| stats.is_none()) else { continue };
+                inspect::replace_vars(&mut key, &mut |var| Some(Expr::Var(Var { rt: base.range, ..*var })));
+                self.builder.fold(&mut key)?;
+                if same(strip_relabel(&key), strip_relabel(expr)) {
+                    stats = self.builder.ctx.catalog.column_stats(index.oid, attno)?;
+                }
+            }
+        }
+        let type_oid = expr.ty().type_oid;
+        Ok(stats.is_some().then_some(ColumnFacts {
+            stats,
+            tuples: base.tuples,
+            unique: false,
+            type_oid,
+            is_bool: type_oid == types::BOOL,
+        }))
+    }
+
+    /// Adds what stands for a grouping expression: itself if it has statistics, otherwise its columns.
+    pub(crate) fn add_group_keys(&self, expr: &Expr, keys: &mut Vec<(usize, Expr)>) -> PgResult<()> {
+        let is_known = !matches!(expr, Expr::Var(_)) && self.expression_facts(expr)?.is_some();
+        inspect::each_var(expr, &mut |var| {
+            let key = if is_known { expr.clone() } else { Expr::Var(*var) };
+            if !keys.iter().any(|(_, known)| same(known, &key)) {
+                keys.push((var.rt, key));
+            }
+        });
+        Ok(())
+    }
+
+    /// The numbers of distinct values of keys of one table. Keys that an object has counted together have one number.
+    pub(crate) fn combinations(&self, range: usize, mut keys: Vec<&Expr>) -> PgResult<Vec<f64>> {
+        let mut counts = Vec::new();
+        while keys.len() > 1 {
+            let objects = self.joint_stats(range)?;
+            let sets = objects
+                .iter()
+                .flat_map(|object| object.distinct.iter().map(move |(set, count)| (object, set, count)));
+            let widest = sets
+                .filter(|(object, set, _)| {
+                    set.iter().all(|at| keys.iter().any(|key| place(object, key) == Some(*at)))
+                })
+                .min_by_key(|(_, set, _)| Reverse(set.len()));
+            let Some((object, set, count)) = widest else { break };
+            keys.retain(|key| place(object, key).is_none_or(|at| !set.contains(&at)));
+            counts.push(*count);
+        }
+        for key in keys {
+            counts.push(self.distinct_values(key)?.0);
+        }
+        Ok(counts)
+    }
+
+    /// The share of rows that meet `all` of the conditions, or else any.
+    fn share_of(&self, objects: &[JointStats], mut open: Vec<&Expr>, all: bool) -> PgResult<f64> {
+        let mut shares = Vec::new();
+        while let Some(object) = best_list(objects, &open) {
+            let covered: Vec<&Expr> =
+                open.extract_if(.., |expr| tested_keys(object, expr).is_some()).collect();
+            shares.push(self.share_by_list(object, &covered, all)?);
+        }
+        if all {
+            shares.push(self.share_by_dependencies(objects, &mut open)?);
+        }
+        let rest = open.into_iter().map(|expr| match expr {
+            Expr::And(parts) | Expr::Or(parts) => {
+                (expr, self.share_of(objects, parts.iter().collect(), matches!(expr, Expr::And(_))))
+            }
+            _ => (expr, self.selectivity(expr)),
+        });
+        if all {
+            return Ok(self.independent_selectivity(rest)? * shares.iter().product::<f64>());
+        }
+        share_of_any(rest.map(|(_, share)| share).chain(shares.into_iter().map(Ok)))
+    }
+
+    /// The listed combinations are tested one by one. For the other rows the keys are taken to be independent.
+    fn share_by_list(&self, object: &JointStats, conditions: &[&Expr], all: bool) -> PgResult<f64> {
+        let (listed, base) = self.listed_shares(object, conditions, all)?;
+        let others = if all {
+            self.independent_selectivity(conditions.iter().map(|expr| (*expr, self.selectivity(expr))))?
+                - base
+        } else {
+            share_of_any(conditions.iter().map(|expr| {
+                let (listed, base) = self.listed_shares(object, &[expr], true)?;
+                // The estimate for one key assumes no independence.
+                let counted =
+                    if tested_keys(object, expr).is_some_and(Keys::is_power_of_two) { listed } else { base };
+                Ok((self.selectivity(expr)? - counted).max(0.0))
+            }))?
+        };
+        let unlisted = 1.0 - object.common.iter().map(|item| item.frequency).sum::<f64>();
+        Ok((listed + others.min(unlisted).max(0.0)).min(1.0))
+    }
+
+    /// The frequency and the base frequency of the listed combinations that meet `all` conditions, or else any.
+    fn listed_shares(&self, object: &JointStats, conditions: &[&Expr], all: bool) -> PgResult<(f64, f64)> {
+        let (mut listed, mut base) = (0.0, 0.0);
+        for item in &object.common {
+            self.builder.ctx.env.check_interrupts()?;
+            if conditions.iter().all(|expr| self.holds_for(object, &item.values, expr) == all) == all {
+                listed += item.frequency;
+                base += item.base_frequency;
+            }
+        }
+        Ok((listed, base))
+    }
+
+    /// Only built-in code runs, and its errors are not shown: the user may have no right to see the values.
+    fn holds_for(&self, object: &JointStats, values: &[Datum], condition: &Expr) -> bool {
+        let mut condition = condition.clone();
+        visit::rewrite(&mut condition, 0, &mut |node, _| {
+            let Some(at) = place(object, node) else { return true };
+            *node = Expr::Const { value: values[at].clone(), ty: node.ty() };
+            false
+        });
+        self.builder.fold(&mut condition).is_ok() && inspect::constant_bool(&condition) == Some(Some(true))
+    }
+
+    /// Takes the equalities out of `open`, and returns the share of rows that meet them.
+    fn share_by_dependencies(&self, objects: &[JointStats], open: &mut Vec<&Expr>) -> PgResult<f64> {
+        let mut fixed: Vec<(&Expr, f64)> = Vec::new();
+        for expr in std::mem::take(open) {
+            let Some(key) = fixed_key(expr) else {
+                open.push(expr);
+                continue;
+            };
+            match fixed.iter_mut().find(|(known, _)| same(known, key)) {
+                Some((_, share)) => *share *= self.selectivity(expr)?,
+                None => fixed.push((key, self.selectivity(expr)?)),
+            }
+        }
+        let mut usable: Vec<(Vec<usize>, f64)> = Vec::new();
+        for object in objects {
+            let places: Vec<_> = object
+                .keys
+                .iter()
+                .map(|key| fixed.iter().position(|(known, _)| same(known, strip_relabel(key))))
+                .collect();
+            usable.extend(object.dependencies.iter().filter_map(|(set, degree)| {
+                Some((set.iter().map(|at| places[*at]).collect::<Option<_>>()?, *degree))
+            }));
+        }
+        // The widest and strongest come first, and a key that is explained explains no other: no circles.
+        usable.sort_by(|a, b| b.0.len().cmp(&a.0.len()).then(b.1.total_cmp(&a.1)));
+        let mut explained = Vec::new();
+        usable.retain(|(set, _)| {
+            let applies = set.iter().all(|at| !explained.contains(at));
+            explained.extend(set.last().copied().filter(|_| applies));
+            applies
+        });
+        for (set, degree) in usable.iter().rev() {
+            let Some((implied, others)) = set.split_last() else { continue };
+            let given: f64 = others.iter().map(|at| fixed[*at].1).product();
+            let share = &mut fixed[*implied].1;
+            *share = degree * (*share / given).min(1.0) + (1.0 - degree) * *share;
+        }
+        Ok(fixed.iter().map(|(_, share)| share).product())
+    }
+
+    fn joint_stats(&self, range: usize) -> PgResult<Rc<[JointStats]>> {
+        if let Some(known) = self.builder.joint_stats.borrow().get(&range) {
+            return Ok(known.clone());
+        }
+        let mut objects =
+            match self.bases.get(&range).map(|base| (&base.kind, &self.builder.ranges[range].kind)) {
+                Some((
+                    kind @ (BaseKind::Table { .. } | BaseKind::Tree { .. }),
+                    RangeKind::Relation { relid, .. },
+                )) if !redoubt_catalog::is_system_relation(*relid) => {
+                    self.builder.ctx.catalog.joint_stats(*relid, matches!(kind, BaseKind::Tree { .. }))?
+                }
+                _ => return Ok(Rc::default()),
+            };
+        for key in objects.iter_mut().flat_map(|object| &mut object.keys) {
+            inspect::replace_vars(key, &mut |var| Some(Expr::Var(Var { rt: range, ..*var })));
+            self.builder.fold(key)?;
+        }
+        Ok(self.builder.joint_stats.borrow_mut().entry(range).or_insert(objects.into()).clone())
+    }
+}
+
+fn share_of_any(mut shares: impl Iterator<Item = PgResult<f64>>) -> PgResult<f64> {
+    shares.try_fold(0.0, |sum, one| one.map(|one| sum + one - sum * one))
+}
+
+fn place(object: &JointStats, expr: &Expr) -> Option<usize> {
+    object.keys.iter().position(|key| same(strip_relabel(key), strip_relabel(expr)))
+}
+
+/// The narrowest of the objects whose lists have the most of the conditions' keys, and two at least.
+fn best_list<'o>(objects: &'o [JointStats], conditions: &[&Expr]) -> Option<&'o JointStats> {
+    let tested = |object: &JointStats| {
+        conditions
+            .iter()
+            .filter_map(|expr| tested_keys(object, expr))
+            .fold(0, |all: Keys, keys| all | keys)
+            .count_ones()
+    };
+    objects
+        .iter()
+        .filter(|object| !object.common.is_empty() && tested(object) > 1)
+        .min_by_key(|object| (Reverse(tested(object)), object.keys.len()))
+}
+
+/// The keys in a condition that has nothing else but constants and built-in comparisons.
+fn tested_keys(object: &JointStats, expr: &Expr) -> Option<Keys> {
+    if let Some(at) = place(object, expr) {
+        return Some(1 << at);
+    }
+    let parts = match expr {
+        Expr::Const { .. } => &[],
+        Expr::And(parts) | Expr::Or(parts) => &parts[..],
+        Expr::Not(arg) | Expr::IsNull { arg, row: false, .. } => std::slice::from_ref(&**arg),
+        Expr::Call(call) | Expr::ScalarArrayOp { call, .. }
+            if call.function.is_some() && call.volatility == 'i' =>
+        {
+            match &call.form {
+                CallForm::Operator { symbol, .. }
+                    if ["=", "<>", "<", "<=", ">", ">="].contains(&&**symbol) =>
+                {
+                    &call.args[..]
+                }
+                _ => return None,
+            }
+        }
+        _ => return None,
+    };
+    parts.iter().try_fold(0, |keys, part| Some(keys | tested_keys(object, part)?))
+}
+
+/// What a condition allows only certain values of.
+fn fixed_key(condition: &Expr) -> Option<&Expr> {
+    let has_column = |expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
+    match condition {
+        Expr::Var(_) => Some(condition),
+        Expr::Not(arg) if matches!(**arg, Expr::Var(_)) => Some(arg),
+        Expr::Or(parts) => fixed_key(parts.first()?).filter(|key| {
+            parts[1..].iter().all(|part| fixed_key(part).is_some_and(|other| same(key, other)))
+        }),
+        Expr::Call(call) | Expr::ScalarArrayOp { call, any: true } => match (&call.args[..], &call.form) {
+            ([key, value] | [value, key], CallForm::Operator { symbol, .. })
+                if &**symbol == "=" && !has_column(value) =>
+            {
+                Some(strip_relabel(key))
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}

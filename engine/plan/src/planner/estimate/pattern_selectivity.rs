@@ -1,0 +1,48 @@
+//! What share of rows a pattern or containment selects: it is tried on the values that ANALYZE has kept.
+
+use super::estimated::unless_failed;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::level::LevelPlanner;
+use redoubt_analyze::query::Call;
+use redoubt_error::PgResult;
+use redoubt_functions::{CallContext, Datum};
+
+/// A histogram of so many bounds is a sample to go by.
+const TRUSTED_BOUNDS: f64 = 100.0;
+/// What matches none of them.
+const RARE: f64 = 0.0001;
+
+impl LevelPlanner<'_, '_> {
+    /// `default` is the share of matches to assume as far as statistics are missing.
+    pub(crate) fn pattern_selectivity(&self, call: &Call, negated: bool, default: f64) -> PgResult<f64> {
+        let (side, pattern) = self.compared_value(call)?;
+        let column = strip_relabel(&call.args[side]);
+        let facts = self.column_facts(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
+        // Of stable functions only pg_trgm's are known to read nothing but a setting.
+        let (Some(stats), Some(function), Some(pattern)) = (
+            facts.and_then(|facts| facts.stats),
+            call.function.filter(|_| call.volatility == 'i' || call.name.contains("similarity")),
+            pattern.filter(|pattern| !pattern.is_null()),
+        ) else {
+            return Ok(if negated { 1.0 - default } else { default });
+        };
+        let mut context =
+            CallContext::new(self.builder.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
+        (context.function, context.collation) = (call.proc_oid, call.input_collation);
+        let mut args = [pattern.clone(), pattern];
+        let mut matches = |value: &Datum| {
+            args[side] = value.clone();
+            let answer = unless_failed(function(&context, &args))?;
+            PgResult::Ok(f64::from(matches!(answer, Some(Datum::Bool(answer)) if answer != negated)))
+        };
+        let (mut matching, mut rest) = (0.0, 1.0 - stats.null_fraction);
+        for (value, share) in &stats.common {
+            matching += share * matches(value)?;
+            rest -= share;
+        }
+        let bounds = stats.histogram.len().max(1) as f64;
+        let sampled = stats.histogram.iter().map(matches).sum::<PgResult<f64>>()? / bounds;
+        matching += rest.max(0.0) * sampled.max(default * (1.0 - bounds / TRUSTED_BOUNDS)).max(RARE);
+        Ok(if negated { 1.0 - stats.null_fraction - matching } else { matching })
+    }
+}

@@ -1,0 +1,351 @@
+//! Bitmap scans: rows found by several indexes at once, and by the arms of an OR
+//! (`generate_bitmap_or_paths` and `choose_bitmap_and` in PostgreSQL's indxpath.c; costs from costsize.c).
+
+use super::order::DISABLE_COST;
+use crate::equal::same;
+use crate::facts::{IndexFacts, IndexForm};
+use crate::planner::conditions::clause::{Clause, conjuncts};
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::estimate::index_cost::pages_fetched;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, Path, PathKind};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::Expr;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Operators that uniting or intersecting two bitmaps costs.
+const COMBINE_OPERATORS: f64 = 100.0;
+/// The search for an intersection tries each pair, so it takes only so many of the cheapest bitmaps.
+const MAX_CANDIDATES: usize = 20;
+
+impl LevelPlanner<'_, '_> {
+    /// Adds the best bitmap scan of a table by its own restrictions, if an index helps.
+    pub(crate) fn add_bitmap_paths(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let loops = self.driven_loops(clauses.iter());
+        if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, loops)? {
+            self.add(paths, self.bitmap_heap(range, &bitmap, clauses, loops)?);
+        }
+        if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_joins(range)? {
+            return Ok(());
+        }
+        for outer in self.drivers(range) {
+            let joins = self.clauses_under(range, &outer)?;
+            if let Some(path) = self.driven_bitmap(range, &joins, &outer)? {
+                self.add(paths, path);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether some join of a table can use its indexes only by a bitmap.
+    fn has_bitmap_joins(&mut self, range: usize) -> PgResult<bool> {
+        for index in Vec::from_iter(self.bitmap_indexes(range).cloned()) {
+            if !self.joining_clauses(range, &index)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(self.movable_joins(range).any(|join| needs_bitmap(&join)))
+    }
+
+    fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexFacts>> {
+        self.bases[&range].indexes.iter().filter(|index| index.valid && index.gives_bitmaps_only())
+    }
+
+    /// A bitmap scan for each row of other relations, if the join's conditions call for one.
+    pub(crate) fn driven_bitmap(
+        &mut self,
+        range: usize,
+        joins: &[Rc<Clause>],
+        outer: &RelSet,
+    ) -> PgResult<Option<Path>> {
+        let mut is_needed = joins.iter().any(|join| needs_bitmap(join));
+        for index in self.bitmap_indexes(range) {
+            is_needed |= !self.match_clauses(range, index, joins)?.is_empty();
+        }
+        if !is_needed {
+            return Ok(None);
+        }
+        let all = [&self.bases[&range].restrictions[..], joins].concat();
+        let loops = self.loops_under(outer);
+        let bitmap = self.best_bitmap(range, &all, &all, loops)?;
+        let is_driven = |expr: &Expr| self.local_relids(expr).overlaps(outer);
+        let Some(bitmap) = bitmap.filter(|bitmap| bitmap.exprs.iter().any(is_driven)) else {
+            return Ok(None);
+        };
+        let path = self.bitmap_heap(range, &bitmap, &all, loops)?;
+        let rows = clamp_rows(path.rows * self.clauses_selectivity(joins)?);
+        Ok(Some(Path { outer: outer.union(&path.outer), rows, ..path }))
+    }
+
+    /// The best bitmap for a conjunction, among `all` conditions that hold where it stands.
+    fn best_bitmap(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        all: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Option<Rc<BitmapPath>>> {
+        let mut candidates = self.index_bitmaps(range, clauses, all, loops)?;
+        for clause in clauses {
+            if let Expr::Or(arms) = &clause.expr {
+                candidates.extend(self.or_bitmap(range, arms, all, loops)?);
+            }
+        }
+        self.best_intersection(range, candidates, clauses, loops)
+    }
+
+    /// A bitmap from every index that some of these clauses restrict; all conditions of the table may
+    /// make a partial index usable.
+    fn index_bitmaps(
+        &self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        all: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Vec<Rc<BitmapPath>>> {
+        let mut found = Vec::new();
+        for index in self.bases[&range].indexes.iter().filter(|index| index.valid) {
+            let mut conditions = self.match_clauses(range, index, clauses)?;
+            if !conditions.is_empty() && index.key_columns > 1 && clauses.len() < all.len() {
+                // In an arm of an OR, the conditions around it may give the index's other columns.
+                conditions = self.match_clauses(range, index, all)?;
+            }
+            // Without a condition the whole index is read.
+            let is_whole_of_use = || {
+                clauses.len() == all.len()
+                    && matches!(index.form, IndexForm::Ordered | IndexForm::Searched(_))
+                    && (index.predicate.is_some()
+                        || !self.builder.ctx.settings.enable_indexscan
+                            && self.wanted_order.is_empty()
+                            && self.covers(range, index, all, &[]))
+            };
+            if (!conditions.is_empty() || is_whole_of_use()) && self.predicate_holds(range, index, all)? {
+                found.push(Rc::new(self.index_bitmap(range, index, conditions, loops)?));
+            }
+        }
+        Ok(found)
+    }
+
+    fn index_bitmap(
+        &self,
+        range: usize,
+        index: &Arc<IndexFacts>,
+        conditions: Vec<IndexClause>,
+        loops: f64,
+    ) -> PgResult<BitmapPath> {
+        let base = &self.bases[&range];
+        let cost = self.index_cost(base, index, &conditions, loops)?;
+        let mut exprs: Vec<Expr> = Vec::with_capacity(conditions.len());
+        for condition in &conditions {
+            if !exprs.iter().any(|known| same(known, &condition.clause.expr)) {
+                exprs.push(condition.clause.expr.clone());
+            }
+        }
+        // Pages that the bitmap has whole hold other rows too.
+        if base.restrictions.iter().all(|clause| clause.security_level.is_none()) {
+            exprs.extend(self.predicate_beyond(range, index, &conditions)?);
+        }
+        Ok(BitmapPath {
+            total: cost.total,
+            selectivity: cost.selectivity,
+            rows: clamp_rows(cost.selectivity * base.tuples),
+            exprs,
+            kind: BitmapKind::Index { index: index.clone(), conditions },
+        })
+    }
+
+    /// The union of a bitmap for each arm of an OR; nothing if some arm has no index.
+    fn or_bitmap(
+        &mut self,
+        range: usize,
+        arms: &[Expr],
+        all: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Option<Rc<BitmapPath>>> {
+        let mut parts = Vec::with_capacity(arms.len());
+        for arm in arms {
+            let mut conditions = Vec::new();
+            conjuncts(arm.clone(), &mut conditions);
+            let mut clauses = Vec::with_capacity(conditions.len());
+            for condition in conditions {
+                clauses.push(Rc::new(self.make_clause(condition, true, false, None, RelSet::new())?));
+            }
+            let mut usable = clauses.clone();
+            usable.extend(all.iter().cloned());
+            match self.best_bitmap(range, &clauses, &usable, loops)? {
+                Some(part) => parts.push(part),
+                None => return Ok(None),
+            }
+        }
+        let tuples = self.bases[&range].tuples;
+        let selectivity = parts.iter().map(|part| part.selectivity).sum::<f64>().min(1.0);
+        let total = self.combined_cost(&parts, true);
+        let exprs = vec![Expr::Or(parts.iter().map(|part| conjunction(&part.exprs)).collect())];
+        let rows = clamp_rows(selectivity * tuples);
+        Ok(Some(Rc::new(BitmapPath { kind: BitmapKind::Or(parts), total, selectivity, rows, exprs })))
+    }
+
+    fn combined_cost(&self, parts: &[Rc<BitmapPath>], union: bool) -> f64 {
+        let operator = self.builder.ctx.settings.cpu_operator_cost;
+        let mut total = 0.0;
+        for (at, part) in parts.iter().enumerate() {
+            total += self.bitmap_cost(part);
+            // An index scan adds its rows to a union as it finds them.
+            if at > 0 && !(union && matches!(part.kind, BitmapKind::Index { .. })) {
+                total += COMBINE_OPERATORS * operator;
+            }
+        }
+        total
+    }
+
+    /// The cost of making a bitmap (`cost_bitmap_tree_node`).
+    fn bitmap_cost(&self, bitmap: &BitmapPath) -> f64 {
+        match &bitmap.kind {
+            BitmapKind::Index { .. } => {
+                bitmap.total + 0.1 * self.builder.ctx.settings.cpu_operator_cost * bitmap.rows
+            }
+            _ => bitmap.total,
+        }
+    }
+
+    /// The intersection of the bitmaps that makes the cheapest scan; often just one of them.
+    fn best_intersection(
+        &self,
+        range: usize,
+        mut candidates: Vec<Rc<BitmapPath>>,
+        clauses: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Option<Rc<BitmapPath>>> {
+        candidates.sort_by(|a, b| {
+            let cost = self.bitmap_cost(a).total_cmp(&self.bitmap_cost(b));
+            cost.then(a.selectivity.total_cmp(&b.selectivity))
+        });
+        candidates.truncate(MAX_CANDIDATES);
+        let mut best: Option<(f64, Rc<BitmapPath>)> = None;
+        for (at, first) in candidates.iter().enumerate() {
+            let mut chosen = first.clone();
+            let mut cost = self.heap_cost(range, &chosen, clauses, loops)?.1;
+            let mut parts = vec![first.clone()];
+            for other in &candidates[at + 1..] {
+                let overlaps = parts.iter().any(|part| {
+                    part.exprs.iter().any(|expr| other.exprs.iter().any(|known| same(known, expr)))
+                });
+                if overlaps {
+                    continue;
+                }
+                parts.push(other.clone());
+                let both = Rc::new(self.intersection(range, &parts));
+                let new_cost = self.heap_cost(range, &both, clauses, loops)?.1;
+                if new_cost < cost {
+                    (cost, chosen) = (new_cost, both);
+                } else {
+                    parts.pop();
+                }
+            }
+            if best.as_ref().is_none_or(|(known, _)| cost < *known) {
+                best = Some((cost, chosen));
+            }
+        }
+        Ok(best.map(|(_, bitmap)| bitmap))
+    }
+
+    fn intersection(&self, range: usize, parts: &[Rc<BitmapPath>]) -> BitmapPath {
+        let selectivity: f64 = parts.iter().map(|part| part.selectivity).product();
+        BitmapPath {
+            total: self.combined_cost(parts, false),
+            selectivity,
+            rows: clamp_rows(selectivity * self.bases[&range].tuples),
+            exprs: parts.iter().flat_map(|part| part.exprs.iter().cloned()).collect(),
+            kind: BitmapKind::And(parts.to_vec()),
+        }
+    }
+
+    /// The startup and the total cost of reading the rows of a bitmap (`cost_bitmap_heap_scan`).
+    fn heap_cost(
+        &self,
+        range: usize,
+        bitmap: &BitmapPath,
+        clauses: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<(f64, f64)> {
+        let settings = self.builder.ctx.settings;
+        let base = &self.bases[&range];
+        let tuples = clamp_rows(bitmap.selectivity * base.tuples);
+        let table = base.pages.max(1.0);
+        // One scan reads no page twice. Later ones find some in the cache.
+        let pages = match loops > 1.0 {
+            true => {
+                (pages_fetched(settings, tuples * loops, table, 0.0, self.all_pages()) / loops).min(table)
+            }
+            false => ((2.0 * table * tuples) / (2.0 * table + tuples)).min(table).ceil(),
+        };
+        let (random, sequential) = (settings.random_page_cost, settings.seq_page_cost);
+        let per_page =
+            if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };
+        let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
+        let mut startup = self.bitmap_cost(bitmap) + quals.startup;
+        if !settings.enable_bitmapscan {
+            startup += DISABLE_COST;
+        }
+        let run = pages * per_page + (settings.cpu_tuple_cost + quals.total) * tuples;
+        Ok((startup, startup + run))
+    }
+
+    /// Reading the rows of a bitmap.
+    fn bitmap_heap(
+        &self,
+        range: usize,
+        bitmap: &Rc<BitmapPath>,
+        clauses: &[Rc<Clause>],
+        loops: f64,
+    ) -> PgResult<Path> {
+        let (base, (startup, total)) = (&self.bases[&range], self.heap_cost(range, bitmap, clauses, loops)?);
+        let mut guaranteed = Vec::new();
+        bitmap.clauses(&mut guaranteed);
+        for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
+            let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.derives(expr)));
+            if self.implies(&certain, &clause.expr)? {
+                guaranteed.push(clause.clone());
+            }
+        }
+        let tested = |clause: &&Rc<Clause>| {
+            guaranteed.iter().any(|known| Rc::ptr_eq(known, clause))
+                || bitmap.exprs.iter().any(|expr| same(expr, &clause.expr) && !bitmap.derives(expr))
+        };
+        Ok(Path {
+            kind: PathKind::BitmapHeap {
+                range,
+                bitmap: bitmap.clone(),
+                filter: clauses.iter().filter(|clause| !tested(clause)).cloned().collect(),
+                tested: guaranteed,
+            },
+            relids: RelSet::single(range),
+            outer: base.lateral.clone(),
+            rows: base.rows,
+            startup,
+            total,
+            width: base.width,
+            order: Vec::new(),
+        })
+    }
+}
+
+/// Whether a condition may take several searches, which an index scan cannot put together.
+fn needs_bitmap(clause: &Clause) -> bool {
+    matches!(clause.expr, Expr::Or(_) | Expr::ScalarArrayOp { any: true, .. })
+}
+
+/// Several conditions as one.
+fn conjunction(exprs: &[Expr]) -> Expr {
+    match exprs {
+        [single] => single.clone(),
+        several => Expr::And(several.to_vec()),
+    }
+}

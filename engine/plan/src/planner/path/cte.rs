@@ -1,0 +1,192 @@
+//! WITH queries that keep a store, and subqueries in FROM.
+
+use super::demand::Demand;
+use crate::builder::{Builder, CorrelatedCte, CteState};
+use crate::planner::inspect;
+use crate::planner::level::{LevelPlanner, PlannedLevel};
+use crate::planner::path;
+use crate::planner::plan::sublink::outer_columns;
+use crate::slot::{Slot, SlotSet};
+use crate::subplan::CtePlan;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
+
+impl Builder<'_> {
+    /// Plans a subquery in FROM, of which only these columns (1-based; 0 for all) are used.
+    pub(crate) fn plan_subquery(
+        &mut self,
+        mut query: Query,
+        used: &[i16],
+        demand: &Demand,
+    ) -> PgResult<PlannedLevel> {
+        drop_unused_targets(&mut query, used);
+        self.plan_level_for(query, demand)
+    }
+
+    /// The store that a reference to a WITH query reads. Rewrites do not reach the definition, only the reference's `inputs`:
+    /// there an outer column may have become a group's key, or a column of the row that is written.
+    pub(crate) fn store_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
+        if inputs.is_empty() || self.ctes[number].changes_data() {
+            return self.plan_cte(number).map(|()| number);
+        }
+        if let Some(definition) = self.ctes[number].definition.take() {
+            let places = self.places_of(&definition.query);
+            self.ctes[number].correlated =
+                Some(Box::new(CorrelatedCte { definition, places, stores: Vec::new() }));
+        }
+        let unused = self.ctes.len();
+        let known = self.ctes[number].correlated.as_mut().expect("its first reference has made it");
+        if let Some((_, store)) = known.stores.iter().find(|(over, _)| *over == inputs) {
+            return Ok(*store);
+        }
+        let (mut cte, places) = (known.definition.clone(), known.places.clone());
+        let written = outer_columns(&cte.query);
+        visit::rewrite_query(&mut cte.query, 0, &mut |node, _| {
+            let Expr::Var(var) = *node else { return true };
+            let is_same = |column: &Expr| matches!(column, Expr::Var(own) if (own.rt, own.attno) == (var.rt, var.attno));
+            if let Some(at) = written.iter().position(is_same) {
+                *node = inputs[at].clone();
+            }
+            false
+        });
+        let store = if known.stores.is_empty() { number } else { unused };
+        known.stores.push((inputs, store));
+        self.ctes.extend((store == unused).then(CteState::default));
+        self.restore_places(&places);
+        self.plan_store(number, store, cte).map(|()| store)
+    }
+
+    /// Plans a WITH query, at its first use.
+    fn plan_cte(&mut self, number: usize) -> PgResult<()> {
+        let Some(cte) = self.ctes[number].definition.take() else { return Ok(()) };
+        self.plan_store(number, number, cte)
+    }
+
+    /// All stores of a recursive query use the working table of its `number`.
+    fn plan_store(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
+        let query = *cte.query;
+        let command = query.command;
+        if command != CommandType::Select {
+            return self.plan_modifying_cte(number, cte.name, query);
+        }
+        let planned = if cte.recursive && query.set_operation.is_some() {
+            LevelPlanner::new(self, query, 0.0).plan_recursive_union(number)?
+        } else {
+            self.plan_level(query, 0.0)?
+        };
+        let path = path::cheapest_total(&planned.paths)
+            .cloned()
+            .ok_or_else(|| PgError::internal("failed to find a path for a WITH query"))?;
+        let root = self.create(&planned.level, &path)?;
+        let columns = self.output_slots(root, &planned)?;
+        self.subplan_numbers += 1;
+        let plan_number = self.subplan_numbers;
+        let state = &mut self.ctes[store];
+        (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total);
+        state.plan = Some(CtePlan {
+            name: cte.name,
+            root,
+            columns,
+            command,
+            external: SlotSet::new(),
+            number: plan_number,
+        });
+        Ok(())
+    }
+
+    /// Plans the data-modifying WITH queries that nothing reads: they run all the same.
+    pub(crate) fn plan_unread_changes(&mut self) -> PgResult<()> {
+        for number in 0..self.ctes.len() {
+            if self.ctes[number].changes_data() {
+                self.plan_cte(number)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The slots of a level's visible columns on its top node, computing what is no column.
+    pub(crate) fn output_slots(
+        &mut self,
+        root: crate::node::NodeId,
+        planned: &PlannedLevel,
+    ) -> PgResult<Vec<Slot>> {
+        let mut slots = Vec::new();
+        let mut outputs = Vec::new();
+        for entry in planned.level.targets.iter().filter(|entry| !entry.junk) {
+            match &entry.expr {
+                Expr::Var(var) if planned.level.locals.contains(var.rt) => {
+                    slots.push(self.column(var.rt, var.attno));
+                    // It is in place already, and is only shown.
+                    outputs.extend(
+                        self.columns.get(&(var.rt, var.attno)).map(|slot| (entry.expr.clone(), *slot)),
+                    );
+                }
+                other => {
+                    let slot = self.new_slot();
+                    outputs.push((other.clone(), slot));
+                    slots.push(slot);
+                }
+            }
+        }
+        self.project_row(root, outputs)?;
+        Ok(slots)
+    }
+}
+
+impl CteState {
+    fn changes_data(&self) -> bool {
+        let written = self.definition.as_ref().map(|cte| cte.query.command);
+        written
+            .or(self.plan.as_ref().map(|plan| plan.command))
+            .is_some_and(|command| command != CommandType::Select)
+    }
+}
+
+/// Replaces targets that nobody reads by NULL (`remove_unused_subquery_outputs`).
+pub(crate) fn drop_unused_targets(query: &mut Query, used: &[i16]) {
+    if query.sort.is_empty() && query.set_operation.as_ref().is_some_and(is_union_all) {
+        for entry in &mut query.rtable {
+            if let RteKind::Subquery(leaf) = &mut entry.kind {
+                drop_unused_targets(leaf, used);
+            }
+        }
+    }
+    if used.contains(&0) || query.set_operation.is_some() || query.distinct.is_some() {
+        return;
+    }
+    let mut visible = 0;
+    for at in 0..query.target_list.len() {
+        if query.target_list[at].junk {
+            continue;
+        }
+        visible += 1;
+        let is_key = query.sort.iter().chain(&query.group_by).any(|key| key.target == at)
+            || query
+                .windows
+                .iter()
+                .any(|window| window.partition_by.iter().chain(&window.order_by).any(|key| key.target == at));
+        let entry = &mut query.target_list[at];
+        if used.contains(&visible)
+            || is_key
+            || inspect::returns_set(&entry.expr)
+            || inspect::is_volatile(&entry.expr)
+        {
+            continue;
+        }
+        if matches!(entry.expr, Expr::Const { .. }) {
+            continue;
+        }
+        entry.expr = Expr::Const { value: Datum::Null, ty: entry.expr.ty() };
+    }
+}
+
+pub(crate) fn is_union_all(operation: &SetOperation) -> bool {
+    match operation {
+        SetOperation::Leaf(_) => true,
+        SetOperation::Node { op, all, left, right, .. } => {
+            *op == SetOp::Union && *all && is_union_all(left) && is_union_all(right)
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Parameterized paths of subqueries that are not pulled up, UNION ALL above all. For each set of relations that may drive
+//! it, the subquery is planned once more with the join's conditions inside, so that outer rows find theirs by index.
+
+use crate::facts::Rewrite;
+use crate::flatten::any_level;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::inspect;
+use crate::planner::level::{BaseRel, LevelPlanner};
+use crate::planner::path::{self, Path};
+use crate::planner::prep::pullup::is_plain;
+use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// A subquery that costs less is not worth planning again.
+const MIN_COST: f64 = 40.0;
+/// A scan that costs less and has fewer rows is not worth a second driver.
+const FEW_ROWS: f64 = 20.0;
+/// Only the relations with the fewest rows are tried as drivers, alone and then in pairs.
+const MAX_SINGLE_DRIVERS: usize = 4;
+/// So many plans are tried for any other.
+const MIN_PLANS: usize = 2;
+/// A further one is tried for this much of the subquery's cost per range-table entry, so planning stays a small part of it.
+const COST_PER_PLAN: f64 = 25.0;
+/// Copies of copies would be exponentially many.
+const MAX_NESTING: usize = 2;
+/// How many times cheaper the join's conditions have to make it, since the number of outer rows is a guess.
+const MIN_GAIN: f64 = 3.0;
+
+/// A subquery before pulling up has moved its range-table entries.
+#[derive(Debug)]
+pub(crate) struct Unplanned {
+    query: Query,
+    places: Vec<(usize, usize)>,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Whether a joined subquery may run more often, or less often, than the statement says.
+    pub(crate) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
+        // Other stored WITH queries run once, whoever reads them.
+        let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
+        self.from.len() > 1
+            && !base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr))
+            && !inspect::is_volatile_query(query)
+            && !any_level(query, |level| {
+                !level.row_marks.is_empty() || level.rtable.iter().any(is_changing_store)
+            })
+    }
+
+    pub(crate) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {
+        let is_kept = self.builder.replanning.len() < MAX_NESTING
+            && self.builder.allows(Rewrite::ParameterizedSubqueries)
+            && !query.has_aggs
+            && self.builder.ctx.settings.enable_nestloop;
+        is_kept.then(|| Box::new(Unplanned { query: query.clone(), places: self.builder.places_of(query) }))
+    }
+
+    /// Adds scans of a subquery under other relations' rows. The join still tests its conditions.
+    pub(crate) fn add_driven_subquery(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let Some(unplanned) = self.bases.get_mut(&range).expect("registered").unplanned.take() else {
+            return Ok(());
+        };
+        let whole = path::cheapest_total(paths).map_or(0.0, |path| path.total);
+        if whole < MIN_COST {
+            return Ok(());
+        }
+        let places = self.builder.places_of(&unplanned.query);
+        let mut plans_left = MIN_PLANS + (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
+        let mut singles = self.drivers(range);
+        singles.sort_by(|a, b| self.loops_under(a).total_cmp(&self.loops_under(b)));
+        singles.truncate(MAX_SINGLE_DRIVERS);
+        let mut drivers = super::drivers::with_pairs(&singles);
+        drivers.sort_by_key(|outer| !singles.contains(outer));
+        for outer in drivers {
+            let is_served = |path: &Rc<Path>| {
+                path.outer.is_subset_of(&outer) && path.total < MIN_COST && path.rows < FEW_ROWS
+            };
+            if plans_left == 0 || paths.iter().any(is_served) {
+                continue;
+            }
+            let joins = self.clauses_under(range, &outer)?;
+            let Some(query) = self.with_joins(&unplanned.query, range, &joins)? else { continue };
+            plans_left -= 1;
+            self.builder.restore_places(&unplanned.places);
+            self.builder.replanning.push((outer.clone(), self.loops_under(&outer)));
+            let planned =
+                self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
+            self.builder.replanning.pop();
+            // Whichever plan is chosen must find its entries where it has put them.
+            let is_alike = self.builder.places_of(&unplanned.query) == places;
+            self.builder.restore_places(&places);
+            if let Some(sub) = path::cheapest_total(&planned.paths)
+                && is_alike
+                && sub.total * MIN_GAIN < whole
+            {
+                let scan = self.subquery_scan(range, &planned.level, sub, clauses, Vec::new())?;
+                self.add(paths, Path { outer, rows: sub.rows.min(scan.rows), ..scan });
+            }
+        }
+        Ok(())
+    }
+
+    /// How often a search by these conditions runs because a subquery around it is driven. Later runs find pages cached.
+    pub(crate) fn driven_loops<'c>(&self, conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone) -> f64 {
+        let drives = |outer| conditions.clone().any(|condition| inspect::mentions(&condition.expr, outer));
+        self.builder.replanning.iter().filter(|(outer, _)| drives(outer)).map(|(_, loops)| loops).product()
+    }
+
+    /// A copy of the subquery that tests some of these conditions.
+    fn with_joins(&self, written: &Query, range: usize, joins: &[Rc<Clause>]) -> PgResult<Option<Query>> {
+        // Users count on a subquery to filter its rows before a join's condition can fail on them.
+        let is_simple = is_plain_union_all(written)
+            || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
+        let (mut query, mut has_moved) = (written.clone(), false);
+        for join in joins.iter().filter(|join| join.relids.contains(range)) {
+            if is_simple && tests_bare_columns(&join.expr, &RelSet::single(range))
+                || join.equality.is_some()
+                || self.builder.is_leakproof(&join.expr)
+            {
+                has_moved |= push_down(self.builder, &mut query, range, &join.expr)? != Pushed::Nowhere;
+            }
+        }
+        Ok(has_moved.then_some(query))
+    }
+}
+
+/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
+fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
+    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
+    match condition {
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
+        Expr::Call(call) => call.args.iter().all(is_bare),
+        Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
+        Expr::IsNull { arg, .. } => is_bare(arg),
+        other => is_bare(other),
+    }
+}

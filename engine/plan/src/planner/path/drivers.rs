@@ -1,0 +1,71 @@
+//! What parameterized paths of all kinds share: whose rows may drive a relation's scan, and what the scan can test then.
+
+use crate::planner::conditions::clause::Clause;
+use crate::planner::inspect;
+use crate::planner::level::LevelPlanner;
+use crate::planner::relset::RelSet;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// Many joined relations would make many combinations that hardly differ.
+const MAX_DRIVERS: usize = 10;
+
+impl LevelPlanner<'_, '_> {
+    /// The sets of relations that single conditions join a relation with.
+    pub(crate) fn drivers(&self, range: usize) -> Vec<RelSet> {
+        let own = RelSet::single(range);
+        let clauses = self.bases[&range].join_clauses.iter();
+        let usable = clauses.filter(|clause| is_movable(clause, range) && clause.relids.contains(range));
+        let by_clause = usable.map(|clause| clause.relids.difference(&own));
+        let classes = self.classes.iter().filter(|class| {
+            class.merged_into.is_none()
+                && !class.has_constant
+                && !class.broken.get()
+                && class.members.iter().any(|member| member.relids == own)
+        });
+        let by_class = classes.flat_map(|class| &class.members).map(|member| member.relids.clone());
+        let is_elsewhere =
+            |set: &RelSet| !set.is_empty() && !set.contains(range) && set.is_subset_of(&self.from);
+        first_distinct(by_clause.chain(by_class).filter(is_elsewhere))
+    }
+
+    /// The conditions that can be tested in a relation's scan once these relations' rows are known.
+    pub(crate) fn clauses_under(&mut self, range: usize, outer: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
+        let own = RelSet::single(range);
+        let allowed = outer.union(&own);
+        // An outer join's condition requires all of its nullable side. A part of that side may test it early as well.
+        let is_known = |clause: &Clause| {
+            clause.required.is_subset_of(&allowed)
+                || clause.relids.contains(range)
+                    && clause.relids.is_subset_of(&allowed)
+                    && !inspect::is_volatile(&clause.expr)
+        };
+        let clauses = self.bases[&range].join_clauses.iter();
+        let mut tested: Vec<Rc<Clause>> =
+            clauses.filter(|clause| is_movable(clause, range) && is_known(clause)).cloned().collect();
+        tested.extend(self.implied_join_clauses(outer, &own)?);
+        Ok(tested)
+    }
+}
+
+/// Each set followed by its pairs with later ones, as far as they are worth trying. Where many relations share a key, this
+/// leaves few single drivers, and must: a path for each would make the join search several times as long.
+pub(crate) fn with_pairs(singles: &[RelSet]) -> Vec<RelSet> {
+    let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
+    first_distinct((0..singles.len()).flat_map(with_later))
+}
+
+fn first_distinct(all: impl Iterator<Item = RelSet>) -> Vec<RelSet> {
+    let mut sets = Vec::new();
+    for set in all {
+        if sets.len() < MAX_DRIVERS && !sets.contains(&set) {
+            sets.push(set);
+        }
+    }
+    sets
+}
+
+/// Whether a join condition may be tested in the scan of this relation, given the others' rows.
+fn is_movable(clause: &Clause, range: usize) -> bool {
+    !clause.outer_relids.contains(range) && !clause.delayed
+}

@@ -1,0 +1,139 @@
+//! Bounds on an index column that follow from a condition which the index cannot test itself: the fixed prefix of a
+//! pattern, the ends of a network. The condition stays as a filter.
+
+use super::index_paths::matches_column;
+use crate::facts::IndexFacts;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::level::LevelPlanner;
+use redoubt_analyze::query::*;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, types};
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// Strategy numbers of B-tree operator families.
+const LESS: u8 = 1;
+const AT_MOST: u8 = 2;
+const EQUAL: u8 = 3;
+const AT_LEAST: u8 = 4;
+const GREATER: u8 = 5;
+/// `^@`.
+const STARTS_WITH: redoubt_functions::Oid = 3877;
+
+impl LevelPlanner<'_, '_> {
+    /// Comparisons of a B-tree's column that hold wherever the clause does.
+    pub(crate) fn bounds_of(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        column: usize,
+        clause: &Clause,
+    ) -> PgResult<Vec<Rc<Clause>>> {
+        let (Expr::Call(call), column) = (&clause.expr, &index.columns[column]) else {
+            return Ok(Vec::new());
+        };
+        let side = usize::from(matches!(&*call.name, "network_sup" | "network_supeq"));
+        if call.function.is_none()
+            || call.args.len() != 2
+            || !matches_column(range, column, &call.args[side])
+            || !self.builder.is_deterministic(call.input_collation)
+        {
+            return Ok(Vec::new());
+        }
+        let bounds = match (&*call.name, &call.args[1 - side]) {
+            (
+                name @ ("network_sub" | "network_subeq" | "network_sup" | "network_supeq"),
+                Expr::Const { value: Datum::Inet(network), ty },
+            ) => {
+                let [first, last] =
+                    network.network_ends().map(|end| Expr::Const { value: Datum::Inet(end), ty: *ty });
+                vec![(if name.ends_with("eq") { AT_LEAST } else { GREATER }, first), (AT_MOST, last)]
+            }
+            _ => pattern_bounds(call, column.class_type == types::BPCHAR),
+        };
+        let mut found = Vec::new();
+        for (strategy, value) in bounds {
+            let operator = match strategy {
+                _ if index.is_ordered() && (strategy == EQUAL || column.collator.is_none()) => self
+                    .builder
+                    .ctx
+                    .catalog
+                    .btree_operator(column.family, strategy, column.class_type, value.ty().type_oid)?,
+                EQUAL | AT_LEAST if value.ty().type_oid == types::TEXT => STARTS_WITH,
+                _ => continue,
+            };
+            let bound = self.operator_expr(operator, call.args[side].clone(), value, column.collation)?;
+            found.extend(
+                bound.map(|expr| Rc::new(Clause { expr, selectivity: Cell::new(-1.0), ..clause.clone() })),
+            );
+        }
+        Ok(found)
+    }
+}
+
+/// In the order of code points, strings with one prefix lie together.
+fn pattern_bounds(call: &Call, is_padded: bool) -> Vec<(u8, Expr)> {
+    let Expr::Const { value: Datum::Text(pattern), ty } = &call.args[1] else { return Vec::new() };
+    let (prefix, is_whole) = match &*call.name {
+        "bpcharlike" if is_padded => like_prefix(pattern),
+        _ if is_padded => return Vec::new(),
+        "textlike" | "namelike" => like_prefix(pattern),
+        "texticlike" | "nameiclike" => {
+            let caseless = |c: &char| c.is_ascii() && !c.is_ascii_alphabetic();
+            (like_prefix(pattern).0.chars().take_while(caseless).collect(), false)
+        }
+        "textregexeq" | "nameregexeq" => regex_prefix(pattern),
+        "starts_with" => (pattern.to_string(), false),
+        _ => return Vec::new(),
+    };
+    let text = |text: &str| Expr::Const {
+        value: Datum::text(text),
+        ty: ColumnType { type_oid: if is_padded { types::BPCHAR } else { types::TEXT }, ..*ty },
+    };
+    if is_whole {
+        return vec![(EQUAL, text(&prefix))];
+    }
+    let mut end = prefix.clone();
+    let Some(next) = end
+        .pop()
+        .filter(|last| !is_padded || *last >= ' ')
+        .and_then(|last| char::from_u32(u32::from(last) + 1))
+    else {
+        return Vec::new();
+    };
+    end.push(next);
+    vec![(AT_LEAST, text(&prefix)), (LESS, text(&end))]
+}
+
+/// What all matches begin with, and whether that is the only match.
+fn like_prefix(pattern: &str) -> (String, bool) {
+    let (mut prefix, mut rest) = (String::new(), pattern.chars());
+    while let Some(next) = rest.next() {
+        let plain = match next {
+            '%' | '_' => None,
+            '\\' => rest.next(),
+            plain => Some(plain),
+        };
+        let Some(plain) = plain else { return (prefix, false) };
+        prefix.push(plain);
+    }
+    (prefix, true)
+}
+
+/// As [`like_prefix`], for `^abc...` and for `^(abc...)$`, which psql sends.
+fn regex_prefix(pattern: &str) -> (String, bool) {
+    let grouped = pattern
+        .strip_prefix("^(")
+        .and_then(|rest| rest.strip_suffix(")$"))
+        .filter(|body| !body.contains(['(', ')']));
+    let Some(body) = grouped.or(pattern.strip_prefix('^')).filter(|body| !body.contains('|')) else {
+        return (String::new(), false);
+    };
+    let rest = body.trim_start_matches(|c: char| c.is_alphanumeric() || "_-/ ".contains(c));
+    let mut prefix = body[..body.len() - rest.len()].to_owned();
+    // A comment in parentheses may stand between a character and its quantifier.
+    if rest.starts_with(['*', '?', '{', '(']) {
+        prefix.pop();
+    }
+    (prefix, rest == "$" || rest.is_empty() && grouped.is_some())
+}

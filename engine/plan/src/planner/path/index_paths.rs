@@ -1,0 +1,542 @@
+//! Ways to use indexes (PostgreSQL's src/backend/optimizer/path/indxpath.c).
+
+use super::drivers::with_pairs;
+use super::order::DISABLE_COST;
+use crate::equal::same;
+use crate::facts::{IndexColumn, IndexFacts, IndexForm, OperatorFacts, Rewrite};
+use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::equivalence::key::have_one_order;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::inspect;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{IndexClause, IndexClauseTest, Path, PathKey, PathKind};
+use crate::planner::prep::fold::bool_const;
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::*;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The strategy of `=` in B-tree families.
+const EQUAL: u8 = 3;
+
+impl LevelPlanner<'_, '_> {
+    /// Adds the index scans of a table: by its own restrictions, in useful orders, and driven by
+    /// other relations' rows.
+    pub(crate) fn add_index_paths(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let indexes: Vec<Arc<IndexFacts>> = self.bases[&range].indexes.clone();
+        for index in indexes.iter().filter(|index| index.valid && !index.gives_bitmaps_only()) {
+            if !self.predicate_holds(range, index, clauses)? {
+                continue;
+            }
+            if let Some(path) = self.nearest_path(range, index, clauses)? {
+                self.add(paths, path);
+            }
+            let own = self.match_clauses(range, index, clauses)?;
+            let unsettled = self.unsettled(range, index, clauses)?;
+            let clauses = unsettled.as_deref().unwrap_or(clauses);
+            self.add_index_scans(range, index, &own, clauses, RelSet::new(), paths)?;
+            // What drives the scans of a tree's tables is the same for all of them.
+            if self.builder.ranges[range].parent.is_some() {
+                continue;
+            }
+            let joins = self.joining_clauses(range, index)?;
+            self.add_driven_scans(range, index, &own, &joins, clauses, paths)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn predicate_holds(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<bool> {
+        let Some(predicate) = &index.predicate else { return Ok(true) };
+        let mut predicate = over_range(predicate, range);
+        self.builder.fold_condition(&mut predicate)?;
+        let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
+        self.implies(&conditions, &predicate)
+    }
+
+    /// The clauses that the index can test, by column.
+    pub(crate) fn match_clauses(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<Vec<IndexClause>> {
+        let mut found = Vec::new();
+        let may_go_first = self.may_go_first(range);
+        for column in 0..index.key_columns {
+            for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause)) {
+                if let Some(test) = self.match_clause(range, index, column, clause)? {
+                    found.push(IndexClause::new(column, clause.clone(), test));
+                } else if index.is_ordered()
+                    && let Some(bound) = self.row_bound(range, index, column, clause)?
+                {
+                    found.push(bound);
+                } else {
+                    let mut implied = self.implied_clauses(range, &index.columns[column], clause)?;
+                    if clause.relids.len() == 1 {
+                        implied.extend(self.bounds_of(range, index, column, clause)?);
+                    }
+                    for clause in implied {
+                        let test = self.match_clause(range, index, column, &clause)?;
+                        found.extend(test.map(|test| IndexClause {
+                            derived: true,
+                            ..IndexClause::new(column, clause, test)
+                        }));
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// What a clause asks of an index column, if it can be asked of the index.
+    fn match_clause(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        column: usize,
+        clause: &Rc<Clause>,
+    ) -> PgResult<Option<IndexClauseTest>> {
+        let column = &index.columns[column];
+        let is_column = |expr: &Expr| matches_column(range, column, expr);
+        if let Some((call, operator)) = operator_of(&clause.expr) {
+            let (left, right) = (&call.args[0], &call.args[1]);
+            if is_column(left) && self.is_index_value(range, right) {
+                return self.compare_test(index, column, call, operator, right);
+            }
+            if is_column(right) && self.is_index_value(range, left) {
+                let commutator =
+                    self.builder.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.commutator);
+                return self.compare_test(index, column, call, commutator, left);
+            }
+            return Ok(None);
+        }
+        Ok(match &clause.expr {
+            Expr::ScalarArrayOp { call, any: true } => {
+                let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
+                if !is_column(&call.args[0]) || !self.is_index_value(range, &call.args[1]) {
+                    return Ok(None);
+                }
+                let strategy =
+                    self.strategy(index, column, call, oid)?.filter(|found| index.searches_list(*found));
+                strategy.map(|strategy| IndexClauseTest::AnyOf { strategy, array: call.args[1].clone() })
+            }
+            Expr::BooleanTest { arg, value: Some(value), negated: false } if is_column(arg) => {
+                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(*value) })
+            }
+            Expr::IsNull { arg, negated, row: false } if is_column(arg) && index.searches_nulls() => {
+                Some(if *negated { IndexClauseTest::NotNull } else { IndexClauseTest::IsNull })
+            }
+            // A boolean column is itself a condition.
+            Expr::Not(arg) if is_column(arg) => {
+                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(false) })
+            }
+            expr if expr.ty().type_oid == redoubt_functions::types::BOOL && is_column(expr) => {
+                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(true) })
+            }
+            _ => None,
+        })
+    }
+
+    fn compare_test(
+        &self,
+        index: &IndexFacts,
+        column: &IndexColumn,
+        call: &Call,
+        operator: redoubt_functions::Oid,
+        value: &Expr,
+    ) -> PgResult<Option<IndexClauseTest>> {
+        let strategy = self.strategy(index, column, call, operator)?;
+        Ok(strategy.map(|strategy| IndexClauseTest::Compare { strategy, value: value.clone() }))
+    }
+
+    /// The operator's strategy in the column's operator family; `=` in a hash family as B-trees number it.
+    pub(crate) fn strategy(
+        &self,
+        index: &IndexFacts,
+        column: &IndexColumn,
+        call: &Call,
+        operator: redoubt_functions::Oid,
+    ) -> PgResult<Option<u8>> {
+        let is_sorted = matches!(index.form, IndexForm::Ordered | IndexForm::Summarized(_));
+        if operator == 0 || !self.builder.index_serves(column, is_sorted, operator, call.input_collation)? {
+            return Ok(None);
+        }
+        // Only an order needs values of one kind; else the operator family says what goes together.
+        let fits = |facts: Arc<OperatorFacts>| {
+            [facts.left_type, facts.right_type].into_iter().all(|declared| {
+                fits_key(column, declared)
+                    || self.builder.allows(Rewrite::CrossTypeIndex)
+                        && redoubt_functions::has_neighbours([column.class_type, declared])
+            })
+        };
+        if index.is_ordered() && !self.builder.ctx.catalog.operator(operator)?.is_some_and(fits) {
+            return Ok(None);
+        }
+        let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
+        Ok(strategy.and_then(|strategy| match &index.form {
+            IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
+            IndexForm::Nearest { .. } => None,
+            // A hash family has one operator.
+            IndexForm::Hashed(_) | IndexForm::Bloom(_) => Some(EQUAL),
+            // Every family has numbers of its own.
+            IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
+        }))
+    }
+
+    /// Whether a comparison value is fixed while the index is read.
+    pub(crate) fn is_index_value(&self, range: usize, expr: &Expr) -> bool {
+        !self.local_relids(expr).contains(range) && !inspect::varies_by_row(expr)
+    }
+
+    /// The conditions of joins that a scan of the table may test for outer rows.
+    pub(crate) fn movable_joins(&self, range: usize) -> impl Iterator<Item = Rc<Clause>> {
+        let all = self.bases[&range].join_clauses.iter();
+        all.filter(move |clause| {
+            clause.relids.contains(range) && !clause.outer_relids.contains(range) && !clause.delayed
+        })
+        .cloned()
+    }
+
+    /// Clauses that join the table with others and that the index can test, those that follow from
+    /// equivalence classes included.
+    pub(crate) fn joining_clauses(&mut self, range: usize, index: &IndexFacts) -> PgResult<Vec<IndexClause>> {
+        let joins: Vec<Rc<Clause>> = self.movable_joins(range).collect();
+        let mut found = self.match_clauses(range, index, &joins)?;
+        for column in 0..index.key_columns {
+            for clause in
+                self.class_clauses(range, |expr| matches_column(range, &index.columns[column], expr))?
+            {
+                let known = found.iter().any(|known| Rc::ptr_eq(&known.clause, &clause));
+                if known
+                    || !clause.relids.contains(range)
+                    || clause.relids.len() < 2
+                    || !self.may_go_first(range)(&clause)
+                {
+                    continue;
+                }
+                if let Some(test) = self.match_clause(range, index, column, &clause)? {
+                    found.push(IndexClause::new(column, clause, test));
+                }
+            }
+        }
+        found.sort_by_key(|condition| condition.column);
+        Ok(found)
+    }
+
+    /// Equalities of an index column with other relations' expressions
+    /// (`generate_implied_equalities_for_column`).
+    pub(crate) fn class_clauses(
+        &mut self,
+        range: usize,
+        is_column: impl Fn(&Expr) -> bool,
+    ) -> PgResult<Vec<Rc<Clause>>> {
+        let mut pairs = Vec::new();
+        for (class, info) in self.classes.iter().enumerate() {
+            if info.merged_into.is_some() || info.has_constant || info.members.len() < 2 || info.broken.get()
+            {
+                continue;
+            }
+            let own = info
+                .members
+                .iter()
+                .position(|member| member.relids.singleton() == Some(range) && is_column(&member.expr));
+            let Some(own) = own else { continue };
+            for (other, member) in info.members.iter().enumerate() {
+                let usable = !member.relids.contains(range)
+                    && !member.relids.is_empty()
+                    && member.relids.is_subset_of(&self.from);
+                if other != own && usable {
+                    pairs.push((class, own, other));
+                }
+            }
+        }
+        let mut clauses = Vec::with_capacity(pairs.len());
+        for (class, own, other) in pairs {
+            clauses.extend(self.equality_clause(class, own, other)?);
+        }
+        Ok(clauses)
+    }
+
+    /// Scans driven by other relations: one for each set of relations that some clauses need.
+    fn add_driven_scans(
+        &mut self,
+        range: usize,
+        index: &Arc<IndexFacts>,
+        own: &[IndexClause],
+        joins: &[IndexClause],
+        restrictions: &[Rc<Clause>],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let others = |condition: &IndexClause| condition.clause.relids.difference(&RelSet::single(range));
+        for outer in with_pairs(&Vec::from_iter(joins.iter().map(others))) {
+            let mut conditions = own.to_vec();
+            conditions.extend(joins.iter().filter(|join| others(join).is_subset_of(&outer)).cloned());
+            conditions.sort_by_key(|condition| condition.column);
+            self.add_index_scans(range, index, &conditions, restrictions, outer, paths)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the scans of one index under these conditions, forward and, where the order helps,
+    /// backward.
+    pub(crate) fn add_index_scans(
+        &mut self,
+        range: usize,
+        index: &Arc<IndexFacts>,
+        conditions: &[IndexClause],
+        restrictions: &[Rc<Clause>],
+        outer: RelSet,
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        if index.gives_bitmaps_only() {
+            return Ok(());
+        }
+        let index_only = self.covers(range, index, restrictions, conditions);
+        if let Some(order) = self.searched_distance(range, index).filter(|_| outer.is_empty()) {
+            let wanted = self.wanted_order[..1].to_vec();
+            let mut path =
+                self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;
+            if let PathKind::IndexScan { by_distance, .. } = &mut path.kind {
+                *by_distance = Some(order.into());
+            }
+            self.add(paths, path);
+        }
+        // Without skip scans PostgreSQL takes no order from a B-tree with a list on a later column. An index
+        // that knows no order leaves a list to a bitmap, or to the filter.
+        let listed = |condition: &IndexClause| matches!(condition.test, IndexClauseTest::AnyOf { .. });
+        if !index.is_ordered() && conditions.iter().any(listed) {
+            let others = Vec::from_iter(conditions.iter().filter(|condition| !listed(condition)).cloned());
+            return self.add_index_scans(range, index, &others, restrictions, outer, paths);
+        }
+        if !index.is_ordered() && conditions.is_empty() && !index_only {
+            return Ok(());
+        }
+        let ordered = index.is_ordered()
+            && (redoubt_version::Behavior::SkipScans.is_on()
+                || !conditions.iter().any(|condition| condition.column > 0 && listed(condition)));
+        for backward in [false, true] {
+            let order =
+                if ordered { self.index_order(range, index, conditions, backward)? } else { Vec::new() };
+            let useful = self.useful_order(&order);
+            let pays = !conditions.is_empty() || index.predicate.is_some() || index_only;
+            if useful.is_empty() && (backward || !pays) {
+                continue;
+            }
+            let path = self.index_scan(
+                range,
+                index,
+                conditions,
+                restrictions,
+                &outer,
+                (backward, index_only),
+                useful,
+            )?;
+            self.add(paths, path);
+        }
+        Ok(())
+    }
+
+    #[allow(clippy::too_many_arguments)]
+    fn index_scan(
+        &self,
+        range: usize,
+        index: &Arc<IndexFacts>,
+        conditions: &[IndexClause],
+        restrictions: &[Rc<Clause>],
+        outer: &RelSet,
+        (backward, index_only): (bool, bool),
+        order: Vec<PathKey>,
+    ) -> PgResult<Path> {
+        let settings = self.builder.ctx.settings;
+        let base = &self.bases[&range];
+        let tested =
+            |clause: &Rc<Clause>| conditions.iter().any(|condition| Rc::ptr_eq(&condition.clause, clause));
+        let mut filter: Vec<Rc<Clause>> =
+            restrictions.iter().filter(|clause| !tested(clause)).cloned().collect();
+        let mut rows = base.rows;
+        let mut loops = self.driven_loops(conditions.iter().map(|condition| &condition.clause));
+        if !outer.is_empty() {
+            let allowed = outer.union(&RelSet::single(range));
+            let movable = base.join_clauses.iter().filter(|clause| {
+                clause.required.is_subset_of(&allowed)
+                    && !clause.outer_relids.contains(range)
+                    && !clause.delayed
+                    && !tested(clause)
+            });
+            filter.extend(movable.cloned());
+            let joins: Vec<Rc<Clause>> = conditions
+                .iter()
+                .filter(|condition| !condition.derived)
+                .map(|condition| &condition.clause)
+                .chain(&filter)
+                .filter(|clause| clause.relids.len() > 1)
+                .cloned()
+                .collect();
+            rows = clamp_rows(base.rows * self.clauses_selectivity(&joins)?);
+            loops = self.loops_under(outer);
+        }
+        let index_cost = self.index_cost(base, index, conditions, loops)?;
+        let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
+        let unread = self.unread(range, index, restrictions, conditions);
+        let (index, conditions) = (index.clone(), conditions.to_vec());
+        let kind = PathKind::IndexScan {
+            fetched_rows: clamp_rows(index_cost.selectivity * base.tuples),
+            range,
+            index,
+            conditions,
+            filter,
+            backward,
+            index_only,
+            by_distance: None,
+            unread,
+        };
+        if !settings.enable_indexscan {
+            cost.startup += DISABLE_COST;
+            cost.total += DISABLE_COST;
+        }
+        Ok(Path {
+            kind,
+            relids: RelSet::single(range),
+            outer: outer.union(&base.lateral),
+            rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: base.width,
+            order,
+        })
+    }
+
+    /// How often a scan under these relations' rows is expected to run.
+    pub(crate) fn loops_under(&self, outer: &RelSet) -> f64 {
+        let rows = outer.iter().filter_map(|range| self.bases.get(&range)).map(|other| other.rows);
+        rows.reduce(f64::min).map_or(1.0, |rows| rows.max(1.0))
+    }
+
+    /// Whether the index alone has every column of the table that is used.
+    pub(crate) fn covers(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        restrictions: &[Rc<Clause>],
+        conditions: &[IndexClause],
+    ) -> bool {
+        if !self.builder.ctx.settings.enable_indexonlyscan
+            || !(0..index.columns.len()).any(|at| index.returns(at))
+        {
+            return false;
+        }
+        let unread = self.unread(range, index, restrictions, conditions);
+        let is_held =
+            |attno| (0..index.columns.len()).any(|at| index.columns[at].attno == attno && index.returns(at));
+        self.builder
+            .used_columns(range)
+            .iter()
+            .all(|attno| *attno > 0 && (is_held(*attno) || unread.contains(attno)))
+    }
+
+    /// The order that reading the index delivers.
+    fn index_order(
+        &mut self,
+        range: usize,
+        index: &IndexFacts,
+        conditions: &[IndexClause],
+        backward: bool,
+    ) -> PgResult<Vec<PathKey>> {
+        let mut order = Vec::new();
+        for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+            let expr = match &column.expr {
+                Some(expr) => over_range(expr, range),
+                None => {
+                    let ty = self.builder.ranges[range].columns[column.attno as usize - 1];
+                    crate::builder::column_var(range, column.attno, ty)
+                }
+            };
+            // Only what something asks to be ordered by is worth a class.
+            let stripped = strip_relabel(&expr);
+            let known = (0..self.classes.len()).find(|&at| {
+                let class = &self.classes[at];
+                class.merged_into.is_none()
+                    && !class.volatile
+                    && class.families.contains(&column.family)
+                    && class.collation == column.collation
+                    && class.members.iter().any(|member| same(&member.expr, stripped))
+            });
+            // Policies, booleans and IS NULL fix a column without making a class.
+            let is_fixed = |condition: &IndexClause| {
+                condition.column == at
+                    && condition.clause.relids.len() == 1
+                    && matches!(
+                        condition.test,
+                        IndexClauseTest::Compare { strategy: EQUAL, .. } | IndexClauseTest::IsNull
+                    )
+            };
+            let class = match known {
+                Some(class) => class,
+                None if conditions.iter().any(is_fixed) => continue,
+                None => break,
+            };
+            let key = PathKey {
+                class,
+                family: column.family,
+                descending: column.descending != backward,
+                nulls_first: column.nulls_first != backward,
+            };
+            self.push_key(&mut order, key);
+        }
+        Ok(order)
+    }
+
+    /// The part of an order that the query can use: for its own order, or for merging.
+    fn useful_order(&self, order: &[PathKey]) -> Vec<PathKey> {
+        let wanted = order.iter().zip(&self.wanted_order).take_while(|(have, want)| have == want).count();
+        let helps = wanted == self.wanted_order.len() || self.builder.ctx.settings.enable_incremental_sort;
+        let merging = order
+            .iter()
+            .take_while(|key| {
+                let class = &self.classes[key.class];
+                !key.descending
+                    && (class.is_full_join_key || class.members.len() > 1 && class.relids.len() > 1)
+            })
+            .count();
+        order[..merging.max(if helps { wanted } else { 0 })].to_vec()
+    }
+}
+
+/// Whether an expression is what an index column holds.
+pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) -> bool {
+    let expr = strip_relabel(expr);
+    match &column.expr {
+        None => matches!(expr, Expr::Var(var) if var.rt == range && var.attno == column.attno),
+        Some(indexed) => same(strip_relabel(&over_range(indexed, range)), expr),
+    }
+}
+
+/// Whether an operator's operands of a type can be made keys of the column: they are of its operator class's type, or of
+/// one that the scan converts.
+fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
+    use redoubt_functions::types::{NAME, TEXT};
+    let types = [column.class_type, declared];
+    // A user's base type is in a family by the functions of a built-in one.
+    have_one_order(types)
+        || matches!(types, [TEXT, NAME] | [NAME, TEXT])
+        || redoubt_functions::builtin_type(declared).is_none()
+}
+
+/// An index's expression over its table (range-table entry 0) made one over this entry.
+pub(crate) fn over_range(expr: &Expr, range: usize) -> Expr {
+    let mut expr = expr.clone();
+    inspect::replace_vars(&mut expr, &mut |var| (var.rt == 0).then(|| Expr::Var(Var { rt: range, ..*var })));
+    expr
+}

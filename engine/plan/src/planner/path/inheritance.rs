@@ -1,0 +1,450 @@
+//! Tables whose rows are in several tables: inheritance trees and partitioned tables.
+//!
+//! A FROM item over such a tree is one relation to the join search, whose paths put together those of its
+//! tables (`expand_inherited_rtentry` and `set_append_rel_pathlist` in PostgreSQL's inherit.c and allpaths.c).
+//! Each table has an entry of its own, for EXPLAIN and for its indexes; its columns share the slots of the item's.
+
+use crate::builder::ChildColumns;
+use crate::facts::{Rewrite, TreeTable, column_type};
+use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::Member;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::inspect;
+use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
+use crate::planner::path::{self, Path, PathKey, PathKind, order_satisfies};
+use crate::planner::relset::RelSet;
+use crate::range::{PlanRange, RangeKind};
+use redoubt_analyze::query::*;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::TupleDesc;
+use std::rc::Rc;
+
+impl LevelPlanner<'_, '_> {
+    /// The base relation of a table: of one table, or of a tree if other tables have rows of it.
+    pub(crate) fn table_kind(
+        &mut self,
+        range: usize,
+        local: usize,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<BaseKind> {
+        let entry = &self.query.rtable[local];
+        let RteKind::Relation { relid, relkind, .. } = entry.kind else {
+            return Err(PgError::internal("only a table has tables that inherit from it"));
+        };
+        let tables = match entry.only {
+            true => None,
+            false if relkind == 'p' => Some(self.builder.partitions_for(range, relid, clauses)?),
+            false => self.builder.ctx.catalog.inheritance_tree(relid)?,
+        };
+        let members: Option<Vec<_>> =
+            tables.as_ref().map(|tables| tables.iter().map(|table| table.relid).collect());
+        self.builder.ctx.catalog.open_ahead(members.as_deref().unwrap_or(&[relid]))?;
+        match tables {
+            Some(tables) => {
+                let members = tables.into_iter().map(|table| self.add_member(range, local, table));
+                Ok(BaseKind::Tree { members: members.collect::<PgResult<_>>()? })
+            }
+            // ONLY a partitioned table: it has no rows of its own.
+            None if relkind == 'p' => Ok(BaseKind::Tree { members: Vec::new() }),
+            None => Ok(BaseKind::Table { relid, size: self.builder.ctx.catalog.relation_size(relid)? }),
+        }
+    }
+
+    /// Makes one table of a tree a base relation that takes no part in the join search.
+    fn add_member(&mut self, parent: usize, local: usize, table: TreeTable) -> PgResult<usize> {
+        let range = self.builder.ranges.len();
+        let item = &self.builder.ranges[parent];
+        let RangeKind::Relation { desc, .. } = &item.kind else {
+            return Err(PgError::internal("a tree's item is a table"));
+        };
+        let attnos: Vec<i16> = desc
+            .attrs
+            .iter()
+            .map(|attr| match attr.dropped {
+                true => 0,
+                false => table.desc.position(&attr.name).map_or(0, |at| at as i16 + 1),
+            })
+            .collect();
+        let columns = ChildColumns { parent, attnos, desc: desc.clone() };
+        // Where the item renames columns, the same columns are called so here.
+        let names = table.desc.attrs.iter().enumerate().map(|(at, attr)| {
+            columns
+                .parent_attno(at as i16 + 1)
+                .map_or_else(|| attr.name.clone(), |attno| item.column_names[attno as usize - 1].clone())
+        });
+        let entry = PlanRange {
+            alias: item.alias.clone(),
+            column_names: names.collect(),
+            columns: (1..=table.desc.len() as i16).map(|attno| column_type(&table.desc, attno)).collect(),
+            kind: RangeKind::Relation { relid: table.relid, relkind: table.relkind, desc: table.desc },
+            sample: item.sample.clone(),
+            parent: Some(parent),
+        };
+        let used = self.builder.used_columns(parent);
+        let used = used.into_iter().filter_map(|attno| columns.child_attno(attno)).collect();
+        self.builder.ranges.push(entry);
+        self.builder.local_index.push(local);
+        self.builder.used.insert(range, used);
+        self.builder.inherited.insert(range, columns);
+        self.locals.insert(range);
+        let size = self.builder.ctx.catalog.relation_size(table.relid)?;
+        let mut base = BaseRel::new(range, BaseKind::Table { relid: table.relid, size });
+        base.width = self.range_width(range)?;
+        self.size_base(&mut base, local)?;
+        self.bases.insert(range, base);
+        Ok(range)
+    }
+
+    /// Plans the scans of a tree's tables and puts them together.
+    pub(crate) fn plan_tree(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
+        let restrictions = self.bases[&range].restrictions.clone();
+        self.add_member_classes(range, members)?;
+        let mut live = Vec::with_capacity(members.len());
+        for &member in members {
+            let clauses = self.clauses_of_member(&restrictions, range, member)?;
+            if self.is_excluded(member, &clauses)? {
+                continue;
+            }
+            self.bases.get_mut(&member).expect("registered").restrictions = clauses;
+            self.plan_base(member)?;
+            live.push(member);
+        }
+        let rows: f64 = live.iter().map(|member| self.bases[member].rows).sum();
+        let widths: f64 =
+            live.iter().map(|member| f64::from(self.bases[member].width) * self.bases[member].rows).sum();
+        let base = self.bases.get_mut(&range).expect("registered");
+        base.rows = if live.is_empty() { 1.0 } else { clamp_rows(rows) };
+        base.tuples = base.rows;
+        if rows > 0.0 {
+            base.width = (widths / rows).round() as i32;
+        }
+        let paths = if live.is_empty() { vec![self.no_rows(range)] } else { self.tree_paths(range, &live)? };
+        self.bases.get_mut(&range).expect("registered").paths = paths;
+        self.divide_table(range, &live)
+    }
+
+    /// The ways to read these tables of an item.
+    pub(crate) fn tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
+        let mut paths = Vec::new();
+        self.append_cheapest(range, live, &mut paths)?;
+        if self.builder.allows(Rewrite::OrderedAppend) {
+            self.append_ordered(range, live, &mut paths)?;
+        }
+        self.append_driven(range, live, &mut paths)?;
+        Ok(paths)
+    }
+
+    /// A relation without a row.
+    pub(crate) fn no_rows(&self, range: usize) -> Rc<Path> {
+        Rc::new(Path {
+            kind: PathKind::Result { conditions: vec![crate::planner::prep::fold::bool_const(false)] },
+            relids: RelSet::single(range),
+            outer: RelSet::new(),
+            rows: 0.0,
+            startup: 0.0,
+            total: 0.0,
+            width: self.bases[&range].width,
+            order: Vec::new(),
+        })
+    }
+
+    /// What is known to be equal to the item's columns is known of each table's, too: for the order of its indexes.
+    fn add_member_classes(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
+        for class in 0..self.classes.len() {
+            // A tree is planned again for each `min` and `max`.
+            let is_added =
+                |known: &Member| members.first().is_some_and(|first| known.relids.contains(*first));
+            if self.classes[class].volatile || self.classes[class].members.iter().any(is_added) {
+                continue;
+            }
+            let own: Vec<Member> = self.classes[class]
+                .members
+                .iter()
+                .filter(|member| member.relids.singleton() == Some(range))
+                .cloned()
+                .collect();
+            for &member in members {
+                for known in &own {
+                    let expr = self.builder.over_member(&known.expr, range, member);
+                    let relids = RelSet::single(member);
+                    self.classes[class].members.push(Member { expr, relids, ..known.clone() });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Conditions on the item as conditions on one of its tables.
+    fn clauses_of_member(
+        &mut self,
+        clauses: &[Rc<Clause>],
+        range: usize,
+        member: usize,
+    ) -> PgResult<Vec<Rc<Clause>>> {
+        let mut own = Vec::with_capacity(clauses.len());
+        for clause in clauses {
+            let expr = self.builder.over_member(&clause.expr, range, member);
+            let mut copy = self.make_clause(
+                expr,
+                clause.pushed_down,
+                clause.delayed,
+                None,
+                clause.outer_relids.clone(),
+            )?;
+            copy.constant = clause.constant;
+            copy.security_level = clause.security_level;
+            own.push(Rc::new(copy));
+        }
+        Ok(own)
+    }
+
+    fn append_cheapest(&self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        let mut children = Vec::with_capacity(live.len());
+        for member in live {
+            let best = path::cheapest_total(&self.bases[member].paths);
+            children.push(best.cloned().ok_or_else(no_path)?);
+        }
+        self.add(paths, self.appended(range, children, RelSet::new(), Vec::new(), Vec::new()));
+        if self.fraction > 0.0 {
+            let quick = live.iter().map(|member| path::cheapest_startup(&self.bases[member].paths).cloned());
+            if let Some(children) = quick.collect::<Option<Vec<_>>>() {
+                self.add(paths, self.appended(range, children, RelSet::new(), Vec::new(), Vec::new()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Merges tables in the orders that some index delivers; the others are sorted
+    /// (`generate_orderedappend_paths`).
+    fn append_ordered(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        let mut orders: Vec<Vec<PathKey>> = Vec::new();
+        for path in live.iter().flat_map(|member| &self.bases[member].paths) {
+            if !path.order.is_empty() && path.outer.is_empty() && !orders.contains(&path.order) {
+                orders.push(path.order.clone());
+            }
+        }
+        for order in orders {
+            for by_startup in [true, false] {
+                let mut children = Vec::with_capacity(live.len());
+                for member in live {
+                    let known = &self.bases[member].paths;
+                    let fitting: Vec<Rc<Path>> = known
+                        .iter()
+                        .filter(|path| path.outer.is_empty() && order_satisfies(&path.order, &order))
+                        .cloned()
+                        .collect();
+                    let cheapest = if by_startup { path::cheapest_startup } else { path::cheapest_total };
+                    let child = match cheapest(&fitting) {
+                        Some(path) => path.clone(),
+                        None => {
+                            let best = path::cheapest_total(known).cloned().ok_or_else(no_path)?;
+                            self.sorted(&best, &order, 0.0)?
+                        }
+                    };
+                    children.push(child);
+                }
+                let path = match self.are_disjoint_by(range, live, &order[0])? {
+                    true => self.appended_in_order(range, children, order.clone())?,
+                    false => self.merged(range, children, order.clone())?,
+                };
+                self.add(paths, path);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the tables are range partitions by this key alone. They are listed in the order of their bounds.
+    fn are_disjoint_by(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
+        let (RangeKind::Relation { relid, relkind: 'p', desc }, 2..) =
+            (&self.builder.ranges[range].kind, live.len())
+        else {
+            return Ok(false);
+        };
+        let facts = self.builder.ctx.catalog.partition_facts(*relid)?;
+        let ([column], crate::partition::PartitionStrategy::Range) =
+            (&facts.key.columns[..], facts.key.strategy)
+        else {
+            return Ok(false);
+        };
+        let mut expr = column.expr.clone();
+        over_columns(&mut expr, &facts.desc, desc);
+        let (expr, class) =
+            (super::index_paths::over_range(&expr, range), &self.classes[self.canonical_class(key.class)]);
+        let is_key =
+            |member: &Member| member.expr == *crate::planner::conditions::equivalence::strip_relabel(&expr);
+        // The default partition and the parts of a partition have no place of their own among the bounds.
+        let mut bounded =
+            facts.table.in_order().iter().filter(|at| Some(**at) != facts.table.default_partition());
+        let is_next = |member: &usize| {
+            bounded.any(|at| matches!(self.bases[member].kind, BaseKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
+        };
+        Ok((key.family, class.collation) == (column.family, column.collation)
+            && class.members.iter().any(is_key)
+            && live.iter().all(is_next))
+    }
+
+    /// Sorted paths of such partitions, one after the other.
+    fn appended_in_order(
+        &self,
+        range: usize,
+        mut children: Vec<Rc<Path>>,
+        order: Vec<PathKey>,
+    ) -> PgResult<Path> {
+        if order[0].descending {
+            children.reverse();
+        }
+        // Any of them may have to start before the first row is found.
+        let startup = children.iter().map(|child| child.startup).sum();
+        let keys = self.sort_items(&order, &RelSet::single(range))?;
+        let kind = PathKind::MergeAppend { children: children.clone(), item: range, keys, is_disjoint: true };
+        Ok(Path { kind, startup, ..self.appended(range, children, RelSet::new(), order, Vec::new()) })
+    }
+
+    /// Scans driven by other relations' rows, where an index of some table can use them.
+    fn append_driven(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        for outer in super::drivers::with_pairs(&self.drivers(range)) {
+            let tested = self.clauses_under(range, &outer)?;
+            let mut children = Vec::with_capacity(live.len());
+            let mut indexed = false;
+            for &member in live {
+                let joins = self.clauses_of_member(&tested, range, member)?;
+                let (child, by_index) = self.driven_scan(member, &joins, &outer)?;
+                children.push(child);
+                indexed |= by_index;
+            }
+            if indexed {
+                let scans = self.builder.scans_under(range, &tested, live.len())? as f64;
+                let most =
+                    |of: fn(&Path) -> f64| scans * children.iter().map(|child| of(child)).fold(0.0, f64::max);
+                let (rows, total) = (most(|child| child.rows), most(|child| child.total));
+                let all = self.appended(range, children, outer, Vec::new(), tested);
+                let is_pruned = scans < live.len() as f64 && total < all.total;
+                self.add(
+                    paths,
+                    if is_pruned { Path { rows: rows.min(all.rows), total, ..all } } else { all },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The cheapest scan of one table that tests these conditions too, and whether an index helps with them.
+    fn driven_scan(
+        &mut self,
+        member: usize,
+        joins: &[Rc<Clause>],
+        outer: &RelSet,
+    ) -> PgResult<(Rc<Path>, bool)> {
+        let mut clauses = self.bases[&member].restrictions.clone();
+        clauses.extend(joins.iter().cloned());
+        let mut paths = Vec::new();
+        for index in self.bases[&member].indexes.clone().iter().filter(|index| index.valid) {
+            let own = self.bases[&member].restrictions.clone();
+            if !self.predicate_holds(member, index, &own)? {
+                continue;
+            }
+            let conditions = self.match_clauses(member, index, &clauses)?;
+            let driven = conditions.iter().any(|condition| {
+                joins.iter().any(|join| Rc::ptr_eq(join, &condition.clause))
+                    || condition.derived && condition.clause.relids.len() > 1
+            });
+            if driven {
+                self.add_index_scans(member, index, &conditions, &clauses, outer.clone(), &mut paths)?;
+            }
+        }
+        paths.extend(self.driven_bitmap(member, joins, outer)?.map(Rc::new));
+        let indexed = paths.iter().min_by(|a, b| a.total.total_cmp(&b.total)).cloned();
+        let mut whole = self.seq_scan(member, &clauses)?;
+        whole.outer = outer.clone();
+        whole.rows = clamp_rows(self.bases[&member].rows * self.clauses_selectivity(joins)?);
+        Ok(match indexed {
+            Some(path) if path.total <= whole.total => (path, true),
+            _ => (Rc::new(whole), false),
+        })
+    }
+
+    /// The rows of each path in turn (`cost_append`).
+    pub(crate) fn appended(
+        &self,
+        range: usize,
+        children: Vec<Rc<Path>>,
+        outer: RelSet,
+        order: Vec<PathKey>,
+        tested: Vec<Rc<Clause>>,
+    ) -> Path {
+        let rows: f64 = children.iter().map(|child| child.rows).sum();
+        let run: f64 = children.iter().map(|child| child.total).sum();
+        let single = children.len() == 1;
+        // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is a half; a single child stands for itself.
+        let own = if single { 0.0 } else { 0.5 * self.builder.ctx.settings.cpu_tuple_cost * rows };
+        Path {
+            relids: RelSet::single(range),
+            outer: outer.union(&self.bases[&range].lateral),
+            rows,
+            startup: children[0].startup,
+            total: run + own,
+            width: self.bases[&range].width,
+            order: if single { children[0].order.clone() } else { order },
+            kind: PathKind::Append { children, item: Some(range), tested },
+        }
+    }
+
+    /// Sorted paths merged (`cost_merge_append`).
+    pub(crate) fn merged(
+        &self,
+        range: usize,
+        children: Vec<Rc<Path>>,
+        order: Vec<PathKey>,
+    ) -> PgResult<Path> {
+        if children.len() == 1 {
+            return Ok(self.appended(range, children, RelSet::new(), order, Vec::new()));
+        }
+        let settings = self.builder.ctx.settings;
+        let comparison = 2.0 * settings.cpu_operator_cost;
+        let count = children.len() as f64;
+        let levels = count.max(2.0).log2();
+        let rows: f64 = children.iter().map(|child| child.rows).sum();
+        let startup = comparison * count * levels;
+        let run = rows * (comparison * levels + 0.5 * settings.cpu_tuple_cost);
+        let keys = self.sort_items(&order, &RelSet::single(range))?;
+        Ok(Path {
+            relids: RelSet::single(range),
+            outer: RelSet::new(),
+            rows,
+            startup: startup + children.iter().map(|child| child.startup).sum::<f64>(),
+            total: startup + run + children.iter().map(|child| child.total).sum::<f64>(),
+            width: self.bases.get(&range).map_or(children[0].width, |base| base.width),
+            order,
+            kind: PathKind::MergeAppend { children, item: range, keys, is_disjoint: false },
+        })
+    }
+}
+
+impl crate::builder::Builder<'_> {
+    /// An expression over a tree's item as one over the row of one of its tables.
+    pub(crate) fn over_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
+        let mut expr = expr.clone();
+        let columns = &self.inherited[&member];
+        inspect::replace_vars(&mut expr, &mut |var| {
+            if var.rt != item {
+                return None;
+            }
+            let attno = columns.child_attno(var.attno)?;
+            Some(Expr::Var(Var { rt: member, attno, ..*var }))
+        });
+        expr
+    }
+}
+
+fn no_path() -> PgError {
+    PgError::internal("failed to find a path for a table of an inheritance tree")
+}
+
+/// An expression over one table's row (range-table entry 0) as one over another's that has columns of the same names.
+pub(crate) fn over_columns(expr: &mut Expr, from: &TupleDesc, to: &TupleDesc) {
+    inspect::replace_vars(expr, &mut |var| {
+        let name = &from.attrs.get(var.attno.checked_sub(1)? as usize)?.name;
+        let attno = to.position(name)? as i16 + 1;
+        Some(Expr::Var(Var { attno, ..*var }))
+    });
+}

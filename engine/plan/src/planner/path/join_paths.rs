@@ -1,0 +1,554 @@
+//! Ways to join two sets of relations: nested loops, hash joins, merge joins.
+//!
+//! After `add_paths_to_joinrel` (PostgreSQL's src/backend/optimizer/path/joinpath.c).
+
+mod memoize;
+mod merge;
+
+use super::joining::LegalJoin;
+use super::order::DISABLE_COST;
+use crate::join::JoinType;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::estimate::cost::{self, Cost, clamp_rows};
+use crate::planner::estimate::join_cost::{self, HashCosting, JoinCosting, MergeCosting};
+use crate::planner::estimate::join_size::MatchFactors;
+use crate::planner::level::{BaseKind, JoinRel, LevelPlanner, SpecialJoin};
+use crate::planner::path::{self, JoinPath, Path, PathKey, PathKind, SortItem};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::Expr;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// Below this many rows a nested loop looks cheaper than a hash join.
+const FEW_ROWS: f64 = 5.0;
+
+/// One ordered pair of inputs to be joined.
+struct Pair<'s> {
+    join: JoinType,
+    outer: &'s RelSet,
+    inner: &'s RelSet,
+    outer_paths: Vec<Rc<Path>>,
+    inner_paths: Vec<Rc<Path>>,
+    /// What the inputs of a full join refer to laterally. It has no nested loop, so it hashes or merges for each row of those.
+    lateral: RelSet,
+    /// Conditions tested while matching.
+    clauses: Vec<Rc<Clause>>,
+    /// Conditions tested after null extension.
+    filter: Vec<Rc<Clause>>,
+    rows: f64,
+    width: i32,
+    single_match: bool,
+    factors: Option<MatchFactors>,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Adds every way to join two sets to their join relation.
+    pub(crate) fn add_join_paths(
+        &mut self,
+        left: &RelSet,
+        right: &RelSet,
+        legal: &LegalJoin,
+    ) -> PgResult<()> {
+        let joined = left.union(right);
+        let (left, right) = if legal.reversed { (right, left) } else { (left, right) };
+        let join = legal.join();
+        let clauses = self.clauses_between(left, right)?;
+        if !self.join_rels.contains_key(&joined) {
+            let (left_rel, right_rel) = (&self.join_rels[left], &self.join_rels[right]);
+            let input_rows = (left_rel.rows, right_rel.rows);
+            let width = left_rel.width + right_rel.width;
+            let rows = self.join_rows(join, input_rows, (left, right), &clauses)?;
+            self.join_rels.insert(joined.clone(), JoinRel { rows, width, paths: Vec::new() });
+        }
+        self.add_both_ways(left, right, legal, &clauses)?;
+        self.add_partitionwise_join([left, right], legal, &clauses)
+    }
+
+    /// Joins the paths that two sets have, with either as the outer side. `right` is that of a special join.
+    pub(crate) fn add_both_ways(
+        &mut self,
+        left: &RelSet,
+        right: &RelSet,
+        legal: &LegalJoin,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<()> {
+        let join = legal.join();
+        match join {
+            JoinType::Inner => {
+                self.add_pair(left, right, JoinType::Inner, clauses)?;
+                self.add_pair(right, left, JoinType::Inner, clauses)
+            }
+            JoinType::Left => {
+                self.add_pair(left, right, JoinType::Left, clauses)?;
+                self.add_pair(right, left, JoinType::Right, clauses)
+            }
+            JoinType::Full => {
+                self.add_pair(left, right, JoinType::Full, clauses)?;
+                self.add_pair(right, left, JoinType::Full, clauses)
+            }
+            JoinType::Semi => {
+                let special = legal.special.as_ref().expect("a semi join is special");
+                self.add_semi_paths(left, right, special, clauses)
+            }
+            _ => self.add_pair(left, right, join, clauses),
+        }
+    }
+
+    /// A semi join as such, and as an inner join with the right side made unique.
+    fn add_semi_paths(
+        &mut self,
+        left: &RelSet,
+        right: &RelSet,
+        special: &SpecialJoin,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<()> {
+        /// A sample can miss the number of distinct values by this factor.
+        const DISTINCT_ERROR: f64 = 10.0;
+        let is_direct = special.min_left.is_subset_of(left) && special.min_right.is_subset_of(right);
+        if is_direct {
+            self.add_pair(left, right, JoinType::Semi, clauses)?;
+        }
+        if special.right != *right {
+            return Ok(());
+        }
+        let Some(unique) = self.unique_path(right, special)? else { return Ok(()) };
+        // A table of the left side spares grouping the right one.
+        let max_rows = self.join_rels[right].rows.min(unique.rows * DISTINCT_ERROR);
+        if is_direct && self.builder.ctx.settings.hashes_smaller_side && self.join_rels[left].rows < max_rows
+        {
+            return Ok(());
+        }
+        let left_paths = self.join_rels[left].paths.clone();
+        let unique = vec![unique];
+        self.add_pair_of(left, right, JoinType::Inner, clauses, left_paths.clone(), unique.clone())?;
+        self.add_pair_of(right, left, JoinType::Inner, clauses, unique, left_paths)
+    }
+
+    /// The right side of a semi join without duplicates (`create_unique_path`).
+    fn unique_path(&mut self, right: &RelSet, special: &SpecialJoin) -> PgResult<Option<Rc<Path>>> {
+        let Some(keys) = &special.semi_keys else { return Ok(None) };
+        let Some(sub) = path::cheapest_total(&self.join_rels[right].paths).cloned() else { return Ok(None) };
+        for (operator, _) in keys {
+            let hashable = self.builder.ctx.catalog.operator(*operator)?.is_some_and(|facts| facts.can_hash);
+            if !hashable {
+                return Ok(None);
+            }
+        }
+        let exprs: Vec<Expr> = keys.iter().map(|(_, expr)| expr.clone()).collect();
+        let groups = self.estimate_groups(&exprs, sub.rows)?;
+        let items: Vec<SortItem> = keys
+            .iter()
+            .map(|(operator, expr)| SortItem {
+                expr: expr.clone(),
+                descending: false,
+                nulls_first: false,
+                operator: *operator,
+            })
+            .collect();
+        let settings = self.builder.ctx.settings;
+        let costs = cost::AggregateCosts { transition: Cost::default(), finals: Cost::default() };
+        let input = (&*sub, f64::from(sub.width));
+        let strategy = crate::aggregate::AggStrategy::Hashed;
+        let cost = cost::aggregate_cost(settings, strategy, &costs, items.len(), groups, input);
+        let disabled = if settings.enable_hashagg { 0.0 } else { DISABLE_COST };
+        Ok(Some(Rc::new(Path {
+            relids: sub.relids.clone(),
+            outer: sub.outer.clone(),
+            rows: groups,
+            startup: cost.startup + disabled,
+            total: cost.total + disabled,
+            width: sub.width,
+            order: Vec::new(),
+            kind: PathKind::Distinct { sub, keys: items },
+        })))
+    }
+
+    /// The clauses that become testable when these two sets are joined.
+    fn clauses_between(&mut self, left: &RelSet, right: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
+        let joined = left.union(right);
+        let mut clauses: Vec<Rc<Clause>> = Vec::new();
+        for clause in self.outward_clauses(left).chain(self.outward_clauses(right)) {
+            if clause.required.is_subset_of(&joined)
+                && !clauses.iter().any(|known| known.serial == clause.serial)
+            {
+                clauses.push(clause.clone());
+            }
+        }
+        clauses.extend(self.implied_join_clauses(left, right)?);
+        Ok(clauses)
+    }
+
+    fn add_pair(
+        &mut self,
+        outer: &RelSet,
+        inner: &RelSet,
+        join: JoinType,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<()> {
+        let outer_paths = self.join_rels[outer].paths.clone();
+        let inner_paths = self.join_rels[inner].paths.clone();
+        self.add_pair_of(outer, inner, join, clauses, outer_paths, inner_paths)
+    }
+
+    fn add_pair_of(
+        &mut self,
+        outer: &RelSet,
+        inner: &RelSet,
+        join: JoinType,
+        clauses: &[Rc<Clause>],
+        outer_paths: Vec<Rc<Path>>,
+        inner_paths: Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let joined = outer.union(inner);
+        let rel = &self.join_rels[&joined];
+        let (rows, width) = (rel.rows, rel.width);
+        let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
+        // An outer join's own conditions decide what matches; others filter its result.
+        let (own, filter): (Vec<_>, Vec<_>) =
+            clauses.iter().cloned().partition(|clause| !outer_join || !clause.pushed_down);
+        let unique = matches!(join, JoinType::Inner | JoinType::Left | JoinType::Full | JoinType::Right)
+            && self.is_unique_for(inner, outer, &own)?;
+        let single_match = unique && join != JoinType::Right && join != JoinType::Full;
+        let factors = if single_match || matches!(join, JoinType::Semi | JoinType::Anti) {
+            let inner_rows = self.join_rels[inner].rows;
+            Some(self.match_factors(join, (outer, inner), inner_rows, clauses)?)
+        } else {
+            None
+        };
+        let pair = Pair {
+            join,
+            outer,
+            inner,
+            outer_paths,
+            inner_paths,
+            lateral: if join == JoinType::Full { self.lateral_of(&joined) } else { RelSet::new() },
+            clauses: own,
+            filter,
+            rows,
+            width,
+            single_match,
+            factors,
+        };
+        let mut found = Vec::new();
+        self.merge_with_sorts(&pair, &mut found)?;
+        self.nested_loops(&pair, &mut found)?;
+        self.hash_joins(&pair, &mut found)?;
+        let startup_counts = self.fraction > 0.0;
+        let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
+        for path in found {
+            path::add_path(&mut rel.paths, path, startup_counts);
+        }
+        Ok(())
+    }
+
+    /// Whether at most one row of `inner` can match: it is a table with a unique index all of whose
+    /// columns are compared (`innerrel_is_unique`).
+    fn is_unique_for(&self, inner: &RelSet, outer: &RelSet, clauses: &[Rc<Clause>]) -> PgResult<bool> {
+        let Some(range) = inner.singleton() else { return Ok(false) };
+        let base = &self.bases[&range];
+        if !matches!(base.kind, BaseKind::Table { .. }) {
+            return Ok(false);
+        }
+        let compared = |attno: i16, family, collation| {
+            clauses.iter().chain(&base.restrictions).any(|clause| {
+                let Some(equality) = &clause.equality else { return false };
+                let Some((left, right)) = clause.sides() else { return false };
+                let is_column = |expr: &Expr| {
+                    matches!(crate::planner::conditions::equivalence::strip_relabel(expr), Expr::Var(var) if var.rt == range && var.attno == attno)
+                };
+                equality.families.contains(&family)
+                    && self.builder.same_equality(collation, clause.collation())
+                    && ((is_column(left) && clause.right.is_subset_of(outer))
+                        || (is_column(right) && clause.left.is_subset_of(outer)))
+            })
+        };
+        Ok(base.indexes.iter().any(|index| {
+            index.unique
+                && index.immediate
+                && index.valid
+                && index.predicate.is_none()
+                && index.columns[..index.key_columns].iter().all(|column| {
+                    column.attno != 0 && compared(column.attno, column.family, column.collation)
+                })
+        }))
+    }
+
+    fn join_path(
+        &self,
+        pair: &Pair<'_>,
+        outer: &Rc<Path>,
+        inner: &Rc<Path>,
+        clauses: Vec<Rc<Clause>>,
+    ) -> JoinPath {
+        JoinPath {
+            outer: outer.clone(),
+            inner: inner.clone(),
+            join: pair.join,
+            clauses,
+            filter: pair.filter.clone(),
+            single_match: pair.single_match,
+        }
+    }
+
+    fn nested_loops(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        if matches!(pair.join, JoinType::Right | JoinType::Full) {
+            return Ok(());
+        }
+        let settings = self.builder.ctx.settings;
+        let material = path::cheapest_total(&pair.inner_paths)
+            .filter(|inner| settings.enable_material && !keeps_rows(inner))
+            .map(|inner| materialised(settings, inner));
+        let can_hash =
+            settings.enable_hashjoin && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
+        for outer in pair.outer_paths.iter().filter(|outer| !outer.outer.overlaps(pair.inner)) {
+            for inner in pair.inner_paths.iter().chain(&material) {
+                // A single row is what every underestimate ends as. Hashing or keeping the inner side costs next to
+                // nothing if the estimate is right, and saves a quadratic join if it is not.
+                let is_independent = outer.outer.is_empty() && inner.outer.is_empty();
+                let is_doubtful = self.is_doubtful(outer)
+                    || self.is_doubtful(inner)
+                    || outer.rows < FEW_ROWS && !self.is_table(inner);
+                if is_independent
+                    && is_doubtful
+                    && (can_hash
+                        || material.is_some()
+                            && !keeps_rows(inner)
+                            && !matches!(inner.kind, PathKind::Values { .. }))
+                {
+                    continue;
+                }
+                self.nested_loop(
+                    pair,
+                    outer,
+                    self.memoized(pair, outer, inner)?.as_ref().unwrap_or(inner),
+                    found,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a join that needs the rows of further relations is of any use. Mostly those can as well be joined first,
+    /// and keeping every such path makes planning take many times as long.
+    fn is_worth_keeping(&self, pair: &Pair<'_>, inner: &Path, needed: &RelSet) -> bool {
+        if needed.is_empty() {
+            return true;
+        }
+        let joined = pair.outer.union(pair.inner);
+        let needed = needed.difference(&self.lateral_of(&joined));
+        let is_partly_met = inner.outer.overlaps(pair.outer);
+        if needed.is_empty() || inner.outer.overlaps(&needed) {
+            return needed.is_empty() || is_partly_met;
+        }
+        let comes_later = |join: &SpecialJoin| {
+            joined.overlaps(&join.min_right)
+                && !joined.overlaps(&join.min_left)
+                && !needed.overlaps(&join.min_right)
+        };
+        !needed.overlaps(&self.searched) || self.special.iter().any(comes_later)
+    }
+
+    fn is_table(&self, path: &Path) -> bool {
+        let base = path.relids.singleton().and_then(|range| self.bases.get(&range));
+        base.is_some_and(|base| matches!(base.kind, BaseKind::Table { .. } | BaseKind::Tree { .. }))
+    }
+
+    /// Whether few rows are expected of something whose estimate is a product of guesses.
+    fn is_doubtful(&self, path: &Path) -> bool {
+        let is_one_value =
+            matches!(path.kind, PathKind::Function { range, .. } if self.lone_value(range).is_some());
+        path.rows < FEW_ROWS && !self.is_table(path) && !is_one_value
+    }
+
+    fn nested_loop(
+        &self,
+        pair: &Pair<'_>,
+        outer: &Rc<Path>,
+        inner: &Rc<Path>,
+        found: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let needed = outer.outer.union(&inner.outer.difference(pair.outer));
+        if !self.is_worth_keeping(pair, inner, &needed) {
+            return Ok(());
+        }
+        let tested = tested_inside(inner);
+        let clauses: Vec<Rc<Clause>> = pair
+            .clauses
+            .iter()
+            .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
+            .cloned()
+            .collect();
+        let quals = self.exprs_cost(clauses.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
+        let settings = self.builder.ctx.settings;
+        let indexed =
+            clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
+        let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
+        let mut cost = join_cost::nested_loop(&costing, outer, inner);
+        if !settings.enable_nestloop {
+            cost.startup += DISABLE_COST;
+            cost.total += DISABLE_COST;
+        }
+        let order = if pair.join == JoinType::Full { Vec::new() } else { outer.order.clone() };
+        let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, inner)? };
+        found.push(Rc::new(Path {
+            relids: pair.outer.union(pair.inner),
+            outer: needed,
+            rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: pair.width,
+            order,
+            kind: PathKind::NestLoop(self.join_path(pair, outer, inner, clauses)),
+        }));
+        Ok(())
+    }
+
+    /// Rows of a join whose inputs are narrowed by outer relations.
+    fn rows_under(&self, pair: &Pair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
+        let rows = (outer.rows, inner.rows);
+        let tested = tested_inside(inner);
+        let clauses: Vec<Rc<Clause>> = pair
+            .clauses
+            .iter()
+            .chain(&pair.filter)
+            .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
+            .cloned()
+            .collect();
+        Ok(self.join_rows(pair.join, rows, (pair.outer, pair.inner), &clauses)?.min(pair.rows))
+    }
+
+    fn hash_joins(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        let keys: Vec<Rc<Clause>> =
+            pair.clauses.iter().filter(|clause| is_hash_key(pair, clause)).cloned().collect();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let Some(inner) = path::cheapest_under(&pair.inner_paths, &pair.lateral) else { return Ok(()) };
+        let mut outers: Vec<&Rc<Path>> = Vec::new();
+        outers.extend(path::cheapest_under(&pair.outer_paths, &pair.lateral));
+        if self.fraction > 0.0 {
+            outers.extend(path::cheapest_startup(&pair.outer_paths));
+        }
+        outers.dedup_by(|a, b| Rc::ptr_eq(a, b));
+        for outer in outers {
+            self.hash_join(pair, outer, inner, &keys, found)?;
+        }
+        Ok(())
+    }
+
+    fn hash_join(
+        &self,
+        pair: &Pair<'_>,
+        outer: &Rc<Path>,
+        inner: &Rc<Path>,
+        keys: &[Rc<Clause>],
+        found: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let settings = self.builder.ctx.settings;
+        let rest = without(&pair.clauses, keys);
+        let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
+        let charged = if settings.filters_probes { &keys[..1] } else { keys };
+        let key_cost = self.exprs_cost(charged.iter().map(|clause| &clause.expr))?.total;
+        let hash = HashCosting {
+            keys: charged.len() as f64,
+            key_cost,
+            inner_distinct: self.inner_distinct(pair, keys)?,
+            key_matches: self.key_matches(outer, inner, keys)?,
+            anti: pair.join == JoinType::Anti,
+        };
+        let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
+        let mut cost = if settings.hashes_smaller_side && pair.join.hashes_outer(outer.rows, inner.rows) {
+            let hash = HashCosting { key_cost: 0.0, key_matches: outer.rows, ..hash };
+            let turned = join_cost::hash_join(&JoinCosting { single: None, ..costing }, &hash, inner, outer);
+            Cost { startup: turned.total, ..turned }
+        } else {
+            join_cost::hash_join(&costing, &hash, outer, inner)
+        };
+        if !settings.enable_hashjoin {
+            cost.startup += DISABLE_COST;
+            cost.total += DISABLE_COST;
+        }
+        found.push(Rc::new(Path {
+            relids: pair.outer.union(pair.inner),
+            outer: outer.outer.union(&inner.outer),
+            rows: pair.rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: pair.width,
+            order: Vec::new(),
+            kind: PathKind::Hash { join: self.join_path(pair, outer, inner, rest), keys: keys.to_vec() },
+        }));
+        Ok(())
+    }
+
+    /// Distinct values of the best inner key, if known.
+    fn inner_distinct(&self, pair: &Pair<'_>, keys: &[Rc<Clause>]) -> PgResult<Option<f64>> {
+        let mut best: Option<f64> = None;
+        for clause in keys {
+            let Some((left, right)) = clause.sides() else { continue };
+            let inner = if clause.joins(pair.outer, pair.inner) == Some(true) { right } else { left };
+            let known = self.column_facts(inner)?.is_some_and(|facts| {
+                facts.unique || facts.is_bool || facts.stats.is_some() || facts.tuples < 200.0
+            });
+            if known {
+                let distinct = self.distinct_values(inner)?.0;
+                best = Some(best.map_or(distinct, |known: f64| known.max(distinct)));
+            }
+        }
+        Ok(best)
+    }
+
+    fn key_matches(&self, outer: &Path, inner: &Path, keys: &[Rc<Clause>]) -> PgResult<f64> {
+        let mut matches = outer.rows * inner.rows;
+        for clause in keys {
+            matches *= self.clause_selectivity(clause)?;
+        }
+        Ok(clamp_rows(matches))
+    }
+}
+
+fn without(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause>> {
+    clauses.iter().filter(|clause| !keys.iter().any(|key| Rc::ptr_eq(key, clause))).cloned().collect()
+}
+
+/// Join clauses that a path over outer rows tests itself.
+fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
+    match &path.kind {
+        PathKind::IndexScan { conditions, filter, .. } => conditions
+            .iter()
+            .map(|condition| condition.clause.clone())
+            .chain(filter.iter().cloned())
+            .collect(),
+        PathKind::BitmapHeap { filter, bitmap, tested, .. } => {
+            let mut all = [&filter[..], tested].concat();
+            bitmap.clauses(&mut all);
+            all
+        }
+        PathKind::SeqScan { clauses, .. }
+        | PathKind::Subquery { clauses, .. }
+        | PathKind::Function { clauses, .. }
+        | PathKind::Values { clauses, .. }
+        | PathKind::Cte { clauses, .. } => clauses.clone(),
+        PathKind::Append { tested, .. } | PathKind::TidScan { conditions: tested, .. } => tested.clone(),
+        PathKind::Material(sub) | PathKind::Memoize { sub, .. } => tested_inside(sub),
+        _ => Vec::new(),
+    }
+}
+
+/// Whether reading the path again costs no more than reading kept rows.
+fn keeps_rows(path: &Path) -> bool {
+    matches!(
+        path.kind,
+        PathKind::Material(_) | PathKind::Cte { .. } | PathKind::Sort { .. } | PathKind::Function { .. }
+    )
+}
+
+fn materialised(settings: &crate::facts::PlannerSettings, sub: &Rc<Path>) -> Rc<Path> {
+    let cost = cost::material_cost(settings, sub);
+    super::finish::over(sub, cost.startup, cost.total, sub.rows, sub.order.clone(), PathKind::Material)
+}
+
+fn is_hash_key(pair: &Pair<'_>, clause: &Clause) -> bool {
+    clause.joins(pair.outer, pair.inner).is_some()
+        && clause.equality.as_ref().is_some_and(|equality| equality.hashable)
+}

@@ -1,0 +1,243 @@
+//! Merge joins: which orders to bring the inputs into, and what that costs.
+
+use super::*;
+use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
+use crate::planner::conditions::equivalence::strip_relabel;
+use redoubt_functions::Oid;
+
+impl LevelPlanner<'_, '_> {
+    /// A full join has no nested loop, so only a merge of ordered scans gives its first rows early. Its equalities are in
+    /// no class; each side gets one, for which the indexes keep their order.
+    pub(crate) fn add_full_join_keys(&mut self) -> PgResult<()> {
+        let full = self.special.iter().filter(|join| join.join == JoinType::Full && self.fraction > 0.0);
+        let clauses =
+            full.flat_map(|join| self.outward_clauses(&join.left)).filter(|clause| !clause.pushed_down);
+        for clause in Vec::from_iter(clauses.cloned()) {
+            let (Some(equality), Some((left, right))) = (&clause.equality, clause.sides()) else { continue };
+            for (side, type_oid) in [left, right].into_iter().zip(equality.types(true)) {
+                if let (Expr::Var(_), Some(&family)) = (strip_relabel(side), equality.families.first()) {
+                    let class = self.class_for_sort(side, (family, type_oid), clause.collation())?;
+                    self.classes[class].is_full_join_key = true;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Merge joins of the cheapest inputs, sorted as far as they are not.
+    pub(super) fn merge_with_sorts(&mut self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        let mergeable: Vec<Rc<Clause>> = pair
+            .clauses
+            .iter()
+            .filter(|clause| {
+                clause.joins(pair.outer, pair.inner).is_some()
+                    && clause.equality.as_ref().is_some_and(|equality| !equality.families.is_empty())
+            })
+            .cloned()
+            .collect();
+        // A right or full join must find its matches by the keys alone, and by what is the same for all rows.
+        let rest = without(&pair.clauses, &mergeable);
+        let constant = rest.iter().all(|clause| clause.relids.is_empty());
+        // A full join without keys matches all with all: only this join can find who matched nobody.
+        let everything = pair.join == JoinType::Full && mergeable.is_empty();
+        if mergeable.is_empty() && !everything
+            || matches!(pair.join, JoinType::Right | JoinType::Full) && !constant
+        {
+            return Ok(());
+        }
+        let (Some(outer), Some(inner)) = (
+            path::cheapest_under(&pair.outer_paths, &pair.lateral).cloned(),
+            path::cheapest_under(&pair.inner_paths, &pair.lateral).cloned(),
+        ) else {
+            return Ok(());
+        };
+        if everything {
+            return self.merge_join(pair, &outer, &inner, &[], found);
+        }
+        let mut keys: Vec<(PathKey, Rc<Clause>)> = Vec::new();
+        for clause in &mergeable {
+            if let Some(key) = self.merge_key(pair, clause)? {
+                keys.push((key, clause.clone()));
+            }
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let first = keys.clone();
+        self.merge_join(pair, &outer, &inner, &first, found)?;
+        for leading in 1..keys.len() {
+            let mut rotated = keys.clone();
+            let key = rotated.remove(leading);
+            rotated.insert(0, key);
+            self.merge_join(pair, &outer, &inner, &rotated, found)?;
+        }
+        // Inputs that are in a useful order already.
+        for outer in
+            pair.outer_paths.clone().iter().filter(|path| path.outer.is_empty() && !path.order.is_empty())
+        {
+            let usable = keys_in_order(&keys, &outer.order);
+            if !usable.is_empty() {
+                let inners: Vec<Rc<Path>> =
+                    pair.inner_paths.iter().filter(|path| path.outer.is_empty()).cloned().collect();
+                for inner in &inners {
+                    self.merge_join(pair, outer, inner, &usable, found)?;
+                }
+            }
+        }
+        for inner in
+            pair.inner_paths.clone().iter().filter(|path| path.outer.is_empty() && !path.order.is_empty())
+        {
+            let usable = keys_in_order(&keys, &inner.order);
+            if !usable.is_empty() {
+                self.merge_join(pair, &outer, inner, &usable, found)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The order that a mergeable clause asks of both inputs.
+    fn merge_key(&mut self, pair: &Pair<'_>, clause: &Rc<Clause>) -> PgResult<Option<PathKey>> {
+        let Some((left, right)) = clause.sides() else { return Ok(None) };
+        let Some(equality) = &clause.equality else { return Ok(None) };
+        let collation = clause.collation();
+        let family = equality.families[0];
+        let left_is_outer = clause.joins(pair.outer, pair.inner) == Some(true);
+        let (outer, types) = (if left_is_outer { left } else { right }, equality.types(left_is_outer));
+        if !have_one_order(types)
+            && (equality.hashable || !self.merges_by_operators(pair, clause, family, types)?)
+        {
+            return Ok(None);
+        }
+        let class = match clause.class {
+            Some(class) => class,
+            None => self.class_for_sort(outer, (family, types[0]), collation)?,
+        };
+        let class = self.canonical_class(class);
+        let wanted = self.wanted_order.iter().find(|key| key.class == class);
+        let (descending, nulls_first) =
+            wanted.map_or((false, false), |key| (key.descending, key.nulls_first));
+        Ok(Some(PathKey { class, family, descending, nulls_first }))
+    }
+
+    /// Whether keys of two types can be merged by calling the family's operators. Those that read the time zone are not
+    /// monotonic where clocks skip an hour, so that only a full join, which has no other way, uses them.
+    fn merges_by_operators(
+        &self,
+        pair: &Pair<'_>,
+        clause: &Clause,
+        family: Oid,
+        [outer, inner]: [Oid; 2],
+    ) -> PgResult<bool> {
+        let is_immutable = clause.operator().is_some_and(|(call, _)| call.volatility == 'i');
+        let operator = |strategy| self.builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
+        Ok((is_immutable || pair.join == JoinType::Full)
+            && family < redoubt_catalog::memory::FIRST_NORMAL_OID
+            && operator(LESS)? != 0
+            && operator(EQUAL)? != 0)
+    }
+
+    fn merge_join(
+        &self,
+        pair: &Pair<'_>,
+        outer: &Rc<Path>,
+        inner: &Rc<Path>,
+        keys: &[(PathKey, Rc<Clause>)],
+        found: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let settings = self.builder.ctx.settings;
+        let clauses: Vec<Rc<Clause>> = keys.iter().map(|(_, clause)| clause.clone()).collect();
+        let mut order: Vec<PathKey> = Vec::new();
+        for (key, _) in keys {
+            if !order.iter().any(|known| known.class == key.class) {
+                order.push(*key);
+            }
+        }
+        let rest = without(&pair.clauses, &clauses);
+        let constant = rest.iter().all(|clause| clause.relids.is_empty());
+        if matches!(pair.join, JoinType::Right | JoinType::Full) && !constant {
+            return Ok(());
+        }
+        let sort_outer = !path::order_satisfies(&outer.order, &order);
+        let sort_inner = !self.has_inner_order(pair, inner, keys);
+        let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
+        let key_cost = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?.total;
+        let merge = MergeCosting {
+            sort_outer,
+            sort_inner,
+            key_cost,
+            key_matches: self.key_matches(outer, inner, &clauses)?,
+            skip_mark_restore: (pair.single_match || matches!(pair.join, JoinType::Semi | JoinType::Anti))
+                && rest.is_empty(),
+        };
+        let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
+        let (mut cost, materialize) = join_cost::merge_join(&costing, &merge, outer, inner);
+        let sorts = f64::from(u8::from(sort_outer) + u8::from(sort_inner));
+        if !settings.enable_sort && sorts > 0.0 {
+            cost.startup += DISABLE_COST * sorts;
+            cost.total += DISABLE_COST * sorts;
+        }
+        if !settings.enable_mergejoin {
+            cost.startup += DISABLE_COST;
+            cost.total += DISABLE_COST;
+        }
+        let delivered = match pair.join {
+            JoinType::Full | JoinType::Right => Vec::new(),
+            _ if sort_outer => order.clone(),
+            _ => outer.order.clone(),
+        };
+        found.push(Rc::new(Path {
+            relids: pair.outer.union(pair.inner),
+            outer: outer.outer.union(&inner.outer),
+            rows: pair.rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: pair.width,
+            order: delivered,
+            kind: PathKind::Merge {
+                join: self.join_path(pair, outer, inner, rest),
+                keys: clauses,
+                order: keys.iter().map(|(key, _)| *key).collect(),
+                sort_outer,
+                sort_inner,
+                materialize,
+            },
+        }));
+        Ok(())
+    }
+
+    /// Whether the inner rows are in the order of the keys. A clause that is in no class, such as an outer join's, has a
+    /// key of its outer side only.
+    fn has_inner_order(&self, pair: &Pair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
+        let mut order: Vec<PathKey> = Vec::new();
+        for (key, clause) in keys {
+            let Some((left, right)) = clause.sides() else { return false };
+            let side =
+                strip_relabel(if clause.joins(pair.outer, pair.inner) == Some(true) { right } else { left });
+            let class = match self.classes[key.class].member_for(side) {
+                Some(_) => Some(key.class),
+                None => self
+                    .find_class(side, &[key.family], clause.collation())
+                    .filter(|class| self.classes[*class].is_full_join_key),
+            };
+            let Some(class) = class else { return false };
+            if !order.iter().any(|known| known.class == class) {
+                order.push(PathKey { class, ..*key });
+            }
+        }
+        path::order_satisfies(&inner.order, &order)
+    }
+}
+
+/// The merge keys, in the order that the rows are in, as far as it goes.
+fn keys_in_order(keys: &[(PathKey, Rc<Clause>)], order: &[PathKey]) -> Vec<(PathKey, Rc<Clause>)> {
+    let mut result = Vec::new();
+    for have in order {
+        let matching: Vec<_> =
+            keys.iter().filter(|(key, _)| key.class == have.class && key.family == have.family).collect();
+        if matching.is_empty() {
+            break;
+        }
+        result.extend(matching.into_iter().map(|(_, clause)| (*have, clause.clone())));
+    }
+    result
+}

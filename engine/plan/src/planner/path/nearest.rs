@@ -1,0 +1,134 @@
+//! `ORDER BY column <-> value LIMIT n` through an index that returns rows by distance.
+
+use super::index_paths::matches_column;
+use super::order::DISABLE_COST;
+use crate::facts::{IndexFacts, IndexForm};
+use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::estimate::index_cost::IndexCost;
+use crate::planner::inspect;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{ByDistance, Path, PathKind};
+use crate::planner::relset::RelSet;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::NearestMethod;
+use redoubt_functions::{DISTANCE_STRATEGY, Oid};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The default of `hnsw.ef_search`.
+const USUAL_CANDIDATES: f64 = 40.0;
+
+/// For a distance that GiST indexes know: which of the function's arguments may be the column, and its strategy.
+fn searched_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
+    let sides = match function {
+        "point_distance" => 0..2,
+        "cash_dist" | "date_dist" | "float4_dist" | "float8_dist" | "int2_dist" | "int4_dist"
+        | "int8_dist" | "interval_dist" | "oid_dist" | "time_dist" | "ts_dist" | "tstz_dist" => 0..2,
+        "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
+        "word_similarity_dist_commutator_op" | "strict_word_similarity_dist_commutator_op" => 0..1,
+        "dist_bp" | "dist_polyp" | "dist_cpoint" | "cube_coord_llur" => 0..1,
+        "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
+        "distance_taxicab" | "similarity_dist" => return Some((0..2, DISTANCE_STRATEGY + 1)),
+        "cube_distance" => return Some((0..2, DISTANCE_STRATEGY + 2)),
+        "distance_chebyshev" => return Some((0..2, DISTANCE_STRATEGY + 3)),
+        _ => return None,
+    };
+    Some((sides, DISTANCE_STRATEGY))
+}
+
+impl LevelPlanner<'_, '_> {
+    /// The scan of such an index, if the query asks for its order.
+    pub(crate) fn nearest_path(
+        &self,
+        range: usize,
+        index: &Arc<IndexFacts>,
+        filter: &[Rc<Clause>],
+    ) -> PgResult<Option<Path>> {
+        let IndexForm::Nearest { method, operator, .. } = index.form else { return Ok(None) };
+        let Some(order) = self.wanted_distance(range, index, operator) else { return Ok(None) };
+        let (settings, base) = (self.builder.ctx.settings, &self.bases[&range]);
+        let compared = match method {
+            NearestMethod::Hnsw { m, .. } => USUAL_CANDIDATES * m as f64,
+            NearestMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
+        };
+        let per_vector = settings.cpu_index_tuple_cost + settings.cpu_operator_cost;
+        let startup = compared * per_vector + if settings.enable_indexscan { 0.0 } else { DISABLE_COST };
+        let total = startup + base.tuples * per_vector + f64::from(index.pages) * settings.random_page_cost;
+        let cost = IndexCost { startup, total, selectivity: 1.0, correlation: 0.0 };
+        let cost = self.index_scan_cost(base, index, &cost, filter, (false, 1.0))?;
+        Ok(Some(Path {
+            kind: PathKind::IndexScan {
+                range,
+                index: index.clone(),
+                conditions: Vec::new(),
+                filter: filter.to_vec(),
+                backward: false,
+                fetched_rows: base.tuples,
+                index_only: false,
+                by_distance: Some(Box::new(order)),
+                unread: Vec::new(),
+            },
+            relids: RelSet::single(range),
+            outer: base.lateral.clone(),
+            rows: base.rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: base.width,
+            order: self.wanted_order.clone(),
+        }))
+    }
+
+    /// The index may miss rows. So it serves only a query for the first few, in which no row's value depends on others.
+    fn wanted_distance(&self, range: usize, index: &IndexFacts, operator: Oid) -> Option<ByDistance> {
+        let (query, [key]) = (&self.query, &self.wanted_order[..]) else { return None };
+        let combines_rows = query.has_aggs
+            || !query.group_by.is_empty()
+            || !query.windows.is_empty()
+            || query.distinct.is_some()
+            || self.special.iter().any(|join| join.min_right.contains(range));
+        if query.limit_count.is_none() || combines_rows || key.descending || key.nulls_first {
+            return None;
+        }
+        self.classes[key.class].members.iter().find_map(|member| {
+            let (call, _) = operator_of(&member.expr).filter(|(_, found)| *found == operator)?;
+            let column = call.args.iter().position(|arg| matches_column(range, &index.columns[0], arg))?;
+            let from = &call.args[1 - column];
+            (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
+                distance: member.expr.clone(),
+                from: from.clone(),
+                column: 0,
+                strategy: 1,
+            })
+        })
+    }
+
+    /// The first key of the wanted order, if it is a distance that a GiST index knows.
+    pub(crate) fn searched_distance(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
+        let (IndexForm::Searched(classes), [key, ..]) = (&index.form, &self.wanted_order[..]) else {
+            return None;
+        };
+        self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
+            |member| {
+                let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
+                let own =
+                    || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(&call.name)?)));
+                let (sides, strategy) = searched_operands(&call.name).or_else(own)?;
+                sides.into_iter().find_map(|side| {
+                    let column = index.columns[..index.key_columns].iter().zip(classes.iter()).position(
+                        |(column, class)| {
+                            (class.has_distance() || class.distance_strategy(&call.name).is_some())
+                                && matches_column(range, column, &call.args[side])
+                        },
+                    )?;
+                    let from = &call.args[1 - side];
+                    (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
+                        distance: member.expr.clone(),
+                        from: from.clone(),
+                        column,
+                        strategy,
+                    })
+                })
+            },
+        )
+    }
+}

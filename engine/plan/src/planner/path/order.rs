@@ -1,0 +1,220 @@
+//! Orders: ORDER BY and grouping lists as canonical path keys, and sorting paths by them.
+
+use crate::join::JoinType;
+use crate::planner::conditions::equivalence::Member;
+use crate::planner::estimate::cost;
+use crate::planner::level::{LevelPlanner, SpecialJoin};
+use crate::planner::path::{self, Path, PathKey, PathKind, SortItem, order_satisfies};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::*;
+use redoubt_error::{PgError, PgResult};
+use std::rc::Rc;
+
+impl LevelPlanner<'_, '_> {
+    /// The canonical order of a list of keys over these targets, redundant keys dropped; `None`
+    /// if one of them cannot be sorted by.
+    pub(crate) fn order_of(
+        &mut self,
+        keys: &[SortGroup],
+        targets: &[TargetEntry],
+    ) -> PgResult<Option<Vec<PathKey>>> {
+        let mut order = Vec::with_capacity(keys.len());
+        for key in keys {
+            let expr = targets[key.target].expr.clone();
+            match self.path_key(&expr, key)? {
+                Some(path_key) => self.push_key(&mut order, path_key),
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(order))
+    }
+
+    /// Adds a key unless it is redundant: a constant's, or an earlier key's class.
+    pub(crate) fn push_key(&self, order: &mut Vec<PathKey>, key: PathKey) {
+        let redundant =
+            self.class_is_constant(key.class) || order.iter().any(|known| known.class == key.class);
+        if !redundant {
+            order.push(key);
+        }
+    }
+
+    /// The canonical key of one sort item; `None` if its type has no B-tree order.
+    pub(crate) fn path_key(&mut self, expr: &Expr, key: &SortGroup) -> PgResult<Option<PathKey>> {
+        if key.sort_operator == 0 {
+            return Ok(None);
+        }
+        let members = self.builder.ctx.catalog.btree_members(key.sort_operator)?;
+        let Some(member) = members.iter().find(|member| matches!(member.strategy, 1 | 5)) else {
+            return Err(PgError::internal(format!(
+                "operator {} is not a valid ordering operator",
+                key.sort_operator
+            )));
+        };
+        let class = self.class_for_sort(expr, (member.family, member.left_type), expr.ty().collation)?;
+        let class = self.canonical_class(class);
+        Ok(Some(PathKey {
+            class,
+            family: member.family,
+            descending: key.descending,
+            nulls_first: key.nulls_first,
+        }))
+    }
+
+    /// The keys as something to sort these relations' rows by.
+    pub(crate) fn sort_items(&self, order: &[PathKey], relids: &RelSet) -> PgResult<Vec<SortItem>> {
+        order
+            .iter()
+            .map(|key| {
+                let class = &self.classes[self.canonical_class(key.class)];
+                // The member added last is the one computed nearest to the sort.
+                let member = class
+                    .members
+                    .iter()
+                    .rev()
+                    .find(|member| {
+                        member.relids.is_subset_of(relids) && self.is_computed_column(&member.expr)
+                    })
+                    .or_else(|| class.members.iter().find(|member| self.is_shown(member, relids)))
+                    .or_else(|| class.member_within(relids))
+                    .ok_or_else(|| PgError::internal("could not find pathkey item to sort"))?;
+                let strategy = if key.descending { 5 } else { 1 };
+                let catalog = self.builder.ctx.catalog;
+                let operator =
+                    catalog.btree_operator(key.family, strategy, member.type_oid, member.type_oid)?;
+                Ok(SortItem {
+                    expr: self
+                        .builder
+                        .key_operand(member.expr.clone(), member.type_oid)?
+                        .under(class.collation),
+                    descending: key.descending,
+                    nulls_first: key.nulls_first,
+                    operator,
+                })
+            })
+            .collect()
+    }
+
+    /// Whether a member is made of what a join of these relations delivers: semi joins only look for a match on their right.
+    fn is_shown(&self, member: &Member, relids: &RelSet) -> bool {
+        let hides = |join: &SpecialJoin| {
+            join.join == JoinType::Semi
+                && join.right.overlaps(&member.relids)
+                && !relids.is_subset_of(&join.right)
+        };
+        !member.constant && member.relids.is_subset_of(relids) && !self.special.iter().any(hides)
+    }
+
+    fn is_computed_column(&self, expr: &Expr) -> bool {
+        use crate::range::RangeKind;
+        matches!(expr, Expr::Var(var) if matches!(self.builder.ranges[var.rt].kind, RangeKind::Computed(_)))
+    }
+
+    /// The path in this order: itself if it is, or sorted. `limit` rows are wanted, 0 for all.
+    pub(crate) fn sorted(&self, sub: &Rc<Path>, order: &[PathKey], limit: f64) -> PgResult<Rc<Path>> {
+        if order_satisfies(&sub.order, order) {
+            return Ok(sub.clone());
+        }
+        let settings = self.builder.ctx.settings;
+        let mut cost = cost::sort_cost(settings, sub.rows, sub.width, limit);
+        if !settings.enable_sort {
+            cost.startup += DISABLE_COST;
+            cost.total += DISABLE_COST;
+        }
+        Ok(Rc::new(Path {
+            kind: PathKind::Sort {
+                sub: sub.clone(),
+                keys: self.sort_items(order, &sub.relids)?,
+                presorted: 0,
+            },
+            relids: sub.relids.clone(),
+            outer: sub.outer.clone(),
+            rows: sub.rows,
+            startup: sub.total + cost.startup,
+            total: sub.total + cost.total,
+            width: sub.width,
+            order: order.to_vec(),
+        }))
+    }
+
+    /// The ways to get a relation's rows in an order: paths that have it, the cheapest one sorted, and those that have
+    /// its first keys sorted incrementally.
+    pub(crate) fn in_order(
+        &self,
+        paths: &[Rc<Path>],
+        order: &[PathKey],
+        limit: f64,
+    ) -> PgResult<Vec<Rc<Path>>> {
+        let (cheapest, mut found) = (path::cheapest_total(paths), Vec::new());
+        for path in paths {
+            if order_satisfies(&path.order, order)
+                || cheapest.is_some_and(|cheapest| Rc::ptr_eq(path, cheapest))
+            {
+                found.push(self.sorted(path, order, limit)?);
+            }
+            found.extend(self.sorted_incrementally(path, order, limit)?);
+        }
+        Ok(found)
+    }
+
+    /// Sorts only among rows that are equal in the keys by which they are in order already, if those are some but not all.
+    pub(crate) fn sorted_incrementally(
+        &self,
+        sub: &Rc<Path>,
+        order: &[PathKey],
+        limit: f64,
+    ) -> PgResult<Option<Rc<Path>>> {
+        /// Groups differ in size, and the large ones cost more than the small ones save.
+        const UNEVEN_GROUPS: f64 = 1.5;
+        let settings = self.builder.ctx.settings;
+        let presorted = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();
+        if presorted == 0 || presorted == order.len() || !settings.enable_incremental_sort {
+            return Ok(None);
+        }
+        let (keys, rows) = (self.sort_items(order, &sub.relids)?, sub.rows.max(2.0));
+        let leading = Vec::from_iter(keys[..presorted].iter().map(|key| key.expr.clone()));
+        let groups = self.estimate_groups(&leading, rows)?;
+        let group = cost::sort_cost(settings, UNEVEN_GROUPS * rows / groups, sub.width, limit);
+        let startup = sub.startup + (sub.total - sub.startup) / groups + group.startup;
+        let total = sub.total + groups * group.total + settings.cpu_tuple_cost * (rows + 2.0 * groups);
+        let kind = |sub| PathKind::Sort { sub, keys, presorted };
+        Ok(Some(super::finish::over(sub, startup, total, sub.rows, order.to_vec(), kind)))
+    }
+
+    /// Makes values that inner nodes compute into columns of a new range, replaces the expressions
+    /// they stand for in `exprs`, and tells the equivalence classes.
+    pub(crate) fn new_computed_range(&mut self, values: Vec<Expr>) -> PgResult<usize> {
+        let range = self.new_unrelated_range(values.clone());
+        for (index, value) in values.iter().enumerate() {
+            let var = self.builder.computed_var(range, index);
+            self.add_alias_member(value, var);
+        }
+        Ok(range)
+    }
+
+    /// The same for columns that are not known to equal anything.
+    pub(crate) fn new_unrelated_range(&mut self, values: Vec<Expr>) -> usize {
+        let range = self.builder.computed_range(values);
+        self.locals.insert(range);
+        range
+    }
+
+    /// Where `expr` is a member of a class, `alias` becomes one too.
+    fn add_alias_member(&mut self, expr: &Expr, alias: Expr) {
+        let stripped = crate::planner::conditions::equivalence::strip_relabel(expr);
+        let relids = self.local_relids(&alias);
+        for class in &mut self.classes {
+            let Some(member) = class.member_for(stripped) else { continue };
+            let type_oid = member.type_oid;
+            class.relids.add(&relids);
+            class.members.push(crate::planner::conditions::equivalence::Member {
+                expr: alias.clone(),
+                relids: relids.clone(),
+                constant: false,
+                type_oid,
+            });
+        }
+    }
+}
+
+/// What a method that is switched off costs (PostgreSQL's `disable_cost`).
+pub(crate) const DISABLE_COST: f64 = 1.0e10;

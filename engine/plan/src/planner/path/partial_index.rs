@@ -1,0 +1,81 @@
+//! What the predicate of a partial index settles for its scans.
+
+use super::index_paths::over_range;
+use crate::facts::IndexFacts;
+use crate::planner::conditions::clause::{Clause, conjuncts};
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::IndexClause;
+use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+impl LevelPlanner<'_, '_> {
+    /// The parts of the predicate that do not follow from the conditions of a scan.
+    pub(crate) fn predicate_beyond(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        conditions: &[IndexClause],
+    ) -> PgResult<Vec<Expr>> {
+        let Some(mut predicate) = index.predicate.as_ref().map(|predicate| over_range(predicate, range))
+        else {
+            return Ok(Vec::new());
+        };
+        self.builder.fold_condition(&mut predicate)?;
+        let known = Vec::from_iter(conditions.iter().map(|condition| &condition.clause.expr));
+        let (mut parts, mut beyond) = (Vec::new(), Vec::new());
+        conjuncts(predicate, &mut parts);
+        for part in parts {
+            beyond.extend((!self.implies(&known, &part)?).then_some(part));
+        }
+        Ok(beyond)
+    }
+
+    /// The restrictions that a row of the index may fail; `None` for all. A row that is locked or changed may be
+    /// tested again in a version that is not in the index.
+    pub(crate) fn unsettled(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        restrictions: &[Rc<Clause>],
+    ) -> PgResult<Option<Vec<Rc<Clause>>>> {
+        let may_recheck = self.builder.rechecks
+            || self.query.command != CommandType::Select
+            || !self.query.row_marks.is_empty();
+        if index.predicate.is_none() || index.gives_bitmaps_only() || may_recheck {
+            return Ok(None);
+        }
+        let (predicate, mut left) = (self.predicate_beyond(range, index, &[])?, Vec::new());
+        for clause in restrictions {
+            left.extend((!self.implies(&Vec::from_iter(&predicate), &clause.expr)?).then(|| clause.clone()));
+        }
+        Ok(Some(left))
+    }
+
+    /// The columns that nothing reads but restrictions which are settled.
+    pub(crate) fn unread(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        unsettled: &[Rc<Clause>],
+        conditions: &[IndexClause],
+    ) -> Vec<i16> {
+        // Rows may be sorted by any column that is equal to a wanted one.
+        let has_equals = self.classes.iter().any(|class| !class.has_constant && class.members.len() > 1);
+        if index.predicate.is_none()
+            || self.from.singleton() != Some(range)
+            || has_equals
+            || self.query.command != CommandType::Select
+        {
+            return Vec::new();
+        }
+        let mut columns = self.builder.used_columns(range);
+        columns.retain(|attno| {
+let reads = &mut |node: &Expr, _: usize| matches!(node, Expr::Var(var) if (var.rt, var.attno) == (range, *attno));
+let mut tested = unsettled.iter().chain(conditions.iter().map(|condition| &condition.clause));
+!visit::any_in_query(&self.query, reads) && !tested.any(|clause| visit::any(&clause.expr, reads))
+});
+        columns
+    }
+}

@@ -1,0 +1,150 @@
+//! Joins and groupings that are done partition by partition.
+//!
+//! A *part* is a relation restricted to some partitions of its tables. Partitions write the slots of their FROM item, so a
+//! part's paths have the relation's own `relids`, and its conditions, classes and orders serve them unchanged.
+
+mod grouping;
+mod join;
+
+use super::index_paths::over_range;
+use crate::facts::{PartitionFacts, TreeTable};
+use crate::partition::PartitionStrategy;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::inspect;
+use crate::planner::level::{BaseKind, JoinRel, LevelPlanner};
+use crate::planner::path::{self, Path};
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use redoubt_analyze::query::Expr;
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_functions::collation::nests_loose_domain;
+use rustc_hash::FxHashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// A relation as two or more parts, which together have each of its rows once.
+pub(crate) struct Partitioned {
+    /// In the order of their items.
+    keys: Vec<Key>,
+    parts: Vec<Part>,
+}
+
+/// The partition key of one of a relation's items. Where a row has that item, the key tells its part.
+#[derive(Clone)]
+struct Key {
+    item: usize,
+    facts: Arc<PartitionFacts>,
+    /// The key's columns, over the item.
+    exprs: Vec<Expr>,
+    /// For each place in the order of the bounds; none for a partition that adds no row.
+    part_of: Vec<Option<usize>>,
+}
+
+struct Part {
+    rel: JoinRel,
+    /// Its tables, unless it is a join.
+    members: Vec<usize>,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Makes a part of each partition of an item that has some of these tables.
+    pub(crate) fn divide_table(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
+        let settings = self.builder.ctx.settings;
+        let is_wanted = match self.from.len() {
+            1 => settings.enable_partitionwise_aggregate && !self.query.group_by.is_empty(),
+            _ => settings.enable_partitionwise_join,
+        };
+        if !is_wanted || live.len() < 2 || !self.bases[&item].lateral.is_empty() {
+            return Ok(());
+        }
+        let Some(mut key) = self.partition_key(item)? else { return Ok(()) };
+        let by_table = FxHashMap::from_iter(live.iter().filter_map(|member| match self.bases[member].kind {
+            BaseKind::Table { relid, .. } => Some((relid, *member)),
+            _ => None,
+        }));
+        let mut parts = Vec::new();
+        for at in key.facts.table.in_order() {
+            let mut members = Vec::new();
+            self.each_leaf(&key.facts.partitions[*at], &mut |relid| members.extend(by_table.get(&relid)))?;
+            key.part_of.push((!members.is_empty()).then_some(parts.len()));
+            if !members.is_empty() {
+                parts.push(Part { rel: self.rel_of_members(item, &members)?, members });
+            }
+        }
+        if parts.len() > 1 {
+            self.partitioned.insert(RelSet::single(item), Rc::new(Partitioned { keys: vec![key], parts }));
+        }
+        Ok(())
+    }
+
+    /// An item's key, if rows whose keys are equal by its operator families are certain to be in one partition.
+    fn partition_key(&self, item: usize) -> PgResult<Option<Key>> {
+        let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[item].kind else {
+            return Ok(None);
+        };
+        let ctx = self.builder.ctx;
+        let (facts, mut exprs) = (ctx.catalog.partition_facts(*relid)?, Vec::new());
+        for column in &facts.key.columns {
+            let mut expr = column.expr.clone();
+            crate::planner::over_columns(&mut expr, &facts.desc, desc);
+            let mut expr = over_range(&expr, item);
+            self.builder.fold(&mut expr)?;
+            // Bounds are compared in the type's own order.
+            let has_its_order = facts.key.strategy == PartitionStrategy::Hash
+                || column.family < crate::FIRST_NORMAL_OID
+                || column.family == ctx.catalog.default_btree_family(column.type_oid)?;
+            // Such as `coalesce(a, 0)`, which would have a value in any part.
+            let outlives_row = self.nullable.contains(item)
+                && !inspect::yields_null(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
+            if !has_its_order || outlives_row || nests_loose_domain(ctx.env, column.type_oid)? {
+                return Ok(None);
+            }
+            exprs.push(strip_relabel(&expr).clone());
+        }
+        Ok(Some(Key { item, facts, exprs, part_of: Vec::new() }))
+    }
+
+    fn each_leaf(&self, table: &TreeTable, visit: &mut dyn FnMut(Oid)) -> PgResult<()> {
+        if table.relkind != 'p' {
+            visit(table.relid);
+            return Ok(());
+        }
+        let facts = self.builder.ctx.catalog.partition_facts(table.relid)?;
+        facts.table.in_order().iter().try_for_each(|at| self.each_leaf(&facts.partitions[*at], visit))
+    }
+
+    fn rel_of_members(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
+        let rows = members.iter().map(|member| self.bases[member].rows).sum();
+        Ok(JoinRel { rows, width: self.bases[&item].width, paths: self.tree_paths(item, members)? })
+    }
+
+    /// Whether an equality operator under a collation is that of a key's column.
+    fn is_equality_of(&self, key: &Key, column: usize, operator: Oid, collation: Oid) -> PgResult<bool> {
+        let column = &key.facts.key.columns[column];
+        Ok(self.builder.same_equality(column.collation, collation)
+            && self.builder.ctx.catalog.strategy(operator, column.family)?.is_some())
+    }
+
+    /// The ways to get the rows of all these parts, one part after the other. They cannot be merged: a join or a grouping
+    /// expects its inputs' slots to stay as it left them.
+    fn reunited(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
+        let appended = |children: Vec<Rc<Path>>| {
+            let (relids, width) = (children[0].relids.clone(), children[0].width);
+            let items = relids.intersection(&self.from);
+            let item = items.iter().chain(self.from.iter()).next().expect("parts are made of tables");
+            Path {
+                relids,
+                rows,
+                width,
+                ..self.appended(item, children, RelSet::new(), Vec::new(), Vec::new())
+            }
+        };
+        let choices = [path::cheapest_total, path::cheapest_startup];
+        let choices = choices[..if self.fraction > 0.0 { 2 } else { 1 }].iter();
+        choices
+            .filter_map(|choose| parts.iter().map(|paths| choose(paths).cloned()).collect())
+            .map(appended)
+            .collect()
+    }
+}

@@ -1,0 +1,71 @@
+//! GROUP BY a partition key: each group is within one part.
+
+use super::*;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::path::{AggregateSpec, PathKey};
+use redoubt_analyze::query::SortGroup;
+use redoubt_analyze::visit;
+
+impl LevelPlanner<'_, '_> {
+    /// The paths of each part of the joined rows; none unless the parts can be grouped alone.
+    pub(crate) fn parts_to_group(
+        &self,
+        group_by: &[SortGroup],
+        exprs: &[Expr],
+    ) -> PgResult<Vec<Vec<Rc<Path>>>> {
+        let Some(joined) = self.partitioned.get(&self.from) else { return Ok(Vec::new()) };
+        let has_one_place = |expr: &Expr| {
+            inspect::is_volatile(expr) || visit::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+        };
+        if !self.builder.ctx.settings.enable_partitionwise_aggregate
+            || self.query.grouping_sets.is_some()
+            || self.query.has_target_srfs
+            || exprs.iter().any(has_one_place)
+        {
+            return Ok(Vec::new());
+        }
+        // An outer join puts NULL keys into every part.
+        for key in joined.keys.iter().filter(|key| !self.nullable.contains(key.item)) {
+            let mut grouped = vec![false; key.exprs.len()];
+            for (group, expr) in group_by.iter().zip(exprs) {
+                for (column, own) in key.exprs.iter().enumerate() {
+                    grouped[column] |= own == strip_relabel(expr)
+                        && self.is_equality_of(key, column, group.eq_operator, expr.ty().collation)?;
+                }
+            }
+            if !grouped.contains(&false) {
+                return Ok(joined.parts.iter().map(|part| part.rel.paths.clone()).collect());
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Adds to the ways to group all rows at once those that group each of these parts.
+    pub(crate) fn add_partitionwise_grouping(
+        &mut self,
+        parts: Vec<Vec<Rc<Path>>>,
+        spec: &AggregateSpec,
+        order: Option<&[PathKey]>,
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let rows_of = |paths: &[Rc<Path>]| path::cheapest_total(paths).map_or(1.0, |path| path.rows);
+        let all_rows: f64 = parts.iter().map(|part| rows_of(part)).sum();
+        let mut grouped = Vec::with_capacity(parts.len());
+        for part in parts {
+            let groups = clamp_rows(spec.groups * rows_of(&part) / all_rows);
+            grouped.push(self.group_paths(
+                part,
+                &Rc::new(AggregateSpec { groups, ..spec.clone() }),
+                order,
+            )?);
+        }
+        let grouped = Vec::from_iter(grouped.iter().map(Vec::as_slice));
+        for path in self.reunited(&grouped, rows_of(paths)) {
+            self.add(paths, path);
+        }
+        Ok(())
+    }
+}

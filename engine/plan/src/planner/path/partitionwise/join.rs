@@ -1,0 +1,198 @@
+//! Joins by partition keys. Parts whose bounds meet, also by way of others, make one part of the join.
+
+use super::*;
+use crate::join::JoinType;
+use crate::partition::PartitionColumn;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::path::joining::LegalJoin;
+
+/// The numbers of the left and right parts that are joined with each other.
+type Group = [Vec<usize>; 2];
+
+impl LevelPlanner<'_, '_> {
+    /// Adds the paths that join two sets part by part.
+    pub(crate) fn add_partitionwise_join(
+        &mut self,
+        sets: [&RelSet; 2],
+        legal: &LegalJoin,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<()> {
+        let [Some(left), Some(right)] = sets.map(|set| self.partitioned.get(set).cloned()) else {
+            return Ok(());
+        };
+        let (sides, join, joined) = ([&*left, &*right], legal.join(), sets[0].union(sets[1]));
+        let groups =
+            groups_of(sides.map(|side| side.parts.len()), &self.meeting_parts(sides, join, clauses)?, join);
+        if groups.len() < 2 {
+            return Ok(());
+        }
+        let keys = keys_of_join(sides, &groups, join);
+        // Another pair of sets may have made the same parts.
+        let is_alike = |known: &&Rc<Partitioned>| {
+            known
+                .keys
+                .iter()
+                .map(|key| (key.item, &key.part_of))
+                .eq(keys.iter().map(|key| (key.item, &key.part_of)))
+        };
+        let known = self.partitioned.get(&joined).filter(is_alike).cloned();
+        let input_rows = |group: &Group| -> f64 {
+            sides
+                .iter()
+                .zip(group)
+                .flat_map(|(side, own)| own.iter().map(|at| side.parts[*at].rel.rows))
+                .sum()
+        };
+        let all_input_rows: f64 = groups.iter().map(input_rows).sum();
+        let JoinRel { rows, width, .. } = self.join_rels[&joined];
+        let mut parts = Vec::with_capacity(groups.len());
+        for (at, group) in groups.iter().enumerate() {
+            self.builder.ctx.env.check_interrupts()?;
+            let rel = match &known {
+                Some(known) => known.parts[at].rel.clone(),
+                None => JoinRel {
+                    rows: clamp_rows(rows * input_rows(group) / all_input_rows),
+                    width,
+                    paths: Vec::new(),
+                },
+            };
+            let mut rels = [self.rel_of_parts(&left, &group[0])?, self.rel_of_parts(&right, &group[1])?, rel];
+            self.swap_rels([sets[0], sets[1], &joined], &mut rels);
+            self.add_both_ways(sets[0], sets[1], legal, clauses)?;
+            self.swap_rels([sets[0], sets[1], &joined], &mut rels);
+            let [.., rel] = rels;
+            parts.push(Part { rel, members: Vec::new() });
+        }
+        let paths = Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..]));
+        for path in self.reunited(&paths, rows) {
+            let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
+            path::add_path(&mut rel.paths, Rc::new(path), self.fraction > 0.0);
+        }
+        if known.is_some() || !self.partitioned.contains_key(&joined) {
+            self.partitioned.insert(joined, Rc::new(Partitioned { keys, parts }));
+        }
+        Ok(())
+    }
+
+    /// Lets parts stand for their relations, or the relations for themselves again.
+    fn swap_rels(&mut self, sets: [&RelSet; 3], rels: &mut [JoinRel; 3]) {
+        for (set, rel) in sets.into_iter().zip(rels) {
+            std::mem::swap(self.join_rels.get_mut(set).expect("made before its parts"), rel);
+        }
+    }
+
+    /// Some parts of a relation as one.
+    fn rel_of_parts(&mut self, of: &Partitioned, numbers: &[usize]) -> PgResult<JoinRel> {
+        let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
+        if let [only] = parts[..] {
+            return Ok(only.rel.clone());
+        }
+        let members = Vec::from_iter(parts.iter().flat_map(|part| &part.members).copied());
+        if !members.is_empty() {
+            return self.rel_of_members(of.keys[0].item, &members);
+        }
+        let rows = parts.iter().map(|part| part.rel.rows).sum();
+        let paths = self.reunited(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
+        Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
+    }
+
+    /// The pairs of a left and a right part whose rows may match; none unless the join equates two keys.
+    fn meeting_parts(
+        &self,
+        sides: [&Partitioned; 2],
+        join: JoinType,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<Vec<(usize, usize)>> {
+        let decides_match =
+            |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.pushed_down;
+        let clauses = Vec::from_iter(clauses.iter().filter(decides_match).cloned());
+        let part = |key: &Key, partition| key.part_of[key.facts.table.place_of(partition)];
+        for left in &sides[0].keys {
+            for right in &sides[1].keys {
+                if self.are_equated(left, right, &clauses)?
+                    && let Some(pairs) = left.facts.table.meeting(&right.facts.table)
+                {
+                    return Ok(pairs
+                        .into_iter()
+                        .filter_map(|(a, b)| part(left, a).zip(part(right, b)))
+                        .collect());
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Whether two keys are of one kind, and these clauses make all their columns equal.
+    fn are_equated(&self, left: &Key, right: &Key, clauses: &[Rc<Clause>]) -> PgResult<bool> {
+        let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
+        let (one, other) = (&left.facts.key, &right.facts.key);
+        if one.strategy != other.strategy || !one.columns.iter().map(kind).eq(other.columns.iter().map(kind))
+        {
+            return Ok(false);
+        }
+        let mut equated = vec![false; left.exprs.len()];
+        for clause in clauses {
+            let (Some(equality), Some((a, b))) = (&clause.equality, clause.sides()) else { continue };
+            let (a, b) = (strip_relabel(a), strip_relabel(b));
+            for (column, pair) in left.exprs.iter().zip(&right.exprs).enumerate() {
+                equated[column] |= (pair == (a, b) || pair == (b, a))
+                    && self.is_equality_of(left, column, equality.operator, clause.collation())?;
+            }
+        }
+        Ok(!equated.contains(&false))
+    }
+}
+
+/// Groups so many left and right parts that those of each pair are together. A part without a partner is left out, unless the
+/// join preserves its rows. Then it goes with a neighbour: a join sets only those columns to NULL that its other side scans.
+fn groups_of(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<Group> {
+    let mut partners = counts.map(|count| vec![Vec::new(); count]);
+    for &(left, right) in pairs {
+        partners[0][left].push(right);
+        partners[1][right].push(left);
+    }
+    let (mut group_of, mut groups) = (counts.map(|count| vec![None; count]), Vec::new());
+    for first in 0..counts[0] {
+        if partners[0][first].is_empty() {
+            continue;
+        }
+        let mut open = vec![(0, first)];
+        while let Some((side, part)) = open.pop() {
+            group_of[side][part] = Some(groups.len());
+            open.extend(partners[side][part].drain(..).map(|partner| (1 - side, partner)));
+        }
+        groups.push(Group::default());
+    }
+    let preserved = [!matches!(join, JoinType::Inner | JoinType::Semi), join == JoinType::Full];
+    for (side, group_of) in group_of.into_iter().enumerate() {
+        let mut last = 0;
+        for (part, own) in
+            group_of.into_iter().enumerate().filter(|(_, own)| own.is_some() || preserved[side])
+        {
+            last = own.unwrap_or(last);
+            if let Some(group) = groups.get_mut(last) {
+                group[side].push(part);
+            }
+        }
+    }
+    groups
+}
+
+/// The keys of the sides whose columns a join delivers, with its own parts.
+fn keys_of_join(sides: [&Partitioned; 2], groups: &[Group], join: JoinType) -> Vec<Key> {
+    let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
+    let mut keys = Vec::new();
+    for (side, input) in sides[..delivered].iter().enumerate() {
+        let mut group_of = vec![None; input.parts.len()];
+        for (at, group) in groups.iter().enumerate() {
+            group[side].iter().for_each(|part| group_of[*part] = Some(at));
+        }
+        for mut key in input.keys.iter().cloned() {
+            key.part_of.iter_mut().for_each(|part| *part = part.and_then(|part| group_of[part]));
+            keys.push(key);
+        }
+    }
+    keys.sort_by_key(|key| key.item);
+    keys
+}

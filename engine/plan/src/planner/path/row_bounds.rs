@@ -1,0 +1,63 @@
+//! A row comparison as a bound over several columns of a B-tree.
+
+use super::index_paths::matches_column;
+use crate::facts::IndexFacts;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{IndexClause, IndexClauseTest};
+use redoubt_analyze::query::{CallForm, Expr, RowCompareOp};
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+const AT_MOST: u8 = 2;
+const AT_LEAST: u8 = 4;
+
+impl LevelPlanner<'_, '_> {
+    /// The bound of as many fields as are the index's columns from `first` on, all in one direction.
+    pub(crate) fn row_bound(
+        &self,
+        range: usize,
+        index: &IndexFacts,
+        first: usize,
+        clause: &Rc<Clause>,
+    ) -> PgResult<Option<IndexClause>> {
+        let Expr::RowCompare { calls, equalities, op } = &clause.expr else { return Ok(None) };
+        let (catalog, columns) = (self.builder.ctx.catalog, &index.columns[first..index.key_columns]);
+        let side = usize::from(!matches_column(range, &columns[0], &calls[0].args[0]));
+        let (op, written, commuted) = match op {
+            RowCompareOp::Less | RowCompareOp::LessEqual => (RowCompareOp::LessEqual, AT_MOST, AT_LEAST),
+            _ => (RowCompareOp::GreaterEqual, AT_LEAST, AT_MOST),
+        };
+        let (mut values, mut inclusive) = (Vec::new(), Vec::new());
+        for (call, column) in
+            calls.iter().zip(columns).take_while(|(_, column)| column.descending == columns[0].descending)
+        {
+            let CallForm::Operator { oid, .. } = call.form else { break };
+            let fits = matches_column(range, column, &call.args[side])
+                && self.is_index_value(range, &call.args[1 - side])
+                && self.strategy(index, column, call, oid)?.is_some();
+            let Some(facts) = catalog.operator(oid)?.filter(|_| fits) else { break };
+            let operator =
+                catalog.btree_operator(column.family, written, facts.left_type, facts.right_type)?;
+            let (left, right) = (call.args[0].clone(), call.args[1].clone());
+            let Some(Expr::Call(wider)) = self.operator_expr(operator, left, right, call.input_collation)?
+            else {
+                break;
+            };
+            inclusive.push(*wider);
+            values.push(call.args[1 - side].clone());
+        }
+        let derived = values.len() < calls.len();
+        let narrowed = |expr| Rc::new(Clause { expr, ..Clause::clone(clause) });
+        let clause = match values.len() {
+            0 => return Ok(None),
+            _ if !derived => clause.clone(),
+            1 => narrowed(Expr::Call(inclusive.remove(0).into())),
+            count => {
+                narrowed(Expr::RowCompare { calls: inclusive, equalities: equalities[..count].to_vec(), op })
+            }
+        };
+        let test = IndexClauseTest::Compare { strategy: [written, commuted][side], value: values.remove(0) };
+        Ok(Some(IndexClause { column: first, clause, test, further: values, derived }))
+    }
+}

@@ -1,0 +1,84 @@
+//! Index conditions and estimates that extensions supply: `st_dwithin(a, b, 5)` implies `a && st_expand(b, 5)`.
+//! The implied condition goes to the index, and the call stays as a filter.
+
+use super::index_paths::matches_column;
+use crate::facts::IndexColumn;
+use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::estimate::estimated::unless_failed;
+use crate::planner::level::LevelPlanner;
+use redoubt_analyze::query::{Call, CallForm, Expr};
+use redoubt_analyze::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_functions::extension::{self, Code, Operand, SelectivityFn};
+use std::rc::Rc;
+
+impl LevelPlanner<'_, '_> {
+    /// Conditions on an index's column that hold wherever the clause does. They share its number and its estimate.
+    pub(crate) fn implied_clauses(
+        &self,
+        range: usize,
+        column: &IndexColumn,
+        clause: &Clause,
+    ) -> PgResult<Vec<Rc<Clause>>> {
+        let mut found = Vec::new();
+        if let Some(call) = extension_call(&clause.expr)
+            && let Some(side) = call.args[..2].iter().position(|arg| matches_column(range, column, arg))
+        {
+            for expr in self.builder.ctx.catalog.implied_conditions(call, side)? {
+                let selectivity = self.clause_selectivity(clause)?.into();
+                found.push(Rc::new(Clause { expr, selectivity, ..clause.clone() }));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The estimate of an extension's own estimator: an operator's, or that of the operator which a function implies.
+    pub(crate) fn extension_selectivity(&self, expr: &Expr) -> PgResult<Option<f64>> {
+        let Some(call) = extension_call(expr) else { return Ok(None) };
+        let Some(estimator) = self.estimator_of(call)? else { return Ok(None) };
+        // An estimate must not tell where hidden rows lie.
+        let is_hidden =
+            visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)));
+        let (mut known, mut not_null) = (Vec::new(), 1.0);
+        for arg in &call.args[..2] {
+            let stats = self.column_facts(arg)?.and_then(|facts| facts.stats).filter(|_| !is_hidden);
+            not_null *= stats.as_ref().map_or(1.0, |stats| 1.0 - stats.null_fraction);
+            known.push((self.builder.estimated(arg)?, stats));
+        }
+        let operands = [0, 1].map(|side| match &known[side] {
+            (Some(value), _) if !value.is_null() => Operand::Value(value),
+            (_, Some(stats)) => Operand::Summary(&stats.summary),
+            _ => Operand::Unknown,
+        });
+        let share = match call.args.get(2).map(|distance| self.builder.estimated(distance)).transpose()? {
+            None => estimator(operands, 0.0),
+            Some(Some(Datum::Float8(distance))) => estimator(operands, distance),
+            Some(_) => estimator([Operand::Unknown; 2], 0.0),
+        };
+        Ok(unless_failed(share)?
+            .filter(|share| !share.is_nan())
+            .map(|share| share.clamp(0.0, 1.0) * not_null))
+    }
+
+    fn estimator_of(&self, call: &Call) -> PgResult<Option<SelectivityFn>> {
+        let catalog = self.builder.ctx.catalog;
+        let operator = match call.form {
+            CallForm::Operator { oid, .. } => Some(oid),
+            _ => catalog.implied_conditions(call, 0)?.first().and_then(operator_of).map(|(_, oid)| oid),
+        };
+        let facts = operator.map(|oid| catalog.operator(oid)).transpose()?.flatten();
+        Ok(match facts.and_then(|facts| extension::code(facts.restrict_estimator.as_deref()?)) {
+            Some(Code::Selectivity(estimator)) => Some(estimator),
+            _ => None,
+        })
+    }
+}
+
+fn extension_call(expr: &Expr) -> Option<&Call> {
+    match expr {
+        Expr::Call(call) if call.proc_oid >= FIRST_NORMAL_OID && call.args.len() >= 2 => Some(call),
+        _ => None,
+    }
+}

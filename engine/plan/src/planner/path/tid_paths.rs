@@ -1,0 +1,161 @@
+//! Reading rows by ctid: at given places, or between two.
+
+use super::order::DISABLE_COST;
+use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::estimate::cost;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{Path, PathKind};
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use crate::scan::TidTest;
+use redoubt_analyze::query::{CallForm, Expr};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use std::rc::Rc;
+
+const CTID: i16 = -1;
+const TID_EQUALS: Oid = 387;
+/// Operators, and what they ask with ctid on their left and on their right.
+const COMPARISONS: [(Oid, [TidTest; 2]); 5] = [
+    (TID_EQUALS, [TidTest::Equal; 2]),
+    (2799, [TidTest::Below, TidTest::Above]),
+    (2800, [TidTest::Above, TidTest::Below]),
+    (2801, [TidTest::AtMost, TidTest::AtLeast]),
+    (2802, [TidTest::AtLeast, TidTest::AtMost]),
+];
+
+type Tests = Vec<(Expr, TidTest)>;
+
+impl LevelPlanner<'_, '_> {
+    /// Adds the scans that conditions on ctid allow, those of joins included.
+    pub(crate) fn add_tid_paths(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let reads_ctid = self.builder.used.get(&range).is_some_and(|used| used.contains(&CTID));
+        if !reads_ctid || matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
+        {
+            return Ok(());
+        }
+        let bound = |clause: &Rc<Clause>| {
+            Some((self.tid_test(range, &clause.expr).filter(|found| found.1.is_bound())?, clause.clone()))
+        };
+        let (bounds, conditions): (Tests, Vec<_>) = clauses.iter().filter_map(bound).unzip();
+        if !bounds.is_empty() {
+            self.add(paths, self.tid_path(range, bounds, conditions, clauses)?);
+        }
+        let mut joins = Vec::new();
+        if self.from.len() > 1 && self.builder.ranges[range].parent.is_none() {
+            joins = self.class_clauses(range, |expr| is_ctid(range, expr))?;
+            joins.extend(self.movable_joins(range));
+        }
+        for clause in clauses.iter().chain(&joins) {
+            let Some((tids, expr)) = self.tids_of(range, &clause.expr) else { continue };
+            let condition = if expr == clause.expr {
+                clause.clone()
+            } else {
+                Rc::new(Clause { expr, ..Clause::clone(clause) })
+            };
+            let path = self.tid_path(range, tids, vec![condition], clauses)?;
+            if clause.expr.current_of().is_some() {
+                // Only this scan asks the cursor even of an empty table, and follows a row that is being updated.
+                *paths = vec![path.into()];
+                break;
+            }
+            self.add(paths, path);
+        }
+        Ok(())
+    }
+
+    fn tid_path(
+        &self,
+        range: usize,
+        tids: Tests,
+        conditions: Vec<Rc<Clause>>,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<Path> {
+        let (settings, base) = (self.builder.ctx.settings, &self.bases[&range]);
+        let (count, reading) = if tids[0].1.is_bound() {
+            let share = self.clauses_selectivity(&conditions)?;
+            (
+                share * base.tuples,
+                settings.random_page_cost + (share * base.pages).floor() * settings.seq_page_cost,
+            )
+        } else {
+            let count: f64 = tids
+                .iter()
+                .map(|(expr, test)| if *test == TidTest::AnyOf { cost::array_length(expr) } else { 1.0 })
+                .sum();
+            (count, settings.random_page_cost * count)
+        };
+        let filter = Vec::from_iter(
+            clauses.iter().filter(|clause| !conditions.iter().any(|own| Rc::ptr_eq(own, clause))).cloned(),
+        );
+        let quals = self.exprs_cost(filter.iter().map(|clause| &clause.expr))?;
+        let tested = self.exprs_cost(conditions.iter().map(|clause| &clause.expr))?;
+        let startup = quals.startup
+            + tested.startup
+            + tested.total
+            + if settings.enable_tidscan { 0.0 } else { DISABLE_COST };
+        let relids = RelSet::single(range);
+        let outer = if conditions[0].relids.len() > 1 {
+            conditions[0].relids.difference(&relids)
+        } else {
+            RelSet::new()
+        };
+        Ok(Path {
+            kind: PathKind::TidScan { range, tids, conditions, filter },
+            relids,
+            rows: if outer.is_empty() { base.rows } else { base.rows.min(count) },
+            outer: outer.union(&base.lateral),
+            startup,
+            total: startup + reading + (settings.cpu_tuple_cost + quals.total) * count,
+            width: base.width,
+            order: Vec::new(),
+        })
+    }
+
+    fn tid_test(&self, range: usize, expr: &Expr) -> Option<(Expr, TidTest)> {
+        let (call, operator) = operator_of(expr)?;
+        let (_, tests) = COMPARISONS.iter().find(|(known, _)| *known == operator)?;
+        let side = call.args.iter().position(|arg| is_ctid(range, arg))?;
+        self.is_index_value(range, &call.args[1 - side]).then(|| (call.args[1 - side].clone(), tests[side]))
+    }
+
+    /// The only places where a condition can hold, and the part of it that says so.
+    fn tids_of(&self, range: usize, expr: &Expr) -> Option<(Tests, Expr)> {
+        if let (Some(row), RangeKind::Relation { relid, .. }) =
+            (expr.current_of(), &self.builder.ranges[range].kind)
+        {
+            let mut row = row.clone();
+            row.args[1] = Expr::Const { value: Datum::Oid(*relid), ty: row.args[1].ty() };
+            return Some((vec![(Expr::Call(Box::new(row)), TidTest::Equal)], expr.clone()));
+        }
+        match expr {
+            Expr::ScalarArrayOp { call, any: true }
+                if matches!(call.form, CallForm::Operator { oid: TID_EQUALS, .. })
+                    && is_ctid(range, &call.args[0])
+                    && self.is_index_value(range, &call.args[1]) =>
+            {
+                Some((vec![(call.args[1].clone(), TidTest::AnyOf)], expr.clone()))
+            }
+            Expr::And(parts) => parts.iter().find_map(|part| self.tids_of(range, part)),
+            // Every arm must name places.
+            Expr::Or(arms) => {
+                let (tids, parts): (Vec<_>, Vec<_>) =
+                    arms.iter().map(|arm| self.tids_of(range, arm)).collect::<Option<_>>()?;
+                Some((tids.concat(), Expr::Or(parts)))
+            }
+            _ => self
+                .tid_test(range, expr)
+                .filter(|found| !found.1.is_bound())
+                .map(|found| (vec![found], expr.clone())),
+        }
+    }
+}
+
+fn is_ctid(range: usize, expr: &Expr) -> bool {
+    matches!(expr, Expr::Var(var) if var.rt == range && var.attno == CTID)
+}

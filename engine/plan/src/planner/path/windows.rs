@@ -1,0 +1,207 @@
+//! Window functions: one node per window definition, over input sorted for it.
+
+use crate::planner::estimate::cost;
+use crate::planner::inspect;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{self, Path, PathKind, SortItem, WindowSpec};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::{PgError, PgResult};
+use std::rc::Rc;
+
+impl LevelPlanner<'_, '_> {
+    /// Computes all window functions; afterwards the target list refers to their results.
+    pub(crate) fn plan_windows(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
+        paths = self.compute_window_keys(paths)?;
+        let active = self.active_windows();
+        for window in &active {
+            paths = self.plan_window(paths, *window, &active)?;
+        }
+        Ok(paths)
+    }
+
+    /// Keys that are no plain columns are computed below all windows.
+    fn compute_window_keys(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
+        let mut early: Vec<usize> = Vec::new();
+        for window in &self.query.windows {
+            for key in window.partition_by.iter().chain(&window.order_by) {
+                let plain = matches!(self.query.target_list[key.target].expr, Expr::Var(_));
+                if !plain && !early.contains(&key.target) {
+                    early.push(key.target);
+                }
+            }
+        }
+        early.retain(|&at| !inspect::has_window(&self.query.target_list[at].expr));
+        self.compute_at(paths, &early)
+    }
+
+    /// Windows that some function uses, in the order to compute them: those with more keys first,
+    /// so that their sorts serve windows whose keys are a prefix (`select_active_windows`).
+    fn active_windows(&self) -> Vec<usize> {
+        let mut active: Vec<usize> = Vec::new();
+        for entry in &self.query.target_list {
+            visit::visit(&entry.expr, 0, &mut |node, depth| {
+                if let Expr::WindowFunc(function) = node
+                    && depth == 0
+                    && !active.contains(&function.window)
+                {
+                    active.push(function.window);
+                }
+                depth == 0
+            });
+        }
+        active.sort_unstable();
+        let Query { sort, group_by, windows, .. } = &self.query;
+        let all_keys = sort
+            .iter()
+            .chain(group_by)
+            .chain(windows.iter().flat_map(|window| window.order_by.iter().chain(&window.partition_by)));
+        let first_use = |target| all_keys.clone().position(|key| key.target == target);
+        let keys = |window: &usize| {
+            let window = &self.query.windows[*window];
+            let all = window.partition_by.iter().chain(&window.order_by);
+            all.map(|key| (first_use(key.target), key.sort_operator, key.nulls_first)).collect::<Vec<_>>()
+        };
+        // A list that another one begins with comes after it; otherwise keys named later come first, so that ORDER BY may need no sort.
+        active.sort_by(|a, b| {
+            let (a, b) = (keys(a), keys(b));
+            for (left, right) in a.iter().zip(&b) {
+                let order = right.cmp(left);
+                if order.is_ne() {
+                    return order;
+                }
+            }
+            b.len().cmp(&a.len())
+        });
+        active
+    }
+
+    fn plan_window(
+        &mut self,
+        paths: Vec<Rc<Path>>,
+        window: usize,
+        active: &[usize],
+    ) -> PgResult<Vec<Rc<Path>>> {
+        let definition = self.query.windows[window].clone();
+        let targets = self.query.target_list.clone();
+        let keys: Vec<SortGroup> =
+            definition.partition_by.iter().chain(&definition.order_by).copied().collect();
+        let order = self.order_of(&keys, &targets)?.ok_or_else(|| {
+            PgError::new(
+                redoubt_error::code::FEATURE_NOT_SUPPORTED,
+                "could not implement window PARTITION BY",
+            )
+            .detail("Window partitioning columns must be of sortable datatypes.")
+        })?;
+        let calls = self.window_calls(window);
+        let outputs: Vec<Expr> = calls.iter().map(|call| Expr::WindowFunc(Box::new(call.clone()))).collect();
+        let item = |key: &SortGroup| SortItem {
+            expr: targets[key.target].expr.clone(),
+            descending: key.descending,
+            nulls_first: key.nulls_first,
+            operator: key.sort_operator,
+        };
+        let (partition, ordering): (Vec<SortItem>, Vec<SortItem>) = (
+            definition.partition_by.iter().map(item).collect(),
+            definition.order_by.iter().map(item).collect(),
+        );
+        let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
+        let partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
+        let range = self.new_computed_range(outputs.clone())?;
+        for at in 0..self.query.target_list.len() {
+            let mut expr = self.query.target_list[at].expr.clone();
+            self.replace_computed(&mut expr, &outputs, range);
+            self.query.target_list[at].expr = expr;
+        }
+        let is_top = active.last() == Some(&window);
+        let below = active.iter().filter(|other| is_top && **other != window);
+        let filter = below.flat_map(|other| self.run_conditions(*other)).collect();
+        let run_conditions = self.run_conditions(window);
+        let spec = Rc::new(WindowSpec {
+            name: self.window_name(window, active),
+            range,
+            is_top,
+            filter,
+            run_conditions,
+            partition,
+            partitions,
+            order: ordering,
+            frame: definition.frame,
+            calls,
+        });
+        let mut result = Vec::new();
+        // As in PostgreSQL, a window sorts incrementally wherever it can.
+        for path in &paths {
+            let is_cheapest = path::cheapest_total(&paths).is_some_and(|cheapest| Rc::ptr_eq(path, cheapest));
+            let sorted = match self.sorted_incrementally(path, &order, 0.0)? {
+                Some(sorted) => sorted,
+                None if is_cheapest || path::order_satisfies(&path.order, &order) => {
+                    self.sorted(path, &order, 0.0)?
+                }
+                None => continue,
+            };
+            self.add(&mut result, self.window_path(&sorted, &spec)?);
+        }
+        Ok(result)
+    }
+
+    /// Windows without a name are numbered in the order in which they are computed.
+    fn window_name(&self, window: usize, active: &[usize]) -> std::sync::Arc<str> {
+        let name = |at: &usize| self.query.windows[*at].name.as_deref();
+        let before = active.iter().take_while(|at| **at != window).filter(|at| name(at).is_none()).count();
+        let mut free = (1..)
+            .map(|number| format!("w{number}"))
+            .filter(|made| active.iter().all(|at| name(at) != Some(made.as_str())));
+        name(&window).map_or_else(|| free.nth(before).unwrap_or_default().into(), Into::into)
+    }
+
+    /// Those of a window that has been planned, over its results.
+    fn run_conditions(&self, window: usize) -> Vec<Expr> {
+        let over_result = |(target, mut condition): (usize, Expr)| {
+            inspect::replace_vars(&mut condition, &mut |_| Some(self.query.target_list[target].expr.clone()));
+            condition
+        };
+        self.query.windows[window].run_conditions.iter().cloned().map(over_result).collect()
+    }
+
+    /// The functions over one window, each once.
+    fn window_calls(&self, window: usize) -> Vec<WindowFunc> {
+        let mut calls: Vec<WindowFunc> = Vec::new();
+        for entry in &self.query.target_list {
+            visit::visit(&entry.expr, 0, &mut |node, depth| {
+                if let Expr::WindowFunc(function) = node {
+                    let known = calls
+                        .iter()
+                        .any(|call| crate::equal::same(&Expr::WindowFunc(Box::new(call.clone())), node));
+                    if depth == 0 && function.window == window && !known {
+                        calls.push((**function).clone());
+                    }
+                }
+                depth == 0
+            });
+        }
+        calls
+    }
+
+    fn window_path(&self, sub: &Rc<Path>, spec: &Rc<WindowSpec>) -> PgResult<Path> {
+        let settings = self.builder.ctx.settings;
+        let mut per_row = settings.cpu_operator_cost * (spec.partition.len() + spec.order.len()) as f64;
+        for call in &spec.calls {
+            let args = self.exprs_cost(call.args.iter().chain(&call.filter))?;
+            per_row += settings.cpu_operator_cost + args.total;
+        }
+        per_row += settings.cpu_tuple_cost;
+        let width: i32 = spec.calls.iter().map(|call| cost::type_width(call.ty)).sum();
+        Ok(Path {
+            relids: sub.relids.union(&RelSet::single(spec.range)),
+            outer: sub.outer.clone(),
+            rows: sub.rows,
+            startup: sub.startup,
+            total: sub.total + per_row * sub.rows,
+            width: sub.width + width,
+            order: sub.order.clone(),
+            kind: PathKind::Window { sub: sub.clone(), spec: spec.clone() },
+        })
+    }
+}

@@ -1,0 +1,13 @@
+//! The cheapest path as nodes over slots.
+
+pub(crate) mod create;
+pub(crate) mod generic;
+pub(crate) mod hashed_exists;
+pub(crate) mod liveness;
+pub(crate) mod modify;
+pub(crate) mod modify_tree;
+pub(crate) mod returned;
+pub(crate) mod routing;
+pub(crate) mod row_marks;
+pub(crate) mod sublink;
+pub(crate) mod unread_columns;

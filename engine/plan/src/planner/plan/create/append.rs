@@ -1,0 +1,136 @@
+//! Append nodes: inputs whose rows are put together.
+
+use crate::builder::{Builder, ChildColumns};
+use crate::node::{MergeAppend, NodeId, NodeKind};
+use crate::planner::conditions::clause::Clause;
+use crate::planner::level::Level;
+use crate::planner::path::{Path, SortItem};
+use crate::prune::Pruning;
+use crate::scan::ItemRow;
+use crate::slot::Slot;
+use redoubt_error::PgResult;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The columns that something reads, by range-table entry: attribute numbers and slots, ascending.
+pub(super) type ColumnsByRange = HashMap<usize, Vec<(i16, Slot)>>;
+
+impl Builder<'_> {
+    /// All rows of each input in turn. One alone stands for itself.
+    pub(super) fn create_append(
+        &mut self,
+        level: &Level,
+        children: &[Rc<Path>],
+        item: Option<usize>,
+        joins: &[Rc<Clause>],
+    ) -> PgResult<NodeId> {
+        if let ([only], Some(item)) = (children, item) {
+            let child = self.create(level, only)?;
+            if !self.is_partitioned(item) {
+                self.alone.push(child);
+            }
+            return Ok(child);
+        }
+        let (children, pruning) = match item {
+            Some(item) => self.create_members(level, children, item, joins)?,
+            None => (children.iter().map(|child| self.create(level, child)).collect::<PgResult<_>>()?, None),
+        };
+        Ok(self.node(NodeKind::Append { children, range: item, pruning }))
+    }
+
+    /// The scans of an item's tables, and how to choose among them.
+    fn create_members(
+        &mut self,
+        level: &Level,
+        scans: &[Rc<Path>],
+        item: usize,
+        joins: &[Rc<Clause>],
+    ) -> PgResult<(Vec<NodeId>, Option<Box<Pruning>>)> {
+        let children = scans.iter().map(|scan| self.create(level, scan)).collect::<PgResult<_>>()?;
+        let pruning = self.pruning(level, item, scans, joins)?;
+        Ok((children, pruning))
+    }
+
+    /// Sorted inputs merged by these keys over the item that they belong to.
+    pub(super) fn create_merge_append(
+        &mut self,
+        level: &Level,
+        children: &[Rc<Path>],
+        item: usize,
+        keys: &[SortItem],
+        is_disjoint: bool,
+    ) -> PgResult<NodeId> {
+        let (inputs, pruning) = self.create_members(level, children, item, &[])?;
+        let (mut slots, mut order) = (Vec::new(), Vec::new());
+        for (path, &child) in children.iter().zip(&inputs) {
+            let member = path.relids.singleton().filter(|member| self.inherited.contains_key(member));
+            let own = keys.iter().map(|key| {
+                let expr = match member {
+                    Some(member) => self.over_member(&key.expr, item, member),
+                    None => key.expr.clone(),
+                };
+                SortItem { expr, ..key.clone() }
+            });
+            let own: Vec<SortItem> = own.collect();
+            let sorted = self.sort_keys(child, &own)?;
+            slots.push(sorted.iter().map(|key| key.slot).collect());
+            if order.is_empty() {
+                order = sorted;
+            }
+        }
+        for (key, item) in order.iter_mut().zip(keys) {
+            key.expr = item.expr.clone();
+        }
+        Ok(self.node(NodeKind::MergeAppend(MergeAppend {
+            is_disjoint,
+            children: inputs,
+            range: item,
+            keys: order,
+            slots,
+            pruning,
+        })))
+    }
+
+    /// The rows of an inheritance tree are computed with by a node of its own, as PostgreSQL has it. The number stays
+    /// that of the upper node.
+    pub(super) fn compute_above_tree(&mut self, id: NodeId) {
+        let node = &self.nodes[id.index()];
+        let item = match &node.kind {
+            NodeKind::Append { range, .. } => *range,
+            NodeKind::MergeAppend(node) => Some(node.range),
+            _ => None,
+        };
+        // A partitioned table's scans compute for themselves.
+        let is_tree = item.is_some_and(|item| !self.is_partitioned(item)) || self.alone.contains(&id);
+        if !is_tree || !node.project.steps.is_empty() {
+            return;
+        }
+        let estimate = node.estimate;
+        let result = self.node(NodeKind::Result { child: None, once: None });
+        self.nodes.swap(id.index(), result.index());
+        let upper = self.node_mut(id);
+        upper.kind = NodeKind::Result { child: Some(result), once: None };
+        upper.estimate = estimate;
+    }
+}
+
+/// How a table's whole row is delivered as one of the tree's item, if something reads that.
+pub(super) fn item_row(inherited: &ChildColumns, columns: &ColumnsByRange) -> Option<Arc<ItemRow>> {
+    let read = columns.get(&inherited.parent)?.iter().any(|(attno, _)| *attno == 0);
+    read.then(|| Arc::new(ItemRow { desc: inherited.desc.clone(), attnos: inherited.attnos.clone().into() }))
+}
+
+/// The columns that a table of a tree delivers: the item's, under its own numbers, and what is read of itself.
+pub(super) fn member_columns(
+    inherited: &ChildColumns,
+    range: usize,
+    columns: &ColumnsByRange,
+) -> Vec<(i16, Slot)> {
+    let shared = columns.get(&inherited.parent).into_iter().flatten();
+    let mut own: Vec<(i16, Slot)> =
+        shared.filter_map(|(attno, slot)| Some((inherited.child_attno(*attno)?, *slot))).collect();
+    own.extend(columns.get(&range).into_iter().flatten());
+    own.sort_unstable();
+    own
+}

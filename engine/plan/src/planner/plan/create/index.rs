@@ -1,0 +1,143 @@
+//! Index scan nodes.
+
+use crate::builder::Builder;
+use crate::facts::IndexForm;
+use crate::node::{Estimate, Filter, NodeId, NodeKind};
+use crate::planner::conditions::clause::Clause;
+use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, IndexClauseTest, Path, PathKind};
+use crate::scan::{BitmapHeapScan, BitmapIndexScan, Distance, IndexCondition, IndexScan, IndexTest};
+use redoubt_error::{PgError, PgResult};
+use std::rc::Rc;
+
+impl Builder<'_> {
+    pub(super) fn create_index_scan(&mut self, path: &Path) -> PgResult<NodeId> {
+        let PathKind::IndexScan {
+            range,
+            index,
+            conditions,
+            filter,
+            backward,
+            fetched_rows,
+            index_only,
+            by_distance,
+            unread,
+        } = &path.kind
+        else {
+            return Err(PgError::internal("not an index scan"));
+        };
+        let filter = self.clause_filter(filter)?;
+        let mut tests = self.index_conditions(conditions)?;
+        let (mut distance, mut order_by) = (None, Vec::new());
+        if let Some(order) = by_distance {
+            let (origin, type_oid) = (self.compile(&order.from)?, order.from.ty().type_oid);
+            order_by.push(order.distance.clone());
+            if let IndexForm::Searched(_) = index.form {
+                distance = Some(Box::new(Distance {
+                    column: order.column,
+                    strategy: order.strategy,
+                    origin,
+                    exact: self.compile(&order.distance)?,
+                }));
+            } else {
+                let test = IndexTest::Compare { strategy: 1, value: origin, type_oid };
+                tests.push(IndexCondition { column: 0, test, further: Vec::new() });
+            }
+        }
+        let mut recheck = self.recheck(conditions)?;
+        if !index.is_ordered() && conditions.iter().all(|condition| condition.derived) {
+            // The filter tests what they follow from.
+            recheck.program = Filter::default().program;
+        }
+        let scan = self.scan_of(*range)?;
+        let id = self.node(NodeKind::IndexScan(IndexScan {
+            scan,
+            index: index.clone(),
+            conditions: tests,
+            recheck,
+            backward: *backward,
+            fetched_rows: *fetched_rows,
+            index_only: *index_only,
+            order_by,
+            distance,
+            unread: unread.clone(),
+        }));
+        self.node_mut(id).filter = filter;
+        Ok(id)
+    }
+
+    /// Rows of a bitmap. All conditions are tested again on the rows.
+    pub(super) fn create_bitmap_scan(
+        &mut self,
+        range: usize,
+        bitmap: &BitmapPath,
+        filter: &[Rc<Clause>],
+    ) -> PgResult<NodeId> {
+        let child = self.create_bitmap(range, bitmap)?;
+        let exact = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.derives(expr)).cloned());
+        let recheck = self.filter(&exact)?.unwrap_or_default();
+        let filter = self.clause_filter(filter)?;
+        let scan = self.scan_of(range)?;
+        let id = self.node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck }));
+        self.node_mut(id).filter = filter;
+        Ok(id)
+    }
+
+    fn create_bitmap(&mut self, range: usize, bitmap: &BitmapPath) -> PgResult<NodeId> {
+        let mut create_all = |parts: &[Rc<BitmapPath>]| -> PgResult<Vec<NodeId>> {
+            parts.iter().map(|part| self.create_bitmap(range, part)).collect()
+        };
+        let (kind, startup) = match &bitmap.kind {
+            BitmapKind::And(parts) => (NodeKind::BitmapAnd(create_all(parts)?), bitmap.total),
+            BitmapKind::Or(parts) => (NodeKind::BitmapOr(create_all(parts)?), bitmap.total),
+            BitmapKind::Index { index, conditions } => {
+                let scan = BitmapIndexScan {
+                    relid: self.scan_of(range)?.relid,
+                    range,
+                    index: index.clone(),
+                    conditions: self.index_conditions(conditions)?,
+                    exprs: conditions.iter().map(|condition| condition.clause.expr.clone()).collect(),
+                };
+                (NodeKind::BitmapIndexScan(scan), 0.0)
+            }
+        };
+        let id = self.node(kind);
+        self.node_mut(id).estimate = Estimate { startup, total: bitmap.total, rows: bitmap.rows, width: 0 };
+        Ok(id)
+    }
+
+    /// Compiles the values that index columns are compared with.
+    pub(super) fn index_conditions(&mut self, conditions: &[IndexClause]) -> PgResult<Vec<IndexCondition>> {
+        conditions
+            .iter()
+            .map(|condition| {
+                let test = match &condition.test {
+                    IndexClauseTest::Compare { strategy, value } => IndexTest::Compare {
+                        strategy: *strategy,
+                        value: self.compile(value)?,
+                        type_oid: value.ty().type_oid,
+                    },
+                    IndexClauseTest::AnyOf { strategy, array } => {
+                        let element =
+                            self.ctx.env.type_info(array.ty().type_oid)?.map_or(0, |info| info.elem);
+                        IndexTest::AnyOf {
+                            strategy: *strategy,
+                            array: self.compile(array)?,
+                            type_oid: element,
+                        }
+                    }
+                    IndexClauseTest::IsNull => IndexTest::IsNull,
+                    IndexClauseTest::NotNull => IndexTest::NotNull,
+                };
+                let further =
+                    condition.further.iter().map(|value| self.compile(value)).collect::<PgResult<_>>()?;
+                Ok(IndexCondition { column: condition.column, test, further })
+            })
+            .collect()
+    }
+
+    /// The conditions as a filter over the row, for rows found by a lossy or changed entry.
+    pub(super) fn recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
+        let exprs: Vec<_> = conditions.iter().map(|condition| condition.clause.expr.clone()).collect();
+        Ok(self.filter(&exprs)?.unwrap_or_default())
+    }
+}

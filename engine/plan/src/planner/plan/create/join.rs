@@ -1,0 +1,231 @@
+//! Join nodes.
+
+use crate::builder::Builder;
+use crate::join::*;
+use crate::node::{Estimate, NodeId, NodeKind, SortKey};
+use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
+use crate::planner::estimate::cost::sort_cost;
+use crate::planner::level::Level;
+use crate::planner::path::{JoinPath, Path, PathKey, PathKind};
+use crate::program::SiteId;
+use crate::slot::SlotSet;
+use redoubt_analyze::query::{Expr, RteKind};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::collation;
+use redoubt_functions::{Oid, ScalarFn};
+use std::rc::Rc;
+
+impl Builder<'_> {
+    pub(super) fn create_join(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
+        match &path.kind {
+            PathKind::NestLoop(join) => self.create_nested_loop(level, join),
+            PathKind::Hash { join, keys } => self.create_hash_join(level, join, keys),
+            PathKind::Merge { join, keys, order, sort_outer, sort_inner, materialize } => {
+                self.create_merge_join(level, join, keys, order, (*sort_outer, *sort_inner, *materialize))
+            }
+            other => Err(PgError::internal(format!("not a join: {other:?}"))),
+        }
+    }
+
+    fn create_nested_loop(&mut self, level: &Level, join: &JoinPath) -> PgResult<NodeId> {
+        let outer = self.create(level, &join.outer)?;
+        let loops = self.expression_loops;
+        if !matches!(join.inner.kind, PathKind::Material(_)) {
+            self.expression_loops *= join.outer.rows;
+        }
+        let mut inner = self.create(level, &join.inner)?;
+        self.expression_loops = loops;
+        // VALUES is computed at each scan, but every outer row has to meet the same rows.
+        if let PathKind::Values { range, .. } = join.inner.kind
+            && join.inner.outer.is_empty()
+            && let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind
+            && rows.iter().flatten().any(crate::planner::inspect::is_volatile)
+        {
+            inner = self.keeping_rows(inner, true);
+        }
+        let condition = self.clause_filter(&join.clauses)?;
+        let id = self.node(NodeKind::NestedLoop(NestedLoop {
+            outer,
+            inner,
+            join: join.join,
+            condition,
+            single_match: join.single_match,
+            params: SlotSet::new(),
+        }));
+        self.node_mut(id).filter = self.clause_filter(&join.filter)?;
+        Ok(id)
+    }
+
+    fn create_hash_join(&mut self, level: &Level, join: &JoinPath, keys: &[Rc<Clause>]) -> PgResult<NodeId> {
+        let outer = self.create(level, &join.outer)?;
+        let inner = self.create(level, &join.inner)?;
+        let hash = self.node(NodeKind::Hash(inner));
+        let estimate = self.nodes[inner.index()].estimate;
+        self.nodes[hash.index()].estimate = Estimate { startup: estimate.total, ..estimate };
+        let mut hash_keys = Vec::with_capacity(keys.len());
+        for clause in keys {
+            let (outer_expr, inner_expr) = key_sides(clause, join)?;
+            let equality = clause.equality.as_ref().expect("hash keys are equalities");
+            let left_is_outer = clause.joins(&join.outer.relids, &join.inner.relids) == Some(true);
+            let declared = equality.types(left_is_outer);
+            let outer_type = self.compared_type(declared[0], outer_expr.ty().type_oid)?;
+            let inner_type = self.compared_type(declared[1], inner_expr.ty().type_oid)?;
+            // The operator takes its operands as they were written; the outer one comes first here.
+            let operator = match left_is_outer || declared[0] == declared[1] {
+                true => equality.operator,
+                false => self.ctx.catalog.operator(equality.operator)?.map_or(0, |facts| facts.commutator),
+            };
+            hash_keys.push(HashKey {
+                outer: self.compile(outer_expr)?,
+                inner: self.compile(inner_expr)?,
+                equality: self.key_equality(operator, outer_type, inner_type, clause.collation())?,
+                outer_type,
+                inner_type,
+            });
+        }
+        let condition = self.clause_filter(&join.clauses)?;
+        let id = self.node(NodeKind::HashJoin(HashJoin {
+            outer,
+            inner: hash,
+            join: join.join,
+            keys: hash_keys,
+            inner_key_reads: crate::SlotSet::new(),
+            exprs: keys.iter().map(|clause| outer_first(clause, join)).collect(),
+            condition,
+            single_match: join.single_match,
+        }));
+        self.node_mut(id).filter = self.clause_filter(&join.filter)?;
+        Ok(id)
+    }
+
+    fn create_merge_join(
+        &mut self,
+        level: &Level,
+        join: &JoinPath,
+        keys: &[Rc<Clause>],
+        order: &[PathKey],
+        (sort_outer, sort_inner, materialize): (bool, bool, bool),
+    ) -> PgResult<NodeId> {
+        let mut outer = self.create(level, &join.outer)?;
+        let mut inner_keys = Vec::with_capacity(keys.len());
+        let mut outer_keys = Vec::with_capacity(keys.len());
+        for (clause, key) in keys.iter().zip(order) {
+            let (outer_expr, inner_expr) = key_sides(clause, join)?;
+            let collation =
+                if collation::is_pattern_family(key.family) { collation::C } else { clause.collation() };
+            outer_keys.push(outer_expr.clone().under(collation));
+            inner_keys.push(inner_expr.clone().under(collation));
+        }
+        if sort_outer {
+            outer = self.sort_by(outer, &outer_keys, order)?;
+        }
+        let mut inner = self.create(level, &join.inner)?;
+        if sort_inner {
+            inner = self.sort_by(inner, &inner_keys, order)?;
+        }
+        if materialize {
+            let child = inner;
+            inner = self.node(NodeKind::Material(child));
+            self.nodes[inner.index()].estimate = self.nodes[child.index()].estimate;
+        }
+        let mut merge_keys = Vec::with_capacity(keys.len());
+        for (((outer_expr, inner_expr), key), clause) in
+            outer_keys.iter().zip(&inner_keys).zip(order).zip(keys)
+        {
+            merge_keys.push(MergeKey {
+                operators: self.merge_operators(clause, join, key.family)?,
+                outer: self.compile(&self.merge_value(outer_expr)?)?,
+                inner: self.compile(&self.merge_value(inner_expr)?)?,
+                outer_type: self.base_type(outer_expr.ty().type_oid)?,
+                inner_type: self.base_type(inner_expr.ty().type_oid)?,
+                descending: key.descending,
+                nulls_first: key.nulls_first,
+            });
+        }
+        let condition = self.clause_filter(&join.clauses)?;
+        let id = self.node(NodeKind::MergeJoin(MergeJoin {
+            outer,
+            inner,
+            join: join.join,
+            keys: merge_keys,
+            exprs: keys.iter().map(|clause| outer_first(clause, join)).collect(),
+            condition,
+            single_match: join.single_match,
+        }));
+        self.node_mut(id).filter = self.clause_filter(&join.filter)?;
+        Ok(id)
+    }
+
+    fn sort_by(&mut self, child: NodeId, exprs: &[Expr], order: &[PathKey]) -> PgResult<NodeId> {
+        let mut keys: Vec<SortKey> = Vec::with_capacity(exprs.len());
+        for (expr, key) in exprs.iter().zip(order) {
+            let slot = self.input_slot(child, expr)?;
+            let (type_oid, collator) = (self.base_type(expr.ty().type_oid)?, self.sort_collator(expr, 0)?);
+            if keys
+                .iter()
+                .any(|known| (known.slot, known.type_oid, known.collator) == (slot, type_oid, collator))
+            {
+                continue;
+            }
+            keys.push(SortKey {
+                presorted: false,
+                slot,
+                type_oid,
+                descending: key.descending,
+                nulls_first: key.nulls_first,
+                less: None,
+                collator,
+                expr: expr.clone(),
+                operator: 0,
+            });
+        }
+        let id = self.node(NodeKind::Sort { child, keys, bound: None });
+        let input = self.nodes[child.index()].estimate;
+        let cost = sort_cost(self.ctx.settings, input.rows, input.width, 0.0);
+        self.nodes[id.index()].estimate =
+            Estimate { startup: input.total + cost.startup, total: input.total + cost.total, ..input };
+        Ok(id)
+    }
+
+    /// As [`MergeKey::operators`].
+    fn merge_operators(
+        &mut self,
+        clause: &Clause,
+        join: &JoinPath,
+        family: Oid,
+    ) -> PgResult<Option<[(ScalarFn, SiteId); 2]>> {
+        let equality = clause.equality.as_ref().expect("merge keys are equalities");
+        let types = equality.types(clause.joins(&join.outer.relids, &join.inner.relids) == Some(true));
+        if have_one_order(types) {
+            return Ok(None);
+        }
+        let mut test = |strategy| {
+            let operator = self.ctx.catalog.btree_operator(family, strategy, types[0], types[1])?;
+            self.key_test(operator, types, clause.collation())
+        };
+        Ok(Some([test(LESS)?, test(EQUAL)?]))
+    }
+}
+
+/// A join key with its outer operand on the left, as EXPLAIN shows it.
+fn outer_first(clause: &Clause, join: &JoinPath) -> Expr {
+    let mut expr = clause.expr.clone();
+    if clause.joins(&join.outer.relids, &join.inner.relids) == Some(false)
+        && let Expr::Call(call) = &mut expr
+    {
+        call.args.swap(0, 1);
+    }
+    expr
+}
+
+/// The outer and the inner operand of a join key.
+fn key_sides<'c>(clause: &'c Clause, join: &JoinPath) -> PgResult<(&'c Expr, &'c Expr)> {
+    let (left, right) =
+        clause.sides().ok_or_else(|| PgError::internal("a join key is not a binary operator"))?;
+    match clause.joins(&join.outer.relids, &join.inner.relids) {
+        Some(true) => Ok((left, right)),
+        Some(false) => Ok((right, left)),
+        None => Err(PgError::internal("a join key does not join its inputs")),
+    }
+}

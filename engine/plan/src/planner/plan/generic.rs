@@ -1,0 +1,92 @@
+//! Whether a generic plan rests on a guess: knowing its parameters, the planner might find a much better one.
+
+use crate::builder::Builder;
+use crate::facts::IndexFacts;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::pruning::has_parameter;
+use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::path::{self, BitmapKind, IndexClause, IndexClauseTest, Path, PathKind, order_satisfies};
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// Reading so many rows takes about as long as planning.
+const FEW_ROWS: f64 = 500.0;
+/// The same in the planner's unit.
+const SMALL_COST: f64 = 50.0;
+
+impl LevelPlanner<'_, '_> {
+    /// Notes which scans of a table suit any values, if its conditions have parameters.
+    pub(crate) fn note_open_conditions(&mut self, range: usize, paths: &[Rc<Path>]) -> PgResult<()> {
+        let (base, settings) = (&self.bases[&range], self.builder.ctx.settings);
+        let is_open = |clause: &Rc<Clause>| has_parameter(&clause.expr);
+        let whole_cost = base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost;
+        let has_choice = self.from.len() > 1 || whole_cost > SMALL_COST && !base.indexes.is_empty();
+        if !matches!(base.kind, BaseKind::Table { .. })
+            || !has_choice
+            || !base.restrictions.iter().chain(&base.join_clauses).any(is_open)
+        {
+            return Ok(());
+        }
+        let mut suitable = Vec::new();
+        for path in paths {
+            suitable.extend(self.suits_any_values(range, path)?.then(|| path.clone()));
+        }
+        self.builder.scans_for_any_values.entry(range).or_default().extend(suitable);
+        Ok(())
+    }
+
+    /// A scan does if it reads few rows at worst, or only rows that the query needs, in the order in which it needs them.
+    fn suits_any_values(&self, range: usize, path: &Path) -> PgResult<bool> {
+        let (index, conditions, filter) = match &path.kind {
+            PathKind::IndexScan { index, conditions, filter, .. } => (index, conditions, filter),
+            PathKind::BitmapHeap { bitmap, filter, .. } => match &bitmap.kind {
+                BitmapKind::Index { index, conditions } => (index, conditions, filter),
+                _ => return Ok(false),
+            },
+            PathKind::TidScan { .. } => return Ok(true),
+            _ => return Ok(self.all_pages() * self.builder.ctx.settings.seq_page_cost <= SMALL_COST),
+        };
+        if !path.outer.is_empty() {
+            // A filter may be what the join should have begun with.
+            return Ok(!filter.iter().any(|clause| has_parameter(&clause.expr))
+                && self.most_rows(range, index, conditions)? <= 1.0);
+        }
+        let streams = matches!(path.kind, PathKind::IndexScan { .. })
+            && order_satisfies(&path.order, &self.wanted_order);
+        let is_exact = self.from.len() == 1 && filter.is_empty() && (self.fraction == 0.0 || streams);
+        Ok(is_exact || self.most_rows(range, index, conditions)? <= FEW_ROWS)
+    }
+
+    /// How many rows the equalities on an index's first columns leave for their most common values.
+    fn most_rows(&self, range: usize, index: &IndexFacts, conditions: &[IndexClause]) -> PgResult<f64> {
+        let mut rows = self.bases[&range].tuples;
+        for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+            let is_equality = |condition: &&IndexClause| {
+                condition.column == at
+                    && condition.clause.equality.is_some()
+                    && matches!(condition.test, IndexClauseTest::Compare { .. })
+            };
+            let Some(equality) = conditions.iter().find(is_equality) else { return Ok(rows) };
+            let stats = if column.attno > 0 { self.statistics(range, column.attno, false)? } else { None };
+            let most_common = stats.and_then(|stats| stats.common.first().map(|(_, share)| *share));
+            rows *= self.clause_selectivity(&equality.clause)?.max(most_common.unwrap_or(0.0));
+        }
+        Ok(if index.unique { 1.0 } else { rows })
+    }
+
+    /// A LIMIT that is a parameter is taken for a tenth of the rows.
+    pub(crate) fn note_open_limit(&mut self, paths: &[Rc<Path>]) {
+        let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter);
+        self.builder.guesses_values |=
+            is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > FEW_ROWS);
+    }
+}
+
+impl Builder<'_> {
+    /// Notes that a scan is part of the plan.
+    pub(crate) fn note_chosen_scan(&mut self, scan: &Path) {
+        let suitable = scan.relids.singleton().and_then(|range| self.scans_for_any_values.get(&range));
+        self.guesses_values |=
+            suitable.is_some_and(|paths| !paths.iter().any(|path| std::ptr::eq(&**path, scan)));
+    }
+}

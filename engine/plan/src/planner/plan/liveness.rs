@@ -1,0 +1,565 @@
+//! Which slots live where: the last pass over a plan.
+//!
+//! Bottom up it finds what every subtree reads and writes; what it reads without writing comes from
+//! outside (an outer query, the outer side of a nested loop). Top down it finds what is still
+//! wanted above every node: that is what sorts, hash tables and stores keep.
+
+mod dependents;
+mod late_values;
+mod verify;
+
+use crate::aggregate::{AggCall, Aggregation};
+use crate::join::{HashJoin, MergeJoin};
+use crate::modify::{ModifyTable, Router, RouterPlace};
+use crate::node::*;
+use crate::program::{Program, Step, StoredPart, Value};
+use crate::scan::{IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
+use crate::slot::{Slot, SlotSet};
+use crate::subplan::{SubPlanId, SubPlanKind};
+use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
+use redoubt_error::PgResult;
+
+/// What one node itself reads and writes, its children not included.
+#[derive(Default, Clone)]
+struct Effect {
+    reads: SlotSet,
+    writes: SlotSet,
+    calls: Vec<SubPlanId>,
+    /// Of a node with a filter: what it reads before its projection.
+    tested: Option<SlotSet>,
+}
+
+/// Fills in `live` and `external` of every node and subplan.
+/// `fixed` slots hold constants and parameters: reading them depends on nothing.
+pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgResult<()> {
+    let mut pass = Pass {
+        fixed,
+        effects: vec![None; plan.nodes.len()],
+        subtree: vec![None; plan.nodes.len()],
+        subplan_reads: vec![None; plan.subplans.len()],
+        plan,
+    };
+    pass.run();
+    if verifies { pass.verify() } else { Ok(()) }
+}
+
+struct Pass<'p> {
+    plan: &'p mut Plan,
+    fixed: &'p SlotSet,
+    /// Per node: its own effect.
+    effects: Vec<Option<Effect>>,
+    /// Per node: its whole subtree's.
+    subtree: Vec<Option<Effect>>,
+    /// Per subplan: what it reads from outside.
+    subplan_reads: Vec<Option<SlotSet>>,
+}
+
+impl Pass<'_> {
+    fn run(&mut self) {
+        let ctes: Vec<(usize, NodeId)> = self
+            .plan
+            .ctes
+            .iter()
+            .enumerate()
+            .filter_map(|(at, cte)| Some((at, cte.as_ref()?.root)))
+            .collect();
+        for &(_, root) in &ctes {
+            self.up(root);
+        }
+        let root = self.plan.root;
+        self.up(root);
+        for at in 0..self.plan.subplans.len() {
+            self.subplan(at);
+        }
+        let visible = (0..self.plan.columns.len()).map(|at| self.plan.first_column.plus(at)).collect();
+        self.down(root, &visible);
+        for (at, root) in ctes {
+            let columns = self.plan.ctes[at].as_ref().expect("listed").columns.iter().copied().collect();
+            let external = self.external(root);
+            self.plan.ctes[at].as_mut().expect("listed").external = external;
+            self.down(root, &columns);
+        }
+        for at in 0..self.plan.subplans.len() {
+            let (root, mut wanted) = (self.plan.subplans[at].root, SlotSet::new());
+            wanted.extend(self.plan.subplans[at].columns.iter().copied());
+            // The root's projection casts them to the types of the comparisons.
+            if let SubPlanKind::HashedAny { keys, .. } = &self.plan.subplans[at].kind {
+                wanted.extend(keys.iter().map(|key| key.right));
+            }
+            let external = self.subplan_reads[at].clone().unwrap_or_default();
+            self.plan.subplans[at].external = external;
+            self.down(root, &wanted);
+        }
+        dependents::annotate(self.plan, &self.effects);
+        self.postpone_long_values();
+    }
+
+    /// What a subplan reads from outside, the left sides of its comparisons included.
+    fn subplan(&mut self, at: usize) -> SlotSet {
+        if let Some(known) = &self.subplan_reads[at] {
+            return known.clone();
+        }
+        let root = self.plan.subplans[at].root;
+        self.up(root);
+        let mut inside = self.subtree[root.index()].clone().expect("just computed");
+        let mut own = Effect::default();
+        let subplan = std::mem::replace(&mut self.plan.subplans[at].kind, SubPlanKind::Exists);
+        match &subplan {
+            SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test, .. } => {
+                self.program(left, &mut own);
+                self.value(test, &mut own);
+            }
+            SubPlanKind::HashedAny { left, keys, test, .. } => {
+                self.program(left, &mut own);
+                self.value(test, &mut own);
+                own.reads.extend(keys.iter().flat_map(|key| [key.left, key.right]));
+            }
+            SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. } => {}
+        }
+        self.plan.subplans[at].kind = subplan;
+        own.reads.subtract(&inside.writes);
+        own.reads.subtract(&own.writes.clone());
+        inside.reads.subtract(&inside.writes.clone());
+        inside.reads.union_with(&own.reads);
+        inside.reads.subtract(self.fixed);
+        self.subplan_reads[at] = Some(inside.reads.clone());
+        inside.reads
+    }
+
+    fn external(&self, node: NodeId) -> SlotSet {
+        let effect = self.subtree[node.index()].as_ref().expect("computed");
+        let mut reads = effect.reads.clone();
+        reads.subtract(&effect.writes);
+        reads.subtract(self.fixed);
+        reads
+    }
+
+    /// Computes the effects of a subtree.
+    fn up(&mut self, node: NodeId) {
+        if self.subtree[node.index()].is_some() {
+            return;
+        }
+        let own = self.node_effect(node);
+        let mut all = own.clone();
+        for child in children(&self.plan.nodes[node.index()].kind) {
+            self.up(child);
+            let inner = self.subtree[child.index()].as_ref().expect("just computed");
+            all.reads.union_with(&inner.reads);
+            all.writes.union_with(&inner.writes);
+        }
+        self.effects[node.index()] = Some(own);
+        self.subtree[node.index()] = Some(all);
+        let external = self.external(node);
+        self.plan.nodes[node.index()].external = external;
+    }
+
+    /// Notes what is wanted above each node of a subtree.
+    fn down(&mut self, node: NodeId, wanted: &SlotSet) {
+        let effect = self.subtree[node.index()].as_ref().expect("computed");
+        let mut live = wanted.clone();
+        live.intersect_with(&effect.writes);
+        let own = self.effects[node.index()].as_ref().expect("computed");
+        let mut below = wanted.clone();
+        below.union_with(&own.reads);
+        self.plan.nodes[node.index()].live = live.iter().collect();
+        let children = children(&self.plan.nodes[node.index()].kind);
+        let params = match &self.plan.nodes[node.index()].kind {
+            NodeKind::NestedLoop(join) => {
+                let inner = self.external(join.inner);
+                let mut params = self.subtree[join.outer.index()].as_ref().expect("computed").writes.clone();
+                params.intersect_with(&inner);
+                Some(params)
+            }
+            _ => None,
+        };
+        if let (Some(params), NodeKind::NestedLoop(join)) = (params, &mut self.plan.nodes[node.index()].kind)
+        {
+            below.union_with(&params);
+            join.params = params;
+        }
+        let written = |child: NodeId| &self.subtree[child.index()].as_ref().expect("computed").writes;
+        match &mut self.plan.nodes[node.index()].kind {
+            NodeKind::Aggregate(node) => node.carry(&below, written(node.child)),
+            NodeKind::LockRows(node) => node.recheck.written = written(node.child).clone(),
+            NodeKind::ModifyTable(node) => node.recheck.written = written(node.child).clone(),
+            _ => {}
+        }
+        for child in children {
+            self.down(child, &below);
+        }
+    }
+
+    fn program(&mut self, program: &Program, effect: &mut Effect) {
+        for step in &program.steps {
+            self.step(step, effect);
+        }
+    }
+
+    fn value(&mut self, value: &Value, effect: &mut Effect) {
+        self.program(&value.program, effect);
+        effect.reads.insert(value.slot);
+    }
+
+    fn filter(&mut self, filter: &Option<Filter>, effect: &mut Effect) {
+        if let Some(filter) = filter {
+            self.program(&filter.program, effect);
+        }
+    }
+
+    fn step(&mut self, step: &Step, effect: &mut Effect) {
+        let mut read = |slot: Slot| {
+            effect.reads.insert(slot);
+        };
+        let out = match step {
+            Step::Copy { from, to } => {
+                read(*from);
+                Some(*to)
+            }
+            Step::Call { args, count, out, .. } | Step::MinMax { args, count, out, .. } => {
+                (0..*count).for_each(|at| read(args.plus(at as usize)));
+                Some(*out)
+            }
+            Step::Fast { left, right, out, .. } => {
+                read(*left);
+                read(*right);
+                Some(*out)
+            }
+            Step::Unsupported(_) | Step::Jump(_) => None,
+            Step::JumpUnless { condition: slot, .. }
+            | Step::JumpIfNotNull { value: slot, .. }
+            | Step::Require(slot) => {
+                read(*slot);
+                None
+            }
+            Step::And { arg, out, .. }
+            | Step::Or { arg, out, .. }
+            | Step::Not { arg, out }
+            | Step::IsNull { arg, out, .. }
+            | Step::RowIsNull { arg, out, .. }
+            | Step::BooleanTest { arg, out, .. }
+            | Step::Field { arg, out, .. }
+            | Step::ViaText { arg, out, .. }
+            | Step::CheckDomain { arg, out, .. } => {
+                read(*arg);
+                Some(*out)
+            }
+            Step::Distinct { args, out, .. } | Step::NullIf { args, out, .. } => {
+                read(*args);
+                read(args.plus(1));
+                Some(*out)
+            }
+            Step::ArrayOp(op) => {
+                read(op.args);
+                read(op.array);
+                Some(op.out)
+            }
+            Step::MakeArray { args, count, out, .. } => {
+                (0..*count).for_each(|at| read(args.plus(at as usize)));
+                Some(*out)
+            }
+            Step::MakeRow(row) => {
+                (0..row.count).for_each(|at| read(row.args.plus(at as usize)));
+                Some(row.out)
+            }
+            Step::Subscript(op) => {
+                read(op.container);
+                op.indexes.iter().flat_map(|(lower, upper)| [*lower, *upper]).flatten().for_each(read);
+                Some(op.out)
+            }
+            Step::Store(op) => {
+                read(op.old);
+                read(op.new);
+                if let StoredPart::Subscript { indexes, .. } = &op.part {
+                    indexes.iter().flat_map(|(lower, upper)| [*lower, *upper]).flatten().for_each(read);
+                }
+                Some(op.out)
+            }
+            Step::ArrayCast(cast) => {
+                read(cast.arg);
+                effect.writes.insert(cast.element);
+                self.value(&cast.cast, effect);
+                Some(cast.out)
+            }
+            Step::SubPlan { id, out } => {
+                effect.calls.push(*id);
+                let reads = self.subplan(id.index());
+                effect.reads.union_with(&reads);
+                Some(*out)
+            }
+        };
+        if let Some(out) = out {
+            effect.writes.insert(out);
+        }
+    }
+
+    fn node_effect(&mut self, node: NodeId) -> Effect {
+        let mut effect = Effect::default();
+        let placeholder = NodeKind::BitmapAnd(Vec::new());
+        let mut kind = std::mem::replace(&mut self.plan.nodes[node.index()].kind, placeholder);
+        let filter = self.plan.nodes[node.index()].filter.take();
+        let project = std::mem::take(&mut self.plan.nodes[node.index()].project);
+        if let NodeKind::HashJoin(join) = &mut kind {
+            join.keys.iter().for_each(|key| self.value(&key.inner, &mut effect));
+            join.inner_key_reads = effect.reads.clone();
+        }
+        self.kind_effect(&kind, &mut effect);
+        self.filter(&filter, &mut effect);
+        effect.tested = filter.as_ref().map(|_| effect.reads.clone());
+        self.program(&project, &mut effect);
+        let slot = &mut self.plan.nodes[node.index()];
+        (slot.kind, slot.filter, slot.project) = (kind, filter, project);
+        effect
+    }
+
+    fn kind_effect(&mut self, kind: &NodeKind, effect: &mut Effect) {
+        match kind {
+            NodeKind::Result { once, .. } => self.filter(once, effect),
+            NodeKind::ProjectSet(node) => node.calls.iter().for_each(|call| self.set_call(call, effect)),
+            NodeKind::SeqScan(node) => {
+                scan_writes(&node.scan, effect);
+                for value in
+                    node.sample.iter().flat_map(|sample| std::iter::once(&sample.size).chain(&sample.seed))
+                {
+                    self.value(value, effect);
+                }
+            }
+            NodeKind::IndexScan(node) => {
+                scan_writes(&node.scan, effect);
+                self.program(&node.recheck.program, effect);
+                self.conditions(&node.conditions, effect);
+                node.distance.iter().for_each(|distance| self.value(&distance.exact, effect));
+            }
+            NodeKind::BitmapHeapScan(node) => {
+                scan_writes(&node.scan, effect);
+                self.program(&node.recheck.program, effect);
+            }
+            NodeKind::BitmapIndexScan(node) => self.conditions(&node.conditions, effect),
+            NodeKind::TidScan(node) => {
+                scan_writes(&node.scan, effect);
+                node.tids.iter().for_each(|(value, _)| self.value(value, effect));
+            }
+            NodeKind::FunctionScan(node) => {
+                for function in &node.functions {
+                    match &function.call {
+                        ScanCall::Set(call) => self.set_call(call, effect),
+                        ScanCall::Scalar(value) => self.value(value, effect),
+                    }
+                    effect.writes.extend(function.columns.iter().flatten().copied());
+                }
+                effect.writes.extend(node.ordinality);
+            }
+            NodeKind::ValuesScan(node) => {
+                effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
+                for row in &node.rows {
+                    if let ValuesRow::Computed(program) = row {
+                        self.program(program, effect);
+                    }
+                }
+            }
+            NodeKind::CteScan(node) => {
+                effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
+                // A store is filled once; what its query needs from outside, the reader needs.
+                if let Some(Some(cte)) = self.plan.ctes.get(node.cte) {
+                    let root = cte.root;
+                    self.up(root);
+                    let external = self.external(root);
+                    effect.reads.union_with(&external);
+                }
+            }
+            NodeKind::WorkTableScan(node) => {
+                effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
+                effect.reads.extend(node.work);
+            }
+            NodeKind::NestedLoop(node) => self.filter(&node.condition, effect),
+            NodeKind::MergeJoin(node) => self.merge_join(node, effect),
+            NodeKind::HashJoin(node) => self.hash_join(node, effect),
+            NodeKind::Sort { keys, bound, .. } => {
+                effect.reads.extend(keys.iter().map(|key| key.slot));
+                if let Some(bound) = bound {
+                    self.value(&bound.count, effect);
+                    bound.offset.iter().for_each(|offset| self.value(offset, effect));
+                }
+            }
+            NodeKind::Limit(node) => {
+                node.count.iter().chain(&node.offset).for_each(|value| self.value(value, effect));
+                effect.reads.extend(node.ties.iter().flatten().map(|key| key.slot));
+            }
+            NodeKind::Unique { keys, .. } | NodeKind::Memoize { keys, .. } | NodeKind::Group { keys, .. } => {
+                effect.reads.extend(keys.iter().map(|key| key.slot));
+            }
+            NodeKind::Append { pruning, .. } => self.pruning(pruning.as_deref(), effect),
+            NodeKind::MergeAppend(node) => self.merge_append(node, effect),
+            NodeKind::SetOp(node) => {
+                effect.reads.extend(node.keys.iter().map(|key| key.slot));
+                effect.reads.insert(node.flag);
+            }
+            NodeKind::RecursiveUnion(node) => {
+                effect.reads.extend(node.columns.iter().copied());
+                effect.writes.insert(node.work);
+            }
+            NodeKind::Aggregate(node) => self.aggregation(node, effect),
+            NodeKind::Window(node) => self.windowing(node, effect),
+            NodeKind::LockRows(node) => {
+                effect.reads.extend(node.locks.iter().map(|lock| lock.ctid));
+                effect.reads.extend(node.locks.iter().filter_map(|lock| Some(lock.tree.as_ref()?.tableoid)));
+                effect.reads.extend(node.recheck.slots());
+            }
+            NodeKind::ModifyTable(node) => self.modify(node, effect),
+            NodeKind::SubqueryScan { .. }
+            | NodeKind::Hash(_)
+            | NodeKind::Material(_)
+            | NodeKind::BitmapAnd(_)
+            | NodeKind::BitmapOr(_)
+            | NodeKind::Offload { .. } => {}
+        }
+    }
+
+    fn merge_append(&mut self, node: &MergeAppend, effect: &mut Effect) {
+        effect.reads.extend(node.slots.iter().flatten().copied());
+        self.pruning(node.pruning.as_deref(), effect);
+    }
+
+    fn pruning(&mut self, pruning: Option<&crate::prune::Pruning>, effect: &mut Effect) {
+        pruning.iter().flat_map(|pruning| &pruning.operands).for_each(|value| self.value(value, effect));
+    }
+
+    fn set_call(&mut self, call: &SetCall, effect: &mut Effect) {
+        self.program(&call.program, effect);
+        effect.reads.extend((0..call.count).map(|at| call.args.plus(at as usize)));
+        effect.writes.insert(call.out);
+    }
+
+    fn conditions(&mut self, conditions: &[IndexCondition], effect: &mut Effect) {
+        for condition in conditions {
+            condition.further.iter().for_each(|value| self.value(value, effect));
+            match &condition.test {
+                IndexTest::Compare { value, .. } => self.value(value, effect),
+                IndexTest::AnyOf { array, .. } => self.value(array, effect),
+                IndexTest::IsNull | IndexTest::NotNull => {}
+            }
+        }
+    }
+
+    fn merge_join(&mut self, node: &MergeJoin, effect: &mut Effect) {
+        for key in &node.keys {
+            self.value(&key.outer, effect);
+            self.value(&key.inner, effect);
+        }
+        self.filter(&node.condition, effect);
+    }
+
+    fn hash_join(&mut self, node: &HashJoin, effect: &mut Effect) {
+        node.keys.iter().for_each(|key| self.value(&key.outer, effect));
+        self.filter(&node.condition, effect);
+    }
+
+    fn aggregate_call(&mut self, call: &AggCall, effect: &mut Effect) {
+        call.filter.iter().for_each(|filter| self.value(filter, effect));
+        self.program(&call.program, effect);
+        effect.reads.extend(call.inputs.iter().copied());
+        if let Some(finalizer) = &call.finalizer {
+            self.program(&finalizer.direct, effect);
+        }
+        effect.writes.insert(call.out);
+    }
+
+    fn aggregation(&mut self, node: &Aggregation, effect: &mut Effect) {
+        effect.reads.extend(node.keys.iter().map(|key| key.slot));
+        effect.reads.extend(node.carried.iter().map(|(from, _)| *from));
+        // What is put back where it came from may be a column of an outer query, and stays that query's.
+        let keys = node.keys.iter().zip(&node.key_outs).map(|(key, out)| (key.slot, *out));
+        let moved = keys.chain(node.carried.iter().copied()).filter(|(from, to)| from != to);
+        effect.writes.extend(moved.map(|(_, to)| to));
+        node.calls.iter().for_each(|call| self.aggregate_call(call, effect));
+        if let Some(sets) = &node.sets {
+            effect.writes.extend(sets.groupings.iter().map(|(_, slot)| *slot));
+        }
+    }
+
+    fn windowing(&mut self, node: &Windowing, effect: &mut Effect) {
+        self.filter(&node.run_condition, effect);
+        effect.reads.extend(node.partition.iter().chain(&node.order).map(|key| key.slot));
+        effect.reads.extend(node.order_keys.iter().map(|key| key.slot));
+        for bound in [&node.frame.start, &node.frame.end] {
+            if let FrameBound::Preceding(value) | FrameBound::Following(value) = bound {
+                self.value(value, effect);
+            }
+        }
+        for call in &node.calls {
+            match &call.function {
+                WindowFunction::Aggregate(aggregate) => self.aggregate_call(aggregate, effect),
+                WindowFunction::Builtin { program, args, count, .. }
+                | WindowFunction::Extension { program, args, count, .. } => {
+                    self.program(program, effect);
+                    effect.reads.extend((0..*count).map(|at| args.plus(at as usize)));
+                }
+            }
+            effect.writes.insert(call.out);
+        }
+    }
+
+    fn router(&mut self, router: &Router, effect: &mut Effect) {
+        self.program(&router.program, effect);
+        effect.reads.extend(router.keys.iter().map(|key| key.slot));
+        for place in &router.places {
+            if let RouterPlace::Further(further) = place {
+                self.router(further, effect);
+            }
+        }
+    }
+
+    fn modify(&mut self, node: &ModifyTable, effect: &mut Effect) {
+        if let Some(routing) = &node.routing {
+            self.router(&routing.router, effect);
+            for leaf in &routing.leaves {
+                self.modify(&leaf.node, effect);
+                effect.reads.extend(leaf.given.iter().map(|(from, _)| *from));
+                effect.reads.extend(leaf.returned.iter().map(|(from, _)| *from));
+            }
+        }
+        if let Some(tree) = &node.tree {
+            effect.reads.insert(tree.tableoid);
+            for table in &tree.tables {
+                self.modify(&table.node, effect);
+                effect.reads.extend(table.returned.iter().map(|(from, _)| *from));
+            }
+        }
+        let attributes = node.rules.desc.len();
+        effect.reads.extend(node.ctid);
+        let required = node.required.iter().map(|(_, value)| value);
+        required.chain(&node.has_source).for_each(|value| self.value(value, effect));
+        for when in &node.merge {
+            when.condition.iter().for_each(|condition| self.value(condition, effect));
+            self.program(&when.set, effect);
+        }
+        effect.reads.extend((0..attributes).map(|at| node.new_row.plus(at)));
+        effect.reads.extend(node.assigned.iter().map(|(_, slot)| *slot));
+        effect.writes.extend((0..attributes).map(|at| node.new_row.plus(at)));
+        if let Some(old) = node.old_row {
+            effect.writes.extend((0..attributes).map(|at| old.plus(at)));
+        }
+        effect
+            .writes
+            .extend(node.returning_system.iter().map(|(_, slot)| *slot).chain(node.returned.written()));
+        self.program(&node.generated, effect);
+        node.condition.iter().chain(&node.partition).for_each(|value| self.value(value, effect));
+        node.policy_checks.iter().for_each(|check| self.value(&check.condition, effect));
+        node.checks.iter().chain(&node.view_checks).for_each(|(_, value)| self.value(value, effect));
+        for index in &node.indexes {
+            self.program(&index.program, effect);
+            index.predicate.iter().for_each(|value| self.value(value, effect));
+        }
+        if let Some(update) = node.conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
+            effect.writes.extend((0..attributes).map(|at| update.excluded.plus(at)));
+            effect.writes.extend(update.system.iter().map(|(_, slot)| *slot));
+            self.filter(&update.condition, effect);
+            self.program(&update.set, effect);
+        }
+        effect.reads.extend(node.recheck.slots());
+    }
+}
+
+fn scan_writes(scan: &ScanColumns, effect: &mut Effect) {
+    effect.writes.extend(scan.columns.iter().chain(&scan.system).map(|(_, slot)| *slot));
+    effect.writes.extend(scan.whole_row);
+}

@@ -1,0 +1,523 @@
+//! INSERT, UPDATE and DELETE, and FOR UPDATE.
+
+use super::modify_tree::TABLEOID;
+use crate::builder::Builder;
+use crate::facts::{IndexColumn, IndexFacts, TableRules, column_type};
+use crate::modify::*;
+use crate::node::{Estimate, NodeId, NodeKind, OutputColumn};
+use crate::planner::TopPlan;
+use crate::planner::level::Level;
+use crate::planner::path;
+use crate::program::{Program, Value};
+use crate::range::{PlanRange, RangeKind};
+use crate::slot::{Slot, SlotSet};
+use crate::subplan::CtePlan;
+use redoubt_analyze::query::*;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid, TupleDesc};
+use std::sync::Arc;
+
+/// The target of a DML statement.
+pub(crate) struct Target {
+    pub range: usize,
+    pub relid: Oid,
+    pub desc: TupleDesc,
+    pub rules: Arc<TableRules>,
+    /// The range whose columns are the new row.
+    pub new_range: usize,
+    pub new_row: Slot,
+}
+
+impl Builder<'_> {
+    /// Plans a DML statement; `sets_tag` says that its rows are what the command tag counts.
+    pub(crate) fn plan_modify(&mut self, mut query: Query, sets_tag: bool) -> PgResult<TopPlan> {
+        self.writes = true;
+        self.rechecks |= query.command != CommandType::Insert;
+        let operation = query.command;
+        let target = self.target_of(&query)?;
+        self.fill_targets(&mut query, &target)?;
+        self.fold_query(&mut query)?;
+        let conflict = query.on_conflict.take();
+        let view_checks = std::mem::take(&mut query.view_checks);
+        let policy_checks = std::mem::take(&mut query.policy_checks);
+        let returned = self.returned_ranges(&query, &target);
+        query.command = CommandType::Select;
+        query.result_relation = None;
+        let outer_ctes = std::mem::take(&mut query.ctes);
+        assert!(outer_ctes.is_empty(), "WITH queries were numbered");
+        let planned = self.plan_level(query, 0.0)?;
+        let path = path::cheapest_total(&planned.paths)
+            .cloned()
+            .ok_or_else(|| PgError::internal("failed to find a path for the statement"))?;
+        let child = self.create(&planned.level, &path)?;
+        let estimate = self.nodes[child.index()].estimate;
+        let returning = !planned.level.returning.is_empty();
+        let mut node = ModifyTable { returning, sets_tag, ..ModifyTable::new(&target, child, operation) };
+        self.connect_source(&mut node, &target, &planned.level)?;
+        for ViewCheck { view, mut condition } in view_checks {
+            self.replace_row(&mut condition, target.range, target.new_range);
+            node.view_checks.push((view, self.compile(&condition)?));
+        }
+        let is_tree = self.is_partitioned(target.range) || self.tree_members(target.range).is_some();
+        if operation == CommandType::Merge {
+            self.merge_whens(&mut node, &target, &planned.level)?;
+        }
+        if operation != CommandType::Insert && is_tree {
+            node.tree = Some(Box::new(self.target_tree(&node, &target)?));
+            if operation == CommandType::Merge && !self.is_partitioned(target.range) {
+                // New rows go into the parent itself.
+                self.compile_rules(&mut node, &target)?;
+            }
+        } else if self.is_partitioned(target.range) {
+            node.condition = self.copy_filter(target.new_range)?;
+        } else if operation != CommandType::Delete {
+            self.compile_rules(&mut node, &target)?;
+        }
+        if self.is_partitioned(target.range) && self.may_place_rows(&node, &target)? {
+            node.partition = self.partition_filter(&target)?;
+            let row = if operation == CommandType::Insert { &planned.level.targets[..] } else { &[] };
+            node.routing = Some(Box::new(self.routing(&node, &target, row)?));
+        }
+        if let Some(conflict) = conflict {
+            match node.routing.take() {
+                Some(mut routing) => {
+                    self.route_conflicts(&conflict, &target, &mut routing)?;
+                    node.routing = Some(routing);
+                }
+                None => node.conflict = Some(self.conflict(conflict, target.range, &target, &mut node)?),
+            }
+        }
+        self.add_policy_checks(&mut node, &target, &policy_checks)?;
+        self.find_unread_columns(&mut node);
+        self.returning(node, planned.level.returning.clone(), &returned, &target, estimate)
+    }
+
+    /// Compiles MERGE's clauses over the rows that the join delivers. What any UPDATE assigns, all assign: the column's
+    /// own value, where a clause does not speak of it.
+    fn merge_whens(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
+        let steps = &level.merge;
+        if steps.iter().any(|step| step.kind == MatchKind::NotMatchedBySource) {
+            node.has_source = Some(self.compile(&level.targets[0].expr)?);
+        }
+        // A view's rows come from its query.
+        let scanned = match level.targets.last().map(|row| &row.expr) {
+            Some(Expr::Var(row)) if target.rules.relation.kind == 'v' => row.rt,
+            _ => target.range,
+        };
+        let updates = steps.iter().filter(|step| step.command == MergeCommand::Update);
+        let mut written: Vec<i16> =
+            updates.flat_map(|step| &step.assigned).map(|entry| entry.target_attno).collect();
+        written.sort_unstable();
+        written.dedup();
+        node.assigned = written.into_iter().map(|attno| (attno, self.new_slot())).collect();
+        for step in steps {
+            let condition = step.condition.as_ref().map(|condition| self.compile(condition)).transpose()?;
+            let is_update = step.command == MergeCommand::Update;
+            let mut assigned = match is_update {
+                true => node.assigned.clone(),
+                false => step.assigned.iter().map(|entry| (entry.target_attno, self.new_slot())).collect(),
+            };
+            let mut pairs = Vec::with_capacity(assigned.len());
+            for (attno, slot) in &assigned {
+                let value = step.assigned.iter().find(|entry| entry.target_attno == *attno);
+                let expr = match value {
+                    Some(entry) => entry.expr.clone(),
+                    None => {
+                        let ty = column_type(&target.desc, *attno);
+                        crate::builder::column_var(scanned, *attno, ty)
+                    }
+                };
+                pairs.push((expr, *slot));
+            }
+            let set = self.compile_all_into(pairs.iter().map(|(expr, slot)| (expr, *slot)))?;
+            if is_update {
+                assigned.clear();
+            }
+            let (kind, command) = (step.kind, step.command);
+            node.merge.push(MergeWhen { kind, condition, command, set, assigned });
+        }
+        Ok(())
+    }
+
+    fn target_of(&mut self, query: &Query) -> PgResult<Target> {
+        let range = query.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
+        self.target_at(range)
+    }
+
+    pub(crate) fn target_at(&mut self, range: usize) -> PgResult<Target> {
+        let RangeKind::Relation { relid, relkind, desc } = self.ranges[range].kind.clone() else {
+            return Err(PgError::internal("the target of DML is no table"));
+        };
+        match relkind {
+            'r' | 't' | 'p' | 'v' | 'f' => {}
+            _ => {
+                let name = &self.ranges[range].alias;
+                return Err(PgError::new(
+                    redoubt_error::code::WRONG_OBJECT_TYPE,
+                    format!("cannot change relation \"{name}\""),
+                ));
+            }
+        }
+        let rules = self.ctx.catalog.table_rules(relid)?;
+        let new_row = self.new_slots(desc.len());
+        let new_range = self.row_range(range, new_row, desc.len());
+        Ok(Target { range, relid, desc, rules, new_range, new_row })
+    }
+
+    /// A range whose columns are given slots: the new row, EXCLUDED.
+    pub(crate) fn row_range(&mut self, like: usize, first: Slot, count: usize) -> usize {
+        let range = self.ranges.len();
+        let template = &self.ranges[like];
+        self.ranges.push(PlanRange {
+            sample: None,
+            alias: template.alias.clone(),
+            column_names: template.column_names.clone(),
+            columns: template.columns.clone(),
+            kind: RangeKind::NewRow,
+            parent: None,
+        });
+        self.local_index.push(usize::MAX);
+        for at in 0..count {
+            self.columns.insert((range, at as i16 + 1), first.plus(at));
+        }
+        range
+    }
+
+    /// Wires the child's values to the node's slots.
+    fn connect_source(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
+        let child = node.child;
+        if node.operation == CommandType::Insert {
+            let mut outputs: Vec<(Expr, Slot)> = level
+                .targets
+                .iter()
+                .filter(|entry| entry.target_attno > 0)
+                .map(|entry| (entry.expr.clone(), target.new_row.plus(entry.target_attno as usize - 1)))
+                .collect();
+            // A literal that the plan cache has made a parameter must still fail before a sequence is advanced.
+            outputs.sort_by_key(|(expr, _)| {
+                crate::planner::inspect::is_volatile(expr) || !redoubt_analyze::is_immutable(expr)
+            });
+            return self.project_row(child, outputs);
+        }
+        let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');
+        node.ctid = Some(if view_row.is_some() { self.new_slot() } else { self.column(target.range, -1) });
+        // DELETE returns the row as it was.
+        node.old_row = Some(if node.operation == CommandType::Delete {
+            target.new_row
+        } else {
+            self.new_slots(target.desc.len())
+        });
+        let mut outputs = Vec::new();
+        for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
+            let slot = self.new_slot();
+            node.assigned.push((entry.target_attno, slot));
+            outputs.push((entry.expr.clone(), slot));
+        }
+        if let Some(row) = view_row {
+            // A view's row has no place, and is never looked at again: it comes whole instead.
+            outputs.extend(node.ctid.map(|slot| (row.expr.clone(), slot)));
+            return self.project_row(child, outputs);
+        }
+        self.project_row(child, outputs)?;
+        node.recheck = self.mark_rows(level, child);
+        Ok(())
+    }
+
+    /// Compiles generated columns, CHECK constraints and index expressions over the new row.
+    pub(crate) fn compile_rules(&mut self, node: &mut ModifyTable, target: &Target) -> PgResult<()> {
+        let rules = target.rules.clone();
+        node.condition = self.copy_filter(target.new_range)?;
+        node.partition = self.partition_filter(target)?;
+        for (attno, expr) in &rules.generated {
+            let column = &target.desc.attrs[*attno as usize - 1];
+            if column.is_virtual() && column.not_null {
+                let value = self.over_own_row(expr, target)?;
+                node.required.push((*attno, self.compile(&value)?));
+            }
+            let expr = match column.is_virtual() {
+                // Whatever a trigger has put there.
+                true => Expr::Const { value: Datum::Null, ty: expr.ty() },
+                false => self.over_own_row(expr, target)?,
+            };
+            let slot = target.new_row.plus(*attno as usize - 1);
+            let program = self.compile_into(&expr, slot)?;
+            node.generated.append(program);
+        }
+        for (name, expr) in &rules.checks {
+            let expr = self.over_own_row(expr, target)?;
+            node.checks.push((name.clone(), self.compile(&expr)?));
+        }
+        for index in rules.indexes.iter().filter(|index| index.live) {
+            note_columns(index, &mut node.indexed, &mut node.referable);
+        }
+        for index in rules.indexes.iter().filter(|index| index.ready) {
+            let mut program = Program::default();
+            let mut columns = Vec::with_capacity(index.columns.len());
+            for column in &index.columns {
+                columns.push(match &column.expr {
+                    None => target.new_row.plus(column.attno as usize - 1),
+                    Some(expr) => {
+                        let expr = self.over_row(expr, target.new_range)?;
+                        let value = self.compile(&expr)?;
+                        program.append(value.program);
+                        value.slot
+                    }
+                });
+            }
+            let predicate = match &index.predicate {
+                None => None,
+                Some(expr) => {
+                    let expr = self.over_row(expr, target.new_range)?;
+                    Some(self.compile(&expr)?)
+                }
+            };
+            node.indexes.push(IndexMaintenance { index: index.clone(), program, columns, predicate });
+        }
+        Ok(())
+    }
+
+    /// What makes the new row one of a partition's.
+    pub(crate) fn partition_filter(&mut self, target: &Target) -> PgResult<Option<Value>> {
+        let condition = match target.rules.partition.as_slice() {
+            [] => return Ok(None),
+            [only] => only.clone(),
+            several => Expr::And(several.to_vec()),
+        };
+        let condition = self.over_row(&condition, target.new_range)?;
+        self.compile(&condition).map(Some)
+    }
+
+    /// COPY FROM ... WHERE over the new row.
+    fn copy_filter(&mut self, new_range: usize) -> PgResult<Option<Value>> {
+        let Some(condition) = self.copy_condition.take() else { return Ok(None) };
+        let condition = self.over_row(&condition, new_range)?;
+        self.compile(&condition).map(Some)
+    }
+
+    /// As [`Builder::over_row`], for one that may ask which table the row is in.
+    fn over_own_row(&mut self, expr: &Expr, target: &Target) -> PgResult<Expr> {
+        let mut expr = expr.clone();
+        crate::planner::inspect::replace_vars(&mut expr, &mut |var| {
+            let ty = ColumnType { type_oid: var.type_oid, typmod: var.typmod, collation: var.collation };
+            (var.rt == 0 && var.attno == TABLEOID)
+                .then(|| Expr::Const { value: Datum::Oid(target.relid), ty })
+        });
+        self.over_row(&expr, target.new_range)
+    }
+
+    /// An expression over a table's row (range-table entry 0) made one over this range.
+    pub(crate) fn over_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
+        let mut expr = expr.clone();
+        self.replace_row(&mut expr, 0, range);
+        self.fold(&mut expr)?;
+        Ok(expr)
+    }
+
+    /// Makes references to one range's row refer to another's, whose whole row is built here.
+    pub(crate) fn replace_row(&mut self, expr: &mut Expr, from: usize, to: usize) {
+        let columns = self.ranges[to].columns.clone();
+        crate::planner::inspect::replace_vars(expr, &mut |var| {
+            if var.rt != from {
+                return None;
+            }
+            if var.attno != 0 {
+                return Some(Expr::Var(Var { rt: to, ..*var }));
+            }
+            let fields = columns
+                .iter()
+                .enumerate()
+                .map(|(at, ty)| crate::builder::column_var(to, at as i16 + 1, *ty))
+                .collect();
+            let ty = ColumnType { type_oid: var.type_oid, typmod: var.typmod, collation: 0 };
+            Some(Expr::Row { fields, ty, names: Vec::new() })
+        });
+    }
+
+    /// ON CONFLICT in one table; the clause's expressions are over the range `item`.
+    pub(crate) fn conflict(
+        &mut self,
+        conflict: OnConflict,
+        item: usize,
+        target: &Target,
+        node: &mut ModifyTable,
+    ) -> PgResult<Conflict> {
+        let arbiters = conflict
+            .arbiter_indexes
+            .iter()
+            .map(|oid| {
+                node.indexes
+                    .iter()
+                    .position(|index| index.index.oid == *oid)
+                    .ok_or_else(|| PgError::internal("ON CONFLICT names an unknown index"))
+            })
+            .collect::<PgResult<Vec<usize>>>()?;
+        let arbiters = with_twins(&arbiters, &node.indexes);
+        if !conflict.do_update {
+            return Ok(Conflict { arbiters, update: None });
+        }
+        let count = target.desc.len();
+        let excluded = self.new_slots(count);
+        let old_row = self.new_slots(count);
+        node.old_row = Some(old_row);
+        let excluded_range = self.row_range(target.range, excluded, count);
+        self.ranges[excluded_range].alias = "excluded".into();
+        let old_range = self.row_range(target.range, old_row, count);
+        let rewrite = |builder: &mut Self, mut expr: Expr| -> PgResult<Expr> {
+            if let Some(range) = conflict.excluded_rt {
+                builder.replace_row(&mut expr, range, excluded_range);
+            }
+            builder.replace_row(&mut expr, item, old_range);
+            Ok(expr)
+        };
+        let condition = match &conflict.where_clause {
+            None => None,
+            Some(expr) => {
+                let mut conjuncts = Vec::new();
+                crate::planner::conditions::clause::conjuncts(rewrite(self, expr.clone())?, &mut conjuncts);
+                self.filter(&conjuncts)?
+            }
+        };
+        let (mut assigned, mut values) = (Vec::new(), Vec::new());
+        for entry in &conflict.set {
+            values.push(rewrite(self, entry.expr.clone())?);
+            assigned.push((entry.target_attno, self.new_slot()));
+        }
+        let set = self.compile_all_into(values.iter().zip(assigned.iter().map(|(_, slot)| *slot)))?;
+        let system = self.system_columns(old_range);
+        Ok(Conflict { arbiters, update: Some(ConflictUpdate { excluded, system, condition, set, assigned }) })
+    }
+
+    /// The system columns of a row range that compiled expressions read.
+    fn system_columns(&self, range: usize) -> Vec<(i16, Slot)> {
+        let mut found: Vec<(i16, Slot)> = self
+            .columns
+            .iter()
+            .filter(|((of, attno), _)| *of == range && *attno < 0)
+            .map(|((_, attno), slot)| (*attno, *slot))
+            .collect();
+        found.sort_unstable();
+        found
+    }
+
+    /// Adds RETURNING and makes the node.
+    fn returning(
+        &mut self,
+        mut node: ModifyTable,
+        returning: Vec<TargetEntry>,
+        returned: &[(usize, Returned)],
+        target: &Target,
+        estimate: Estimate,
+    ) -> PgResult<TopPlan> {
+        let visible: Vec<TargetEntry> = returning.into_iter().filter(|entry| !entry.junk).collect();
+        let first_column = self.new_slots(visible.len());
+        let mut columns = Vec::with_capacity(visible.len());
+        let (mark, mut output) = (self.trail_mark(), Vec::with_capacity(visible.len()));
+        let mut program = Program::default();
+        for (at, entry) in visible.into_iter().enumerate() {
+            let ty = entry.expr.ty();
+            let mut expr = entry.expr;
+            self.replace_row(&mut expr, target.range, target.new_range);
+            self.expand_returned_rows(&mut expr, returned);
+            let step = self.compile_into(&expr, first_column.plus(at))?;
+            program.append(step);
+            columns.push(OutputColumn { name: entry.name, ty, origin: entry.origin });
+            output.push(expr);
+        }
+        self.name_subplans(&mut output, mark);
+        node.returned = self.returned_slots(returned, target);
+        node.returning_system = self.system_columns(target.new_range);
+        for table in node.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
+            table.node.returning_system = node.returning_system.clone();
+            table.node.returned = node.returned.for_table(&target.desc, &table.node.rules.desc);
+        }
+        for leaf in node.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
+            leaf.node.returning_system = node.returning_system.clone();
+            leaf.node.returned = node.returned.for_table(&target.desc, &leaf.node.rules.desc);
+        }
+        let id = self.node(NodeKind::ModifyTable(Box::new(node)));
+        let slot = self.node_mut(id);
+        (slot.project, slot.output) = (program, output);
+        slot.estimate = Estimate { rows: if columns.is_empty() { 0.0 } else { estimate.rows }, ..estimate };
+        Ok(TopPlan { root: id, columns, first_column })
+    }
+
+    /// Plans a data-modifying WITH query.
+    pub(crate) fn plan_modifying_cte(&mut self, number: usize, name: Arc<str>, query: Query) -> PgResult<()> {
+        let command = query.command;
+        let top = self.plan_modify(query, false)?;
+        let columns = (0..top.columns.len()).map(|at| top.first_column.plus(at)).collect();
+        let estimate = self.nodes[top.root.index()].estimate;
+        self.subplan_numbers += 1;
+        let plan_number = self.subplan_numbers;
+        let state = &mut self.ctes[number];
+        (state.rows, state.width, state.total_cost) = (estimate.rows, estimate.width, estimate.total);
+        state.plan = Some(CtePlan {
+            name,
+            root: top.root,
+            columns,
+            command,
+            external: SlotSet::new(),
+            number: plan_number,
+        });
+        Ok(())
+    }
+
+    pub(crate) fn create_lock_rows(&mut self, level: &Level, child: NodeId) -> PgResult<NodeId> {
+        let mut locks = Vec::with_capacity(level.row_marks.len());
+        for mark in &level.row_marks {
+            let RangeKind::Relation { relid, .. } = self.ranges[mark.rt].kind else { continue };
+            locks.push(RowLock {
+                range: mark.rt,
+                relid,
+                ctid: self.column(mark.rt, -1),
+                strength: mark.strength,
+                wait: mark.wait,
+                tree: self.tree_members(mark.rt),
+            });
+        }
+        let recheck = self.mark_rows(level, child);
+        Ok(self.node(NodeKind::LockRows(LockRows { child, locks, recheck })))
+    }
+}
+
+/// Notes which columns an index depends on.
+fn note_columns(index: &IndexFacts, indexed: &mut [bool], referable: &mut [bool]) {
+    let mut note = |expr: &Expr| {
+        crate::planner::inspect::each_var(expr, &mut |var| match var.attno {
+            0 => indexed.fill(true),
+            attno if attno > 0 => indexed[attno as usize - 1] = true,
+            _ => {}
+        });
+    };
+    index.columns.iter().filter_map(|column| column.expr.as_ref()).for_each(&mut note);
+    index.predicate.iter().for_each(&mut note);
+    let plain = index.predicate.is_none() && index.columns.iter().all(|column| column.attno > 0);
+    for (at, column) in index.columns.iter().enumerate().filter(|(_, column)| column.attno > 0) {
+        let attribute = column.attno as usize - 1;
+        indexed[attribute] = true;
+        referable[attribute] |= (index.unique || index.period.is_some()) && plain && at < index.key_columns;
+    }
+}
+
+/// The arbiters, and the indexes that enforce the same as one of them. REINDEX CONCURRENTLY keeps such a twin for a while,
+/// and a rival may reach it first.
+fn with_twins(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
+    let is_twin = |at: usize, of: usize| {
+        !indexes[at].index.valid && enforce_same(&indexes[at].index, &indexes[of].index)
+    };
+    (0..indexes.len()).filter(|&at| arbiters.iter().any(|&of| at == of || is_twin(at, of))).collect()
+}
+
+/// Whether both are unique indexes that refuse the same rows at the same time.
+fn enforce_same(one: &IndexFacts, other: &IndexFacts) -> bool {
+    let kind =
+        |index: &IndexFacts| (index.unique, index.immediate, index.nulls_not_distinct, index.key_columns);
+    let key = |column: &IndexColumn| (column.attno, column.text.clone(), column.family, column.collation);
+    one.unique
+        && kind(one) == kind(other)
+        && one.columns.iter().zip(&other.columns).take(one.key_columns).all(|(a, b)| key(a) == key(b))
+        && match (&one.predicate, &other.predicate) {
+            (Some(a), Some(b)) => redoubt_analyze::equal::same(a, b),
+            (a, b) => a.is_none() && b.is_none(),
+        }
+}

@@ -1,0 +1,124 @@
+//! UPDATE and DELETE of tables that others inherit from: each table has its own columns, indexes and constraints.
+
+use super::modify::Target;
+use super::routing::{same_columns, shown_columns};
+use crate::builder::Builder;
+use crate::facts::TriggerEvent;
+use crate::modify::{ModifyTable, TargetTree, TreeMembers, TreeTarget};
+use crate::range::RangeKind;
+use redoubt_analyze::query::{CommandType, MergeCommand};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+
+/// The attribute number of `tableoid`.
+pub(crate) const TABLEOID: i16 = -6;
+
+impl Builder<'_> {
+    /// The tables that an item of FROM reads, if it is over several.
+    pub(crate) fn tree_members(&mut self, item: usize) -> Option<TreeMembers> {
+        let member = |(range, entry): (usize, &crate::range::PlanRange)| match entry.kind {
+            RangeKind::Relation { relid, .. }
+                if entry.parent == Some(item) && self.inherited.contains_key(&range) =>
+            {
+                Some((range, relid))
+            }
+            _ => None,
+        };
+        let tables: Vec<_> = self.ranges.iter().enumerate().filter_map(member).collect();
+        (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column(item, TABLEOID), tables })
+    }
+
+    /// What the statement does in each table that the plan reads.
+    pub(crate) fn target_tree(&mut self, root: &ModifyTable, target: &Target) -> PgResult<TargetTree> {
+        let tableoid = self.column(target.range, TABLEOID);
+        let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();
+        let moves = self.is_partitioned(target.range) && self.may_place_rows(root, target)?;
+        let mut targets = Vec::with_capacity(tables.len());
+        for (range, _) in tables {
+            if self.nodes.iter().any(|node| crate::explain::range_of(&node.kind) == Some(range)) {
+                targets.push(self.tree_target(root, target, range, moves)?);
+            }
+        }
+        Ok(TargetTree { tableoid, tables: targets })
+    }
+
+    /// Whether a range-table entry is a partitioned table.
+    pub(crate) fn is_partitioned(&self, range: usize) -> bool {
+        matches!(self.ranges[range].kind, RangeKind::Relation { relkind: 'p', .. })
+    }
+
+    /// Whether a statement gives rows of a partitioned table their places: it inserts them, assigns to a column that some
+    /// table of the tree is cut by, or has triggers called that may.
+    pub(crate) fn may_place_rows(&mut self, node: &ModifyTable, target: &Target) -> PgResult<bool> {
+        match node.operation {
+            CommandType::Insert => Ok(true),
+            CommandType::Merge if node.merge.iter().any(|when| when.command == MergeCommand::Insert) => {
+                Ok(true)
+            }
+            CommandType::Update | CommandType::Merge => {
+                // Of a partition that is partitioned itself, rows must stay within its own bound, too.
+                Ok(!target.rules.partition.is_empty()
+                    || self.assigns_key(target.relid, node, target)?
+                    || self.has_rows_changed(target.range)?)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Whether a table of the tree has triggers that may change its new rows.
+    fn has_rows_changed(&mut self, item: usize) -> PgResult<bool> {
+        for (_, table) in self.tree_members(item).into_iter().flat_map(|members| members.tables) {
+            let rules = self.ctx.catalog.table_rules(table)?;
+            if rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn assigns_key(&self, table: Oid, node: &ModifyTable, target: &Target) -> PgResult<bool> {
+        let facts = self.ctx.catalog.partition_facts(table)?;
+        let mut found = false;
+        for column in &facts.key.columns {
+            crate::planner::inspect::each_var(&column.expr, &mut |var| {
+                let name = var.attno.checked_sub(1).and_then(|at| facts.desc.attrs.get(at as usize));
+                let attno =
+                    name.and_then(|column| target.desc.position(&column.name)).map(|at| at as i16 + 1);
+                found |= var.attno == 0 || node.assigned.iter().any(|(assigned, _)| Some(*assigned) == attno);
+            });
+        }
+        for partition in facts.partitions.iter().filter(|partition| partition.relkind == 'p') {
+            found = found || self.assigns_key(partition.relid, node, target)?;
+        }
+        Ok(found)
+    }
+
+    fn tree_target(
+        &mut self,
+        root: &ModifyTable,
+        target: &Target,
+        range: usize,
+        moves: bool,
+    ) -> PgResult<TreeTarget> {
+        let own = self.target_at(range)?;
+        let mut node = ModifyTable::for_table(&own, root);
+        node.shown = shown_columns(&target.desc, &own);
+        let columns = &self.inherited[&range];
+        for (attno, slot) in &root.assigned {
+            let attno = columns.child_attno(*attno);
+            node.assigned.push((attno.ok_or_else(|| PgError::internal("a table lacks a column"))?, *slot));
+        }
+        let returned = match root.shows_rows() || moves {
+            true => same_columns(&own.desc, own.new_row, &target.desc, target.new_row),
+            false => Vec::new(),
+        };
+        if root.operation != CommandType::Delete {
+            node.old_row = Some(self.new_slots(own.desc.len()));
+            self.compile_rules(&mut node, &own)?;
+            if !moves {
+                node.partition = None;
+            }
+        }
+        Ok(TreeTarget { node, returned })
+    }
+}

@@ -1,0 +1,69 @@
+//! Slots for RETURNING's OLD, NEW and `merge_action()`.
+
+use super::modify::Target;
+use crate::builder::{Builder, column_var};
+use crate::modify::ReturnedSlots;
+use crate::planner::inspect;
+use redoubt_analyze::if_present;
+use redoubt_analyze::query::{Expr, Query, Returned, RteKind};
+use redoubt_functions::TupleDesc;
+
+impl Builder<'_> {
+    pub(crate) fn returned_ranges(&self, query: &Query, target: &Target) -> Vec<(usize, Returned)> {
+        let entries = (target.range - self.local_index[target.range]..).zip(&query.rtable);
+        let ranges = entries.filter_map(|(range, entry)| match entry.kind {
+            RteKind::Returned(row) => Some((range, row)),
+            _ => None,
+        });
+        ranges.collect()
+    }
+
+    /// Makes the whole rows of OLD and NEW of their columns.
+    pub(crate) fn expand_returned_rows(&self, expr: &mut Expr, returned: &[(usize, Returned)]) {
+        inspect::replace_vars(expr, &mut |var| {
+            returned.iter().find(|(range, _)| (*range, 0) == (var.rt, var.attno))?;
+            let columns = (1..).zip(&self.ranges[var.rt].columns);
+            let fields = columns.map(|(attno, ty)| column_var(var.rt, attno, *ty)).collect();
+            Some(if_present(var.rt, 0, Expr::Row { fields, ty: Expr::Var(*var).ty(), names: Vec::new() }))
+        });
+    }
+
+    /// What RETURNING has read, once it is compiled.
+    pub(crate) fn returned_slots(
+        &mut self,
+        returned: &[(usize, Returned)],
+        target: &Target,
+    ) -> ReturnedSlots {
+        let mut slots = ReturnedSlots::default();
+        for &(range, row) in returned {
+            let own = self.columns.iter().filter(|((of, _), _)| *of == range);
+            for (attno, slot) in Vec::from_iter(own.map(|((_, attno), slot)| (*attno, *slot))) {
+                match row {
+                    Returned::Old => slots.old.push((attno, slot)),
+                    Returned::New => slots.new.push((self.column(target.new_range, attno), slot)),
+                    Returned::MergeAction => slots.action = Some(slot),
+                }
+            }
+        }
+        slots
+    }
+}
+
+impl ReturnedSlots {
+    /// The part that one table of several fills in.
+    pub(crate) fn for_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturnedSlots {
+        let old = self.old.iter().filter_map(|&(attno, slot)| match usize::try_from(attno - 1) {
+            Ok(at) => Some((own.position(&target.attrs[at].name)? as i16 + 1, slot)),
+            Err(_) => Some((attno, slot)),
+        });
+        ReturnedSlots { old: old.collect(), ..ReturnedSlots::default() }
+    }
+
+    pub(crate) fn written(&self) -> impl Iterator<Item = crate::slot::Slot> {
+        self.old
+            .iter()
+            .map(|(_, slot)| *slot)
+            .chain(self.new.iter().map(|(_, slot)| *slot))
+            .chain(self.action)
+    }
+}

@@ -1,0 +1,334 @@
+//! Rows on their way into partitions: what finds the partition of a row, and what is done with the row there
+//! (PostgreSQL's src/backend/executor/execPartition.c).
+
+use super::modify::Target;
+use crate::builder::Builder;
+use crate::facts::PartitionFacts;
+use crate::facts::TriggerEvent;
+use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterPlace, Routing};
+use crate::program::{CallSite, Program};
+use crate::range::{PlanRange, RangeKind};
+use crate::slot::Slot;
+use redoubt_analyze::query::TargetEntry;
+use redoubt_analyze::query::{CommandType, Expr, OnConflict, Var};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, TupleDesc, types};
+
+impl Builder<'_> {
+    /// The way of a partitioned table's new rows to its partitions. `row` has the values of an INSERT.
+    pub(crate) fn routing(
+        &mut self,
+        root: &ModifyTable,
+        target: &Target,
+        row: &[TargetEntry],
+    ) -> PgResult<Routing> {
+        let mut leaves = Vec::new();
+        let router = self.router(root, target, target.relid, row, &mut leaves)?;
+        Ok(Routing { router, leaves })
+    }
+
+    fn router(
+        &mut self,
+        root: &ModifyTable,
+        target: &Target,
+        relid: Oid,
+        row: &[TargetEntry],
+        leaves: &mut Vec<RoutedTable>,
+    ) -> PgResult<Router> {
+        let facts = self.ctx.catalog.partition_facts(relid)?;
+        let PartitionFacts { name, desc, key, .. } = &*facts;
+        let (partitions, table) = match self.only_partition(&facts, target, row) {
+            Some(at) => (&facts.partitions[at..=at], facts.table.of_one()),
+            None => (&facts.partitions[..], facts.table.clone()),
+        };
+        self.ctx.catalog.open_ahead(&Vec::from_iter(partitions.iter().map(|table| table.relid)))?;
+        let mut program = Program::default();
+        let mut keys = Vec::with_capacity(key.columns.len());
+        for column in &key.columns {
+            let mut expr = column.expr.clone();
+            // The key is over the table's own columns; rows come as the outermost table's.
+            crate::planner::over_columns(&mut expr, desc, &target.desc);
+            let expr = self.over_row(&expr, target.new_range)?;
+            let value = self.compile(&expr)?;
+            program.append(value.program);
+            let hash = match key.strategy {
+                crate::partition::PartitionStrategy::Hash => Some(self.partition_hash(column)?),
+                _ => None,
+            };
+            let attno = if let Expr::Var(var) = &column.expr { var.attno } else { 0 };
+            keys.push(RouterKey {
+                attno,
+                slot: value.slot,
+                type_oid: column.type_oid,
+                text: column.text.clone(),
+                hash,
+            });
+        }
+        let mut places = Vec::with_capacity(partitions.len());
+        for partition in partitions {
+            places.push(match partition.relkind {
+                'p' => {
+                    RouterPlace::Further(Box::new(self.router(root, target, partition.relid, row, leaves)?))
+                }
+                _ => {
+                    let leaf = self.routed_table(root, target, partition.clone())?;
+                    leaves.push(leaf);
+                    RouterPlace::Leaf(leaves.len() - 1)
+                }
+            });
+        }
+        Ok(Router { relid, name: name.clone(), program, keys, table, places })
+    }
+
+    /// The partition that all rows go to, if their key is constant: the others need not be opened and locked.
+    fn only_partition(&self, facts: &PartitionFacts, target: &Target, row: &[TargetEntry]) -> Option<usize> {
+        if facts.key.strategy == crate::partition::PartitionStrategy::Hash {
+            return None;
+        }
+        let mut key = Vec::new();
+        for column in &facts.key.columns {
+            let attno = target.desc.position(&column.text).filter(|_| column.attno > 0)? as i16 + 1;
+            let value = &row.iter().find(|entry| entry.target_attno == attno)?.expr;
+            let varies =
+                |node: &Expr| matches!(node, Expr::Var(_) | Expr::SubLink(_) | Expr::FieldSelect { .. });
+            match value {
+                Expr::Const { value, .. } => {
+                    key.push(value.clone());
+                    key.last_mut()?.conform(self.ctx.env).ok()?;
+                }
+                _ if crate::planner::conditions::pruning::has_parameter(value)
+                    && redoubt_analyze::is_immutable(value)
+                    && !redoubt_analyze::visit::any(value, &mut |node, _| varies(node)) => {}
+                _ => return None,
+            }
+        }
+        if key.len() < facts.key.columns.len() {
+            self.prunable_partitions.update(|count| count + facts.partitions.len());
+            return None;
+        }
+        facts.table.find(&key, 0)
+    }
+
+    /// Gives ON CONFLICT to the partitions, whose own parts of the arbitrating indexes decide.
+    pub(crate) fn route_conflicts(
+        &mut self,
+        conflict: &OnConflict,
+        target: &Target,
+        routing: &mut Routing,
+    ) -> PgResult<()> {
+        for leaf in &mut routing.leaves {
+            let node = &mut leaf.node;
+            let mut clause = conflict.clone();
+            clause.arbiter_indexes.clear();
+            for index in &node.indexes {
+                let wholes = self.ctx.catalog.index_parents(index.index.oid)?;
+                if conflict.arbiter_indexes.iter().any(|oid| wholes.contains(oid)) {
+                    clause.arbiter_indexes.push(index.index.oid);
+                }
+            }
+            if clause.arbiter_indexes.len() != conflict.arbiter_indexes.len() {
+                return Err(PgError::internal("invalid arbiter index list"));
+            }
+            let rules = node.rules.clone();
+            let own = Target {
+                range: node.range,
+                relid: node.relid,
+                desc: rules.desc.clone(),
+                new_range: self.row_range(node.range, node.new_row, rules.desc.len()),
+                new_row: node.new_row,
+                rules,
+            };
+            if conflict.do_update {
+                renumber_clause(&mut clause, target, &own.desc)?;
+                // The new values may belong elsewhere.
+                node.partition = self.partition_filter(&own)?;
+            }
+            node.conflict = Some(self.conflict(clause, target.range, &own, node)?);
+        }
+        Ok(())
+    }
+
+    fn partition_hash(
+        &mut self,
+        column: &crate::partition::PartitionColumn,
+    ) -> PgResult<(redoubt_functions::ScalarFn, crate::program::SiteId)> {
+        let function = self.ctx.catalog.extended_hash(column.family, column.class_type)?;
+        let (function, proc_oid) = function
+            .ok_or_else(|| PgError::unsupported("partitioning by hash codes of a type without them"))?;
+        let site = self.site(CallSite {
+            arg_types: [column.type_oid, types::INT8].into(),
+            result_type: types::INT8,
+            result_desc: None,
+            collation: column.collation,
+            variadic: false,
+            proc_oid,
+            name: "".into(),
+        });
+        Ok((function, site))
+    }
+
+    /// What an INSERT does in one partition.
+    fn routed_table(
+        &mut self,
+        root: &ModifyTable,
+        target: &Target,
+        partition: crate::facts::TreeTable,
+    ) -> PgResult<RoutedTable> {
+        let range = self.ranges.len();
+        let entry = PlanRange {
+            alias: partition_alias(self, target.range),
+            column_names: partition.desc.attrs.iter().map(|attr| attr.name.clone()).collect(),
+            columns: (1..=partition.desc.len() as i16)
+                .map(|attno| crate::facts::column_type(&partition.desc, attno))
+                .collect(),
+            kind: RangeKind::Relation {
+                relid: partition.relid,
+                relkind: partition.relkind,
+                desc: partition.desc.clone(),
+            },
+            sample: None,
+            parent: Some(target.range),
+        };
+        self.ranges.push(entry);
+        self.local_index.push(usize::MAX);
+        let own = self.target_at(range)?;
+        let mut node = ModifyTable::for_table(&own, root);
+        node.operation = CommandType::Insert;
+        self.compile_rules(&mut node, &own)?;
+        node.shown = shown_columns(&target.desc, &own);
+        // The way to the partition is proof enough, unless a trigger changes the row there.
+        if !own.rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Insert)) {
+            node.partition = None;
+        }
+        let given = same_columns(&target.desc, target.new_row, &own.desc, own.new_row);
+        let returned = match root.shows_rows() {
+            true => given.iter().map(|(from, to)| (*to, *from)).collect(),
+            false => Vec::new(),
+        };
+        Ok(RoutedTable { node, given, returned })
+    }
+}
+
+fn partition_alias(builder: &Builder<'_>, item: usize) -> std::sync::Arc<str> {
+    builder.ranges[item].alias.clone()
+}
+
+/// A table's row with the columns of the statement's target, in their order.
+pub(crate) fn shown_columns(target: &TupleDesc, own: &Target) -> Vec<(Slot, Oid)> {
+    let columns = target.attrs.iter().filter(|column| !column.dropped);
+    let place = |column: &redoubt_functions::Attribute| {
+        Some((own.new_row.plus(own.desc.position(&column.name)?), column.type_oid))
+    };
+    columns.filter_map(place).collect()
+}
+
+/// Makes DO UPDATE, which is over the columns of the statement's target, one over a partition's.
+fn renumber_clause(clause: &mut OnConflict, target: &Target, own: &TupleDesc) -> PgResult<()> {
+    let place = |attno: i16| {
+        let name = &target.desc.attrs.get(attno.checked_sub(1)? as usize)?.name;
+        own.position(name).map(|at| at as i16 + 1)
+    };
+    let numbers = 1..=target.desc.len() as i16;
+    if own.len() == target.desc.len()
+        && numbers.clone().all(|attno| place(attno).is_none_or(|own| own == attno))
+    {
+        return Ok(());
+    }
+    let excluded = clause.excluded_rt;
+
+    let exprs = clause.set.iter_mut().map(|entry| &mut entry.expr).chain(&mut clause.where_clause);
+    for expr in exprs {
+        crate::planner::inspect::replace_vars(expr, &mut |var| {
+            if var.rt != target.range && Some(var.rt) != excluded {
+                return None;
+            }
+            if var.attno == 0 {
+                let fields = target.desc.attrs.iter().zip(1..).map(|(column, attno)| {
+                    let ty = redoubt_analyze::query::ColumnType {
+                        type_oid: column.type_oid,
+                        typmod: column.typmod,
+                        collation: column.collation,
+                    };
+                    place(attno).map_or(Expr::Const { value: redoubt_functions::Datum::Null, ty }, |own| {
+                        crate::builder::column_var(var.rt, own, ty)
+                    })
+                });
+                return Some(Expr::Row {
+                    fields: fields.collect(),
+                    ty: Expr::Var(*var).ty(),
+                    names: Vec::new(),
+                });
+            }
+            let attno = place(var.attno)?;
+            Some(Expr::Var(Var { attno, ..*var }))
+        });
+    }
+
+    for entry in &mut clause.set {
+        let own = place(entry.target_attno);
+        entry.target_attno = own.ok_or_else(|| PgError::internal("a partition lacks a column"))?;
+    }
+    Ok(())
+}
+
+/// Pairs of slots of the columns that two rows have in common.
+pub(crate) fn same_columns(from: &TupleDesc, first: Slot, to: &TupleDesc, other: Slot) -> Vec<(Slot, Slot)> {
+    let columns = from.attrs.iter().enumerate().filter(|(_, column)| !column.dropped);
+    let pair = |(at, column): (usize, &redoubt_functions::Attribute)| {
+        Some((first.plus(at), other.plus(to.position(&column.name)?)))
+    };
+    columns.filter_map(pair).collect()
+}
+
+impl ModifyTable {
+    /// What is done in one table of several: as in the tree's `root`, but for the table's own.
+    pub(crate) fn for_table(own: &Target, root: &ModifyTable) -> ModifyTable {
+        ModifyTable {
+            ctid: root.ctid,
+            old_row: Some(own.new_row),
+            named: Some(root.rules.clone()),
+            returning: root.returning,
+            sets_tag: root.sets_tag,
+            ..ModifyTable::new(own, root.child, root.operation)
+        }
+    }
+
+    /// A node with nothing compiled yet.
+    pub(crate) fn new(own: &Target, child: crate::node::NodeId, operation: CommandType) -> ModifyTable {
+        ModifyTable {
+            child,
+            operation,
+            relid: own.relid,
+            range: own.range,
+            ctid: None,
+            new_row: own.new_row,
+            old_row: None,
+            assigned: Vec::new(),
+            rules: own.rules.clone(),
+            named: None,
+            generated: Program::default(),
+            required: Vec::new(),
+            condition: None,
+            reads_earlier_rows: false,
+            partition: None,
+            checks: Vec::new(),
+            view_checks: Vec::new(),
+            policy_checks: Vec::new(),
+            indexes: Vec::new(),
+            indexed: vec![false; own.desc.len()],
+            unread: Vec::new(),
+            referable: vec![false; own.desc.len()],
+            conflict: None,
+            merge: Vec::new(),
+            has_source: None,
+            returned: Default::default(),
+            returning: false,
+            returning_system: Vec::new(),
+            sets_tag: false,
+            recheck: Default::default(),
+            tree: None,
+            shown: Vec::new(),
+            routing: None,
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Row marks: what identifies the rows that a joined row was made of, so that it can be checked again.
+
+use super::modify_tree::TABLEOID;
+use crate::builder::Builder;
+use crate::join::JoinType;
+use crate::modify::{MarkedRow, Recheck, SourceMark};
+use crate::node::{NodeId, NodeKind};
+use crate::planner::children;
+use crate::planner::inspect::is_volatile;
+use crate::planner::level::Level;
+use crate::planner::relset::RelSet;
+use crate::program::{Program, Step};
+use crate::range::RangeKind;
+use redoubt_analyze::query::Expr;
+use redoubt_functions::{Datum, Oid};
+use std::collections::BTreeMap;
+
+const CTID: i16 = -1;
+
+/// A scan node and its range-table entry.
+type Scan = (NodeId, usize);
+
+/// Where a node is among the outer and anti joins.
+#[derive(Clone, Copy, PartialEq)]
+enum Side {
+    Preserved,
+    Nullable,
+    /// Preserved within a nullable side. Any row but the marked one would seem to have no match, since a recheck hides those.
+    Fixed,
+}
+
+impl Side {
+    fn of_input(self, kind: &NodeKind, place: usize) -> Side {
+        let join = match kind {
+            NodeKind::NestedLoop(node) => node.join,
+            NodeKind::HashJoin(node) => node.join,
+            NodeKind::MergeJoin(node) => node.join,
+            _ => return self,
+        };
+        match (self, join, place) {
+            (_, JoinType::Inner | JoinType::Semi, _) => self,
+            (Side::Fixed, ..) | (_, JoinType::Full, _) => Side::Fixed,
+            (_, JoinType::Left | JoinType::Anti, 1) | (_, JoinType::Right, 0) => Side::Nullable,
+            (Side::Nullable, ..) => Side::Fixed,
+            (Side::Preserved, ..) => Side::Preserved,
+        }
+    }
+}
+
+impl Builder<'_> {
+    /// Marks the rows of every FROM item that `input` scans.
+    pub(crate) fn mark_rows(&mut self, level: &Level, input: NodeId) -> Recheck {
+        let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
+        let mut searchable = RelSet::new();
+        // MERGE acts once for each row of its source.
+        let mut open = vec![(input, if level.merge.is_empty() { Side::Preserved } else { Side::Fixed })];
+        while let Some((id, side)) = open.pop() {
+            let kind = &self.nodes[id.index()].kind;
+            let Some(range) = kind.scanned_range().filter(|_| !self.is_run_again(level, kind)) else {
+                let inputs = children(kind).into_iter().enumerate();
+                open.extend(inputs.map(|(place, input)| (input, side.of_input(kind, place))));
+                continue;
+            };
+            items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range));
+            if side != Side::Fixed && self.repeatable_unions.contains(range) {
+                searchable.insert(range);
+            }
+        }
+        let marks = items
+            .iter()
+            .map(|(&item, scans)| self.mark_item(item, scans, searchable.contains(item)))
+            .collect();
+        Recheck { marks, written: Default::default(), is_forced: self.ctx.settings.rechecks_all_rows }
+    }
+
+    /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins and
+    /// filters. PostgreSQL pulls those up even below an outer join. Their own FROM items are marked instead.
+    fn is_run_again(&self, level: &Level, kind: &NodeKind) -> bool {
+        let &NodeKind::SubqueryScan { child, range } = kind else { return false };
+        let top = &self.nodes[child.index()];
+        let may_be_volatile = |expr: &Expr| match expr {
+            Expr::Var(var) => matches!(self.ranges[var.rt].kind, RangeKind::Computed(_)),
+            _ => is_volatile(expr),
+        };
+        if !level.from.contains(range)
+            || !matches!(self.ranges[range].kind, RangeKind::Subquery)
+            || top.output.iter().any(may_be_volatile)
+        {
+            return false;
+        }
+        matches!(top.kind, NodeKind::Result { child: None, once: None })
+            || level.rtable[self.local_index[range]].lateral && self.only_joins(child)
+    }
+
+    fn only_joins(&self, id: NodeId) -> bool {
+        let kind = &self.nodes[id.index()].kind;
+        match kind {
+            NodeKind::Result { .. }
+            | NodeKind::NestedLoop(_)
+            | NodeKind::HashJoin(_)
+            | NodeKind::MergeJoin(_)
+            | NodeKind::Hash(_)
+            | NodeKind::Sort { .. }
+            | NodeKind::Material(_)
+            | NodeKind::Memoize { .. }
+            | NodeKind::MergeAppend(_)
+            | NodeKind::Append { range: Some(_), .. } => {
+                children(kind).into_iter().all(|child| self.only_joins(child))
+            }
+            _ => kind.scanned_range().is_some(),
+        }
+    }
+
+    fn mark_item(&mut self, item: usize, scans: &[Scan], is_searchable: bool) -> SourceMark {
+        let has_heap = |(_, range): &Scan| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
+        if scans.iter().all(has_heap) {
+            let table = match scans {
+                [(_, only)] => self.constant(Datum::Oid(self.scanned_table(*only))),
+                _ => self.column(item, TABLEOID),
+            };
+            return SourceMark {
+                range: item,
+                table,
+                row: MarkedRow::Place(self.column(item, CTID)),
+                is_searchable,
+            };
+        }
+        // The columns alone cannot tell a row of NULLs from no row.
+        let table = self.new_slot();
+        for &(scan, range) in scans {
+            let from = self.constant(Datum::Oid(self.scanned_table(range)));
+            self.node_mut(scan).project.append(Program { steps: [Step::Copy { from, to: table }].into() });
+        }
+        let own = self.columns.iter().filter(|((range, _), _)| *range == item);
+        let mut slots = Vec::from_iter(own.map(|(_, slot)| *slot));
+        slots.sort_unstable();
+        SourceMark { range: item, table, row: MarkedRow::Values(slots), is_searchable }
+    }
+
+    fn scanned_table(&self, range: usize) -> Oid {
+        match self.ranges[range].kind {
+            RangeKind::Relation { relid, .. } => relid,
+            _ => 0,
+        }
+    }
+}

@@ -1,0 +1,435 @@
+//! Subqueries in expressions.
+//!
+//! They are planned when the expression around them is compiled, after every rewriting of that
+//! expression, so that the outer columns in them are the ones that its node delivers.
+
+use crate::builder::Builder;
+use crate::facts::operator_call;
+use crate::node::{NodeId, NodeKind};
+use crate::planner::path;
+use crate::planner::relset::RelSet;
+use crate::program::Value;
+use crate::slot::{Slot, SlotSet};
+use crate::subplan::{HashedKey, SubPlan, SubPlanId, SubPlanKind};
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
+
+impl Builder<'_> {
+    /// The plan of a subquery in an expression. An expression may be compiled several times: as an index condition and
+    /// as its recheck, or for each partition. All of them get the same plan, and so see the same value.
+    pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
+        let key = self.over_parents(link);
+        let mut planned = self.planned_sublinks.get(&link.identity).into_iter().flatten();
+        let id = match planned.find(|(known, _)| *known == key) {
+            Some((_, id)) => *id,
+            None => {
+                let id = self.plan_sublink_anew(link)?;
+                self.planned_sublinks.entry(link.identity).or_default().push((key, id));
+                id
+            }
+        };
+        self.trails.last_mut().expect("there is always a level").push(id);
+        Ok(id)
+    }
+
+    /// The subquery with the columns of partitions and child tables named as their parent's, whose slots they share.
+    fn over_parents(&self, link: &SubLink) -> SubLink {
+        let mut link = link.clone();
+        let mut rename = |node: &mut Expr, _: usize| {
+            if let Expr::Var(var) = node
+                && let Some(columns) = self.inherited.get(&var.rt)
+                && let Some(attno) = columns.parent_attno(var.attno)
+            {
+                (var.rt, var.attno) = (columns.parent, attno);
+            }
+            true
+        };
+        for test in &mut link.tests {
+            test.call
+                .args
+                .iter_mut()
+                .chain([&mut test.left])
+                .for_each(|arg| visit::rewrite(arg, 0, &mut rename));
+        }
+        visit::rewrite_query(&mut link.query, 0, &mut rename);
+        link
+    }
+
+    fn plan_sublink_anew(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
+        // Pulling up moves the range-table entries of this copy of the query; another starts from what the query says.
+        let places = self.places_of(&link.query);
+        self.trails.push(Vec::new());
+        let rows = std::mem::take(&mut self.expression_rows);
+        let planned = self.plan_sublink_level(link);
+        self.expression_rows = rows;
+        self.trails.pop();
+        self.restore_places(&places);
+        planned
+    }
+
+    /// Where each range-table entry of a query, or of one inside it, is in its own level.
+    pub(crate) fn places_of(&self, query: &Query) -> Vec<(usize, usize)> {
+        let mut inside = RelSet::new();
+        own_ranges(query, &mut inside);
+        inside.iter().map(|range| (range, self.local_index[range])).collect()
+    }
+
+    pub(crate) fn restore_places(&mut self, places: &[(usize, usize)]) {
+        places.iter().for_each(|&(range, place)| self.local_index[range] = place);
+    }
+
+    fn plan_sublink_level(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
+        let mut query = link.query.clone();
+        let fraction = match link.kind {
+            SubLinkKind::Exists => {
+                simplify_exists(&mut query);
+                1.0
+            }
+            SubLinkKind::Any | SubLinkKind::All => 0.5,
+            SubLinkKind::Expr | SubLinkKind::Array | SubLinkKind::RowCompare => 0.0,
+        };
+        let outside = outer_columns(&link.query).len();
+        let correlated = outside > 0;
+        self.param_numbers += outside;
+        let planned = self.plan_level(query, fraction)?;
+        let hashed = link.kind == SubLinkKind::Any && !correlated && self.hashable_tests(&link.tests)?;
+        let best = if hashed {
+            path::cheapest_total(&planned.paths)
+        } else {
+            path::cheapest_fractional(&planned.paths, fraction)
+        };
+        let path = best.cloned().ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
+        let root = self.create(&planned.level, &path)?;
+        let columns = self.output_slots(root, &planned)?;
+        let kind = self.sublink_kind(link, root, &columns, hashed)?;
+        let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
+        let is_volatile = crate::planner::inspect::is_volatile_query(&link.query);
+        if is_volatile && correlated {
+            self.read_outer_keys(root, &link.query)?;
+        }
+        let root = if is_read_again && !correlated { self.keeping_rows(root, is_volatile) } else { root };
+        // Subqueries inside it have got their numbers before.
+        self.subplan_numbers += 1;
+        let number = self.subplan_numbers;
+        let param = self.param_numbers;
+        self.param_numbers += usize::from(!correlated);
+        let simple = matches!(link.kind, SubLinkKind::Exists | SubLinkKind::Expr | SubLinkKind::Array);
+        let is_repeatable = correlated
+            && link.kind == SubLinkKind::Expr
+            && link.query.target_list.iter().any(|entry| crate::planner::inspect::has_aggregate(&entry.expr))
+            && !is_volatile;
+        self.subplans.push(SubPlan {
+            root,
+            kind,
+            external: SlotSet::new(),
+            init: simple && !correlated,
+            is_kept: false,
+            dependents: Default::default(),
+            is_repeatable,
+            number,
+            param,
+            columns,
+            tests: link.tests.iter().map(|test| Expr::Call(Box::new(test.call.clone()))).collect(),
+        });
+        Ok(SubPlanId(self.subplans.len() as u32 - 1))
+    }
+
+    /// A sort leaves out a key that is an outer column. Yet `ORDER BY random(), outer.id` has to run for each outer row.
+    fn read_outer_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
+        let (outside, mut read) = (outer_ranges(query), Vec::new());
+        visit::each_query(&mut query.clone(), 0, &mut |query, _| {
+            for key in query.sort.iter().chain(&query.group_by) {
+                crate::planner::inspect::each_var(&query.target_list[key.target].expr, &mut |var| {
+                    if outside.contains(var.rt) {
+                        read.push((Expr::Var(*var), self.new_slot()));
+                    }
+                });
+            }
+        });
+        self.project(root, &read)
+    }
+
+    /// A node that has the rows of this one, and computes them once.
+    pub(crate) fn keeping_rows(&mut self, child: NodeId, is_volatile: bool) -> NodeId {
+        let node = self.node_mut(child);
+        let (estimate, output) = (node.estimate, node.output.clone());
+        let has_them =
+            matches!(node.kind, NodeKind::Sort { .. } | NodeKind::FunctionScan(_) | NodeKind::CteScan(_));
+        // Such a node would still compute its projection again.
+        if !is_volatile && (has_them || !self.ctx.settings.enable_material) {
+            return child;
+        }
+        let material = self.node(NodeKind::Material(child));
+        let node = self.node_mut(material);
+        (node.estimate, node.output) = (estimate, output);
+        material
+    }
+
+    fn sublink_kind(
+        &mut self,
+        link: &SubLink,
+        root: NodeId,
+        columns: &[Slot],
+        hashed: bool,
+    ) -> PgResult<SubPlanKind> {
+        Ok(match link.kind {
+            SubLinkKind::Exists => SubPlanKind::Exists,
+            SubLinkKind::Expr => SubPlanKind::Scalar,
+            SubLinkKind::Array => {
+                let info = self.ctx.env.type_info(link.ty.type_oid)?;
+                let element_type = info.map_or(0, |info| info.elem);
+                let column = link.query.target_list.iter().find(|entry| !entry.junk);
+                let multidim = column.is_some_and(|entry| entry.expr.ty().type_oid == link.ty.type_oid);
+                SubPlanKind::Array { element_type, multidim }
+            }
+            SubLinkKind::Any | SubLinkKind::All | SubLinkKind::RowCompare => {
+                self.compared_kind(link, root, columns, hashed)?
+            }
+        })
+    }
+
+    fn compared_kind(
+        &mut self,
+        link: &SubLink,
+        root: NodeId,
+        columns: &[Slot],
+        hashed: bool,
+    ) -> PgResult<SubPlanKind> {
+        // The left sides are computed once per evaluation; the comparisons read their slots.
+        let lefts: Vec<Expr> = link.tests.iter().map(|test| test.left.clone()).collect();
+        let range = self.computed_range(lefts.clone());
+        let left_slots: Vec<Slot> =
+            (0..lefts.len()).map(|index| self.column(range, index as i16 + 1)).collect();
+        let left = self.compile_all_into(lefts.iter().zip(left_slots.iter().copied()))?;
+        let mut conditions = Vec::with_capacity(link.tests.len());
+        for (index, test) in link.tests.iter().enumerate() {
+            let mut call = test.call.clone();
+            call.args[0] = self.computed_var(range, index);
+            conditions.push(call);
+        }
+        if hashed {
+            let keys = self.hashed_keys(&conditions, root, &left_slots, columns)?;
+            let test = self.keys_test(conditions, &keys)?;
+            return Ok(SubPlanKind::HashedAny { left, keys, test, unknown_is_false: false });
+        }
+        let test = self.row_test(&conditions, columns)?;
+        Ok(match link.kind {
+            SubLinkKind::RowCompare => SubPlanKind::RowCompare { left, left_slots, test },
+            kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left, left_slots, test },
+        })
+    }
+
+    /// Compiles the comparison of the left sides with one row of the subquery.
+    fn row_test(&mut self, conditions: &[Call], columns: &[Slot]) -> PgResult<Value> {
+        let mut calls = Vec::with_capacity(conditions.len());
+        for (call, &column) in conditions.iter().zip(columns) {
+            let mut expr = Expr::Call(Box::new(call.clone()));
+            crate::planner::inspect::replace_case_test(&mut expr, &mut |ty| {
+                let range = self.computed_range(vec![Expr::CaseTest(ty)]);
+                self.columns.insert((range, 1), column);
+                self.computed_var(range, 0)
+            });
+            calls.push(expr);
+        }
+        let test = match symbol(&conditions[0]) {
+            _ if calls.len() == 1 => calls.remove(0),
+            "<>" => Expr::Or(calls),
+            "<" => self.row_order(calls, RowCompareOp::Less)?,
+            "<=" => self.row_order(calls, RowCompareOp::LessEqual)?,
+            ">" => self.row_order(calls, RowCompareOp::Greater)?,
+            ">=" => self.row_order(calls, RowCompareOp::GreaterEqual)?,
+            _ => Expr::And(calls),
+        };
+        self.compile(&test)
+    }
+
+    /// The comparison of two rows by their first fields that differ, with the equalities of the operators' families.
+    fn row_order(&self, fields: Vec<Expr>, op: RowCompareOp) -> PgResult<Expr> {
+        const EQUAL: u8 = 3;
+        let catalog = self.ctx.catalog;
+        let (mut calls, mut equalities) = (Vec::new(), Vec::new());
+        for field in fields {
+            let Expr::Call(call) = field else { unreachable!("fields are compared by calls") };
+            let CallForm::Operator { oid, .. } = call.form else { unreachable!("and these are operators") };
+            let equal = match catalog.btree_members(oid)?.first() {
+                Some(of) => catalog.btree_operator(of.family, EQUAL, of.left_type, of.right_type)?,
+                None => 0,
+            };
+            let (left, right) = (call.args[0].clone(), call.args[1].clone());
+            let Some(Expr::Call(equality)) =
+                operator_call(catalog, equal, left, right, call.input_collation)?
+            else {
+                return Err(redoubt_analyze::not_a_row_comparison(symbol(&call)));
+            };
+            equalities.push(*equality);
+            calls.push(*call);
+        }
+        Ok(Expr::RowCompare { calls, equalities, op })
+    }
+
+    /// Compiles the comparison of the left sides with the keys of one row of the hash table, which are what the
+    /// operators compare: the subquery's columns after their casts.
+    fn keys_test(&mut self, conditions: Vec<Call>, keys: &[HashedKey]) -> PgResult<Value> {
+        let mut calls = Vec::with_capacity(conditions.len());
+        for (mut call, key) in conditions.into_iter().zip(keys) {
+            let range = self.computed_range(vec![Expr::CaseTest(call.args[1].ty())]);
+            self.columns.insert((range, 1), key.right);
+            call.args[1] = self.computed_var(range, 0);
+            calls.push(Expr::Call(Box::new(call)));
+        }
+        let test = if calls.len() == 1 { calls.remove(0) } else { Expr::And(calls) };
+        self.compile(&test)
+    }
+
+    fn hashed_keys(
+        &mut self,
+        conditions: &[Call],
+        root: NodeId,
+        lefts: &[Slot],
+        columns: &[Slot],
+    ) -> PgResult<Vec<HashedKey>> {
+        let mut keys = Vec::with_capacity(conditions.len());
+        for ((call, &left), &column) in conditions.iter().zip(lefts).zip(columns) {
+            let CallForm::Operator { oid, .. } = call.form else {
+                return Err(PgError::internal("a subquery comparison is an operator"));
+            };
+            let right = self.compile_with_test(&call.args[1], column)?;
+            self.node_mut(root).project.append(right.program);
+            let (left_type, right_type) = (call.args[0].ty().type_oid, call.args[1].ty().type_oid);
+            let equality = self.key_equality(oid, left_type, right_type, call.input_collation)?;
+            keys.push(HashedKey { left, right: right.slot, equality });
+        }
+        Ok(keys)
+    }
+
+    /// Whether the comparisons can be answered by a hash table: hashable, strict operators.
+    pub(crate) fn hashable_tests(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
+        for test in tests {
+            let CallForm::Operator { oid, .. } = test.call.form else { return Ok(false) };
+            let hashable = self.resolve_equality(&test.call, oid)?.is_some_and(|equality| equality.hashable);
+            if !hashable || !test.call.strict {
+                return Ok(false);
+            }
+        }
+        Ok(!tests.is_empty())
+    }
+}
+
+/// An EXISTS subquery only needs to know whether there is a row: its targets and order do not
+/// matter (`simplify_EXISTS_query`).
+pub(crate) fn simplify_exists(query: &mut Query) {
+    let plain = query.command == CommandType::Select
+        && query.set_operation.is_none()
+        && !query.has_aggs
+        && query.grouping_sets.is_none()
+        && query.windows.is_empty()
+        && !query.has_target_srfs
+        && query.having.is_none()
+        && query.limit_offset.is_none()
+        && query.row_marks.is_empty();
+    if !plain {
+        return;
+    }
+    if !query.limit_count.as_ref().is_none_or(lets_a_row_pass) {
+        return;
+    }
+    query.limit_count = None;
+    query.target_list.clear();
+    query.group_by.clear();
+    query.distinct = None;
+    query.sort.clear();
+}
+
+/// Whether a LIMIT is known not to be zero. Its casts are not folded yet.
+fn lets_a_row_pass(limit: &Expr) -> bool {
+    const INT4_TO_INT8: Oid = 481;
+    match limit {
+        Expr::Const { value, .. } => matches!(value, Datum::Null | Datum::Int4(1..) | Datum::Int8(1..)),
+        Expr::Call(cast) if cast.proc_oid == INT4_TO_INT8 => lets_a_row_pass(&cast.args[0]),
+        _ => false,
+    }
+}
+
+/// Range-table entries outside of the query that it refers to.
+pub(crate) fn outer_ranges(query: &Query) -> RelSet {
+    let mut inside = RelSet::new();
+    own_ranges(query, &mut inside);
+    let mut outside = RelSet::new();
+    visit::visit_query(query, 0, &mut |expr, _| {
+        if let Expr::Var(var) = expr
+            && !inside.contains(var.rt)
+        {
+            outside.insert(var.rt);
+        }
+        true
+    });
+    outside
+}
+
+/// The columns from outside that the query refers to, each once.
+pub(crate) fn outer_columns(query: &Query) -> Vec<Expr> {
+    let outside = outer_ranges(query);
+    let mut known: Vec<(usize, i16)> = Vec::new();
+    let mut columns = Vec::new();
+    visit::visit_query(query, 0, &mut |expr, _| {
+        if let Expr::Var(var) = expr {
+            let column = (var.rt, var.attno);
+            if outside.contains(var.rt) && !known.contains(&column) {
+                known.push(column);
+                columns.push(expr.clone());
+            }
+        }
+        true
+    });
+    columns
+}
+
+/// All range-table entries of a query and of the queries in it.
+fn own_ranges(query: &Query, into: &mut RelSet) {
+    fn from_item(item: &FromItem, into: &mut RelSet) {
+        match item {
+            FromItem::Rte(range) => into.insert(*range),
+            FromItem::Join { left, right, rt, .. } => {
+                into.insert(*rt);
+                from_item(left, into);
+                from_item(right, into);
+            }
+        }
+    }
+    fn set_operation(tree: &SetOperation, into: &mut RelSet) {
+        match tree {
+            SetOperation::Leaf(range) => into.insert(*range),
+            SetOperation::Node { left, right, .. } => {
+                set_operation(left, into);
+                set_operation(right, into);
+            }
+        }
+    }
+    query.jointree.items.iter().for_each(|item| from_item(item, into));
+    query.result_relation.iter().for_each(|range| into.insert(*range));
+    if let Some(tree) = &query.set_operation {
+        set_operation(tree, into);
+    }
+    for entry in &query.rtable {
+        if let RteKind::Subquery(inner) = &entry.kind {
+            own_ranges(inner, into);
+        }
+    }
+    visit::visit_query(query, 0, &mut |expr, depth| {
+        if let Expr::SubLink(link) = expr
+            && depth == 0
+        {
+            own_ranges(&link.query, into);
+        }
+        depth == 0
+    });
+}
+
+pub(crate) fn symbol(call: &Call) -> &str {
+    match &call.form {
+        CallForm::Operator { symbol, .. } => symbol,
+        _ => "",
+    }
+}

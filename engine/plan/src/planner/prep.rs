@@ -1,0 +1,18 @@
+//! Rewrites of the query tree, before anything is costed.
+
+pub(crate) mod anti_joins;
+pub(crate) mod common_conjuncts;
+pub(crate) mod expand;
+pub(crate) mod fold;
+pub(crate) mod grouped_subquery;
+pub(crate) mod grouping_keys;
+pub(crate) mod modify_targets;
+pub(crate) mod outer_joins;
+pub(crate) mod placeholder;
+pub(crate) mod prepare;
+pub(crate) mod pullup;
+pub(crate) mod pushdown;
+pub(crate) mod range_bounds;
+pub(crate) mod row_lists;
+pub(crate) mod sublink_joins;
+pub(crate) mod virtual_columns;

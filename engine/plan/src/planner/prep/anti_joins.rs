@@ -1,0 +1,63 @@
+//! `a LEFT JOIN b ON a.x = b.y WHERE b.y IS NULL` is an anti join, which stops at a row's first match.
+
+use super::pullup::each_qual;
+use crate::join::JoinType;
+use crate::planner::inspect;
+use crate::planner::level::{JoinTree, LevelPlanner};
+use redoubt_analyze::query::{Expr, Var};
+
+impl LevelPlanner<'_, '_> {
+    /// `mentions` counts the references to each relation.
+    pub(crate) fn find_anti_joins(&self, tree: &mut JoinTree, mentions: &mut [usize]) {
+        match tree {
+            JoinTree::Rel(_) => {}
+            JoinTree::Join { left, right, .. } => {
+                self.find_anti_joins(left, mentions);
+                self.find_anti_joins(right, mentions);
+            }
+            JoinTree::From { items, quals } => {
+                quals.retain(|qual| {
+                    let Expr::IsNull { arg, negated: false, row: false } = qual else { return true };
+                    let Expr::Var(column) = &**arg else { return true };
+                    let is_implied = items.iter_mut().any(|item| self.make_anti_join(item, column, mentions));
+                    mentions[column.rt] -= usize::from(is_implied);
+                    !is_implied
+                });
+                items.iter_mut().for_each(|item| self.find_anti_joins(item, mentions));
+            }
+        }
+    }
+
+    /// Looks for a left join in which no match has NULL in the column, and whose right side nothing else reads.
+    fn make_anti_join(&self, tree: &mut JoinTree, column: &Var, mentions: &[usize]) -> bool {
+        let (join, left, right, quals) = match tree {
+            JoinTree::Rel(_) | JoinTree::Join { join: JoinType::Full, .. } => return false,
+            JoinTree::From { items, .. } => {
+                return items.iter_mut().any(|item| self.make_anti_join(item, column, mentions));
+            }
+            JoinTree::Join { join, left, right, quals } => (join, left, right, quals),
+        };
+        let tables = right.relids();
+        match join {
+            _ if !tables.contains(column.rt) => return self.make_anti_join(left, column, mentions),
+            JoinType::Inner => return self.make_anti_join(right, column, mentions),
+            JoinType::Left => {}
+            _ => return false,
+        }
+        let mut own = vec![column.rt];
+        let mut count = |qual: &mut Expr| inspect::each_var(qual, &mut |var| own.push(var.rt));
+        quals.iter_mut().for_each(&mut count);
+        each_qual(right, &mut count);
+        let is_private = |range: usize| {
+            mentions[range] == own.iter().filter(|of| **of == range).count()
+                && !self.query.rtable[self.builder.local_index[range]].lateral
+        };
+        let is_column = |var: &Var| (var.rt, var.attno) == (column.rt, column.attno);
+        let is_anti = tables.iter().all(is_private)
+            && quals.iter().any(|qual| inspect::rejects_nulls(qual, &is_column));
+        if is_anti {
+            *join = JoinType::Anti;
+        }
+        is_anti
+    }
+}

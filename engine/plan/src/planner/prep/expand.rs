@@ -1,0 +1,137 @@
+//! Calls of built-in functions in language SQL, replaced by what their bodies compute.
+//!
+//! A body without FROM becomes an expression, as PostgreSQL's `inline_function` has it
+//! (src/backend/optimizer/util/clauses.c). One with FROM becomes a scalar subquery, where
+//! PostgreSQL would call its executor for each row: the result is the same, and the planner sees
+//! through it.
+
+use crate::builder::Builder;
+use crate::facts::{PlannerContext, SqlBody};
+use crate::planner::inspect;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit::{self, put_argument};
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+
+/// Expands every call in a statement, before anything else is done to it.
+pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
+    let mut failure = None;
+    visit::rewrite_query(query, 0, &mut |node, _| {
+        if failure.is_none()
+            && let Expr::Call(call) = node
+            && call.function.is_none()
+            && !call.returns_set
+        {
+            match expand(call, ctx) {
+                // The walk goes on into what has come in the call's place.
+                Ok(Some(expanded)) => *node = expanded,
+                Ok(None) => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.is_none()
+    });
+    failure.map_or(Ok(()), Err)
+}
+
+fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
+    let types: Vec<_> = call.args.iter().map(|arg| arg.ty().type_oid).collect();
+    let Some(mut body) = ctx.catalog.sql_body(call.proc_oid, &types)? else { return Ok(None) };
+    let simple = body.query.is_expression();
+    if !arguments_may_move(call, &mut body, simple) {
+        return Ok(None);
+    }
+    let needs_guard =
+        body.strict && !(simple && is_strict_in(&body.query.target_list[0].expr, call.args.len()));
+    // A call that returns a set may stand neither in a CASE nor in another query.
+    if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
+        return Ok(None);
+    }
+    let value = if simple {
+        let mut value = body.query.target_list.swap_remove(0).expr;
+        visit::rewrite(&mut value, 0, &mut |node, depth| put_argument(node, depth, &call.args));
+        value
+    } else {
+        let mut query = body.query;
+        // A function's value is the first row's, whereas a subquery may have no second one.
+        if query.limit_count.is_none() {
+            let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
+            query.limit_count = Some(Expr::Const { value: Datum::Int8(1), ty });
+        }
+        visit::rewrite_query(&mut query, 1, &mut |node, depth| put_argument(node, depth, &call.args));
+        Expr::SubLink(Box::new(SubLink {
+            identity: Default::default(),
+            kind: SubLinkKind::Expr,
+            query,
+            tests: Vec::new(),
+            ty: call.ty,
+            assignment: None,
+        }))
+    };
+    let mut value = value.labelled(call.ty);
+    // The function itself reports what is wrong with constants, and says where.
+    if simple && call.volatility == 'i' && fails_at_once(call, &mut value, ctx)? {
+        return Ok(None);
+    }
+    Ok(Some(if needs_guard { guarded(value, call) } else { value }))
+}
+
+/// An argument that is volatile must be evaluated once; one with a subquery, or inside of one, is left
+/// where it is unless that is certain to mean the same.
+fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
+    let mut uses = vec![0_usize; call.args.len()];
+    visit::visit_query(&body.query, 0, &mut |node, _| {
+        if let Expr::Param { number, .. } = node
+            && let Some(count) = uses.get_mut(*number - 1)
+        {
+            *count += 1;
+        }
+        true
+    });
+    call.args.iter().zip(uses).all(|(arg, uses)| {
+        let volatile = inspect::is_volatile(arg);
+        let nested = visit::any(arg, &mut |node, _| {
+            matches!(
+                node,
+                Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::WindowFunc(_)
+            )
+        });
+        (!volatile || (simple && uses == 1 && !body.strict)) && (!nested || (simple && uses <= 1))
+    })
+}
+
+/// Whether the value is certainly NULL when any of the parameters is.
+fn is_strict_in(value: &Expr, params: usize) -> bool {
+    (1..=params).all(|null| {
+        inspect::yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == null))
+    })
+}
+
+/// `CASE WHEN any argument is null THEN NULL ELSE value END`.
+fn guarded(value: Expr, call: &Call) -> Expr {
+    let tests: Vec<Expr> = call
+        .args
+        .iter()
+        .filter(|arg| !matches!(arg, Expr::Const { value, .. } if !value.is_null()))
+        .map(|arg| Expr::IsNull { arg: Box::new(arg.clone()), negated: false, row: false })
+        .collect();
+    let condition = match tests.len() {
+        0 => return value,
+        1 => tests.into_iter().next().expect("there is one"),
+        _ => Expr::Or(tests),
+    };
+    let nothing = Expr::Const { value: Datum::Null, ty: call.ty };
+    Expr::Case { arg: None, whens: vec![(condition, nothing)], otherwise: Box::new(value), ty: call.ty }
+}
+
+fn fails_at_once(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
+    let is_constant =
+        |arg| !visit::any(arg, &mut |node, _| !matches!(node, Expr::Const { .. } | Expr::Call(_)));
+    if !call.args.iter().all(is_constant) {
+        return Ok(false);
+    }
+    match Builder::new(ctx).fold(value) {
+        Err(error) if error.code() == redoubt_error::code::QUERY_CANCELED => Err(error),
+        folded => Ok(folded.is_err()),
+    }
+}

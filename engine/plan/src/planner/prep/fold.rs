@@ -1,0 +1,564 @@
+//! Constant folding: calls of immutable functions on constants are made while planning, and
+//! conditions that are decided disappear.
+//!
+//! After `eval_const_expressions` in PostgreSQL's src/backend/optimizer/util/clauses.c, with its
+//! rules on what is evaluated early: in a CASE, conditions are folded in order, branches behind a
+//! constant-true condition or under a constant-false one are dropped unseen, and an error in a
+//! branch that remains is raised now.
+
+use crate::builder::Builder;
+use crate::planner::inspect::replace_case_test;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::{ArrayValue, CallContext, Datum, builtin_type, io, types};
+use std::sync::Arc;
+
+impl Builder<'_> {
+    /// Folds the expressions of one query level; subqueries are folded when they are planned.
+    pub(crate) fn fold_query(&self, query: &mut Query) -> PgResult<()> {
+        for entry in &mut query.rtable {
+            match &mut entry.kind {
+                RteKind::Function { functions, .. } => {
+                    functions.iter_mut().try_for_each(|function| self.fold(&mut function.call))?;
+                }
+                RteKind::Values(rows) => rows.iter_mut().flatten().try_for_each(|value| self.fold(value))?,
+                _ => {}
+            }
+        }
+        for entry in query.target_list.iter_mut().chain(&mut query.returning) {
+            self.fold(&mut entry.expr)?;
+        }
+        for step in &mut query.merge {
+            self.fold_option(&mut step.condition)?;
+            step.assigned.iter_mut().try_for_each(|entry| self.fold(&mut entry.expr))?;
+        }
+        query.view_checks.iter_mut().try_for_each(|check| self.fold(&mut check.condition))?;
+        for item in &mut query.jointree.items {
+            self.fold_from_item(item)?;
+        }
+        query.jointree.quals.iter_mut().try_for_each(|quals| self.fold_condition(quals))?;
+        for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
+            self.fold_option(expr)?;
+        }
+        // A row that is a key of grouping sets becomes NULL, and its columns do not.
+        if query.grouping_sets.is_none() {
+            let targets = query.target_list.iter_mut().map(|entry| &mut entry.expr);
+            targets.chain(&mut query.having).for_each(fields_to_columns);
+        }
+        for window in &mut query.windows {
+            for bound in [&mut window.frame.start, &mut window.frame.end] {
+                if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
+                    self.fold(offset)?;
+                }
+            }
+        }
+        if let Some(conflict) = &mut query.on_conflict {
+            conflict.set.iter_mut().try_for_each(|entry| self.fold(&mut entry.expr))?;
+            self.fold_option(&mut conflict.where_clause)?;
+        }
+        Ok(())
+    }
+
+    fn fold_option(&self, expr: &mut Option<Expr>) -> PgResult<()> {
+        expr.as_mut().map_or(Ok(()), |expr| self.fold(expr))
+    }
+
+    fn fold_from_item(&self, item: &mut FromItem) -> PgResult<()> {
+        if let FromItem::Join { left, right, quals, .. } = item {
+            self.fold_from_item(left)?;
+            self.fold_from_item(right)?;
+            quals.iter_mut().try_for_each(|quals| self.fold_condition(quals))?;
+        }
+        Ok(())
+    }
+
+    /// Folds an expression in place.
+    ///
+    /// # Errors
+    /// Those of the calls that are made.
+    pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
+        let collation = expr.ty().collation;
+        self.fold_sql_value(expr)?;
+        self.fold_node(expr)?;
+        // The part that gave the collation may be gone.
+        if expr.ty().collation != collation {
+            *expr = std::mem::replace(expr, bool_const(false)).under(collation);
+        }
+        Ok(())
+    }
+
+    fn fold_node(&self, expr: &mut Expr) -> PgResult<()> {
+        match expr {
+            Expr::Case { .. } => return self.fold_case(expr),
+            Expr::Coalesce { .. } => return self.fold_coalesce(expr),
+            Expr::And(_) | Expr::Or(_) => return self.fold_connective(expr),
+            _ => {}
+        }
+        self.fold_children(expr)?;
+        let folded = match expr {
+            Expr::Call(call) => self.simplify_call(call)?,
+            Expr::Param { number, ty } => {
+                let value = self.ctx.params.and_then(|params| params.get(*number - 1));
+                value.map(|value| Expr::Const { value: value.clone(), ty: *ty })
+            }
+            Expr::Relabel { arg, ty, .. } => match &**arg {
+                Expr::Const { value, .. }
+                    if !self.ctx.catalog.has_constraints(ty.type_oid)?
+                        && self.is_plain_label(ty.type_oid)? =>
+                {
+                    let value = crate::relabel::relabel(value.clone(), ty.type_oid);
+                    Some(Expr::Const { value, ty: *ty })
+                }
+                _ => None,
+            },
+            // The analyzer labels constants without looking at them.
+            Expr::Const { value, ty } if matches!(value, Datum::Int4(_) | Datum::Oid(_)) => {
+                let (value, ty) = (crate::relabel::relabel(value.clone(), ty.type_oid), *ty);
+                Some(Expr::Const { value, ty })
+            }
+            Expr::Collate { arg, collation, .. } => match &**arg {
+                Expr::Const { value, ty } => Some(Expr::Const {
+                    value: value.clone(),
+                    ty: ColumnType { collation: *collation, ..*ty },
+                }),
+                _ => None,
+            },
+            Expr::CoerceViaIo { arg, ty, .. } => self.fold_via_text(arg, *ty)?,
+            Expr::Not(arg) => fold_not(arg),
+            Expr::FieldSelect { arg, field, ty, .. } => fold_field(arg, *field as usize - 1, *ty),
+            Expr::ArrayCoerce { arg, element, ty } => self.fold_array_cast(arg, element, *ty)?,
+            Expr::Distinct { equality, negated } => {
+                self.fold_not_distinct(equality)?.map(|same| bool_const(same == *negated))
+            }
+            Expr::NullIf { equality, ty } => self.fold_not_distinct(equality)?.map(|same| match same {
+                true => Expr::Const { value: Datum::Null, ty: *ty },
+                false => equality.args[0].clone(),
+            }),
+            Expr::ScalarArrayOp { call, any }
+                if call.args.iter().all(|arg| matches!(arg, Expr::Const { .. })) =>
+            {
+                self.fold_list(call, *any)?
+            }
+            Expr::IsNull { arg, negated, row: false } => match &**arg {
+                Expr::Const { value, .. } => Some(bool_const(value.is_null() != *negated)),
+                _ => None,
+            },
+            Expr::BooleanTest { arg, value, negated } => match &**arg {
+                Expr::Const { value: Datum::Bool(known), .. } => {
+                    Some(bool_const((*value == Some(*known)) != *negated))
+                }
+                Expr::Const { value: Datum::Null, .. } => Some(bool_const(value.is_none() != *negated)),
+                _ => None,
+            },
+            Expr::Array { elements, element_type, multidim: false, ty } => {
+                fold_array(elements, *element_type, *ty)
+            }
+            Expr::ScalarArrayOp { call, .. } => {
+                // An empty array decides, whatever the other side is.
+                let has_elements = matches!(&call.args[1], Expr::Const { value: Datum::Array(array), .. }
+                    if !array.elems.is_empty());
+                let is_null = is_null_const(&call.args[1]) || has_elements && is_null_const(&call.args[0]);
+                (call.strict && is_null).then(|| Expr::Const { value: Datum::Null, ty: BOOL_TYPE })
+            }
+            _ => None,
+        };
+        if let Some(folded) = folded {
+            *expr = folded;
+        }
+        Ok(())
+    }
+
+    /// Folds a condition of WHERE or ON, where NULL is as good as false. NOT moves inward.
+    pub(crate) fn fold_condition(&self, condition: &mut Expr) -> PgResult<()> {
+        self.fold(condition)?;
+        fields_to_columns(condition);
+        if self.simplify_condition(condition)? {
+            self.fold(condition)?;
+        }
+        Ok(())
+    }
+
+    /// Says whether anything changed.
+    fn simplify_condition(&self, condition: &mut Expr) -> PgResult<bool> {
+        if let Expr::Or(arms) = condition
+            && let Some(list) = self.as_list(arms)?
+        {
+            *condition = list;
+            return Ok(true);
+        }
+        let simpler = match condition {
+            Expr::And(args) | Expr::Or(args) => {
+                return args
+                    .iter_mut()
+                    .try_fold(false, |changed, arg| Ok(self.simplify_condition(arg)? || changed));
+            }
+            Expr::Const { value: Datum::Null, .. } => Some(bool_const(false)),
+            Expr::Not(arg) => self.negated(arg)?,
+            Expr::Call(call) => self.range_as_bounds(call)?,
+            _ => None,
+        };
+        let Some(simpler) = simpler else { return Ok(false) };
+        *condition = simpler;
+        self.simplify_condition(condition)?;
+        Ok(true)
+    }
+
+    /// A long `x = 1 OR x = 2 OR ...` as `x = ANY (...)`, which is hashed.
+    fn as_list(&self, arms: &[Expr]) -> PgResult<Option<Expr>> {
+        const MIN_ARMS: usize = 16;
+        let Some((first, operator)) =
+            arms.get(MIN_ARMS - 1).and_then(crate::planner::conditions::clause::operator_of)
+        else {
+            return Ok(None);
+        };
+        let element = first.args[1].ty();
+        let value_of = |arm: &Expr| {
+            let (call, _) = crate::planner::conditions::clause::operator_of(arm)
+                .filter(|(_, other)| *other == operator)?;
+            (call.args[0] == first.args[0] && call.args[1].ty() == element).then(|| call.args[1].clone())
+        };
+        let values: Option<Vec<Expr>> = arms.iter().map(value_of).collect();
+        let (Some(values), Some(type_oid)) = (values, self.ctx.catalog.array_type(element.type_oid)?) else {
+            return Ok(None);
+        };
+        let is_equality = crate::planner::plan::sublink::symbol(first) == "="
+            && !crate::planner::inspect::is_volatile(&first.args[0]);
+        let array =
+            fold_array(&values, element.type_oid, ColumnType { type_oid, ..element }).filter(|_| is_equality);
+        Ok(array.map(|array| Expr::ScalarArrayOp {
+            call: Box::new(Call { args: vec![first.args[0].clone(), array], ..first.clone() }),
+            any: true,
+        }))
+    }
+
+    /// The opposite of a condition, if it can be said without NOT in front.
+    fn negated(&self, condition: &Expr) -> PgResult<Option<Expr>> {
+        let each = |args: &[Expr]| args.iter().map(|arg| Expr::Not(Box::new(arg.clone()))).collect();
+        Ok(match (condition, crate::planner::conditions::clause::operator_of(condition)) {
+            (Expr::And(args), _) => Some(Expr::Or(each(args))),
+            (Expr::Or(args), _) => Some(Expr::And(each(args))),
+            // The privilege to call a user's negator has not been checked.
+            (_, Some((call, operator))) if call.function.is_some() => {
+                let negator = self.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.negator);
+                let (left, right) = (call.args[0].clone(), call.args[1].clone());
+                crate::facts::operator_call(self.ctx.catalog, negator, left, right, call.input_collation)?
+            }
+            _ => fold_not(condition),
+        })
+    }
+
+    /// Whether a constant can take this type without the conversion that a user's base type may need.
+    fn is_plain_label(&self, type_oid: redoubt_functions::Oid) -> PgResult<bool> {
+        Ok(builtin_type(type_oid).is_some()
+            || self.ctx.env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd'))
+    }
+
+    /// Whether the two constants of an equality are not distinct.
+    fn fold_not_distinct(&self, equality: &Call) -> PgResult<Option<bool>> {
+        let [Expr::Const { value: a, .. }, Expr::Const { value: b, .. }] = &equality.args[..] else {
+            return Ok(None);
+        };
+        if a.is_null() || b.is_null() {
+            return Ok(Some(a.is_null() && b.is_null()));
+        }
+        Ok(self
+            .fold_call(equality)?
+            .and_then(|equal| crate::planner::inspect::constant_bool(&equal).flatten()))
+    }
+
+    /// `constant op ANY|ALL (constant)`.
+    fn fold_list(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
+        if is_null_const(&call.args[1]) {
+            return Ok(Some(Expr::Const { value: Datum::Null, ty: BOOL_TYPE }));
+        }
+        let Some(calls) = crate::planner::inspect::element_calls(call) else { return Ok(None) };
+        let calls = calls.map(|call| Expr::Call(Box::new(call))).collect();
+        let mut all = if any { Expr::Or(calls) } else { Expr::And(calls) };
+        self.fold(&mut all)?;
+        Ok(matches!(all, Expr::Const { .. }).then_some(all))
+    }
+
+    fn fold_array_cast(&self, arg: &Expr, element: &Expr, ty: ColumnType) -> PgResult<Option<Expr>> {
+        let Expr::Const { value: Datum::Array(array), ty: from } = arg else { return Ok(None) };
+        let Some(info) = self.ctx.env.type_info(ty.type_oid)? else { return Ok(None) };
+        let mut elems = Vec::with_capacity(array.elems.len());
+        for value in &array.elems {
+            let mut cast = element.clone();
+            let ty = ColumnType { type_oid: array.elem_type, ..*from };
+            replace_case_test(&mut cast, &mut |_| Expr::Const { value: value.clone(), ty });
+            self.fold(&mut cast)?;
+            let Expr::Const { value, .. } = cast else { return Ok(None) };
+            elems.push(value);
+        }
+        let array = ArrayValue { elem_type: info.elem, dims: array.dims.clone(), elems };
+        Ok(Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty }))
+    }
+
+    fn fold_children(&self, expr: &mut Expr) -> PgResult<()> {
+        let mut result = Ok(());
+        visit::children_mut(expr, &mut |child| {
+            if result.is_ok() {
+                result = self.fold(child);
+            }
+        });
+        result
+    }
+
+    fn simplify_call(&self, call: &Call) -> PgResult<Option<Expr>> {
+        let has_column = |arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(_)));
+        match self.fold_call(call)? {
+            // Outside of conditions, an expression over columns may be the key of a grouping or of an index.
+            None => Ok(self.range_as_bounds(call)?.filter(|_| !call.args.iter().any(has_column))),
+            folded => Ok(folded),
+        }
+    }
+
+    fn fold_call(&self, call: &Call) -> PgResult<Option<Expr>> {
+        if call.returns_set || !call.args.iter().all(|arg| matches!(arg, Expr::Const { .. })) {
+            let null = call.strict && !call.returns_set && call.args.iter().any(is_null_const);
+            return Ok(
+                (null && call.volatility != 'v').then(|| Expr::Const { value: Datum::Null, ty: call.ty })
+            );
+        }
+        let is_fixed = call.volatility == 'i' || call.volatility == 's' && self.folds_stable.get();
+        if !is_fixed || call.ty.type_oid == types::RECORD {
+            return Ok(None);
+        }
+        if call.strict && call.args.iter().any(is_null_const) {
+            return Ok(Some(Expr::Const { value: Datum::Null, ty: call.ty }));
+        }
+        let Some(function) = self.function_to_fold(call)? else { return Ok(None) };
+        let args: Vec<Datum> = call
+            .args
+            .iter()
+            .map(|arg| match arg {
+                Expr::Const { value, .. } => value.clone(),
+                _ => unreachable!("all arguments are constants"),
+            })
+            .collect();
+        let mut context = CallContext::new(self.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
+        context.function = call.proc_oid;
+        context.collation = call.input_collation;
+        context.variadic = call.variadic;
+        let value = crate::relabel::relabel(function(&context, &args)?, call.ty.type_oid);
+        Ok(Some(Expr::Const { value, ty: call.ty }))
+    }
+
+    /// A cast by way of text whose two halves are immutable.
+    fn fold_via_text(&self, arg: &Expr, ty: ColumnType) -> PgResult<Option<Expr>> {
+        let Expr::Const { value, ty: from } = arg else { return Ok(None) };
+        if value.is_null() {
+            return Ok(Some(Expr::Const { value: Datum::Null, ty }));
+        }
+        // The constraints of a domain may call a user's functions.
+        let is_estimated = self.folds_stable.get()
+            && (builtin_type(ty.type_oid).is_some()
+                || self.ctx.env.type_info(ty.type_oid)?.is_some_and(|info| info.typtype == 'e'));
+        if !(is_estimated || has_immutable_text(from.type_oid) && has_immutable_text(ty.type_oid)) {
+            return Ok(None);
+        }
+        let mut text = Vec::new();
+        io::output(value, from.type_oid, self.ctx.env, &mut text)?;
+        let text = String::from_utf8_lossy(&text);
+        let value = io::input(ty.type_oid, ty.typmod, &text, self.ctx.env)?;
+        Ok(Some(Expr::Const { value, ty }))
+    }
+
+    fn fold_sql_value(&self, expr: &mut Expr) -> PgResult<()> {
+        if let Expr::SqlValue { function, ty } = *expr
+            && self.folds_stable.get()
+            && let Some(value) = self.current_value(function)?
+        {
+            *expr = Expr::Const { value, ty };
+        }
+        Ok(())
+    }
+
+    fn fold_case(&self, expr: &mut Expr) -> PgResult<()> {
+        let Expr::Case { arg, whens, otherwise, ty } = expr else { unreachable!("only called on CASE") };
+        if let Some(arg) = arg {
+            self.fold(arg)?;
+        }
+        let constant = match arg.as_deref() {
+            Some(value @ Expr::Const { .. }) => Some(value.clone()),
+            _ => None,
+        };
+        let mut kept = Vec::with_capacity(whens.len());
+        let mut decided = None;
+        for (mut condition, mut result) in std::mem::take(whens) {
+            if let Some(constant) = &constant {
+                replace_case_test(&mut condition, &mut |_| constant.clone());
+            }
+            self.fold(&mut condition)?;
+            match crate::planner::inspect::constant_bool(&condition) {
+                Some(Some(true)) => {
+                    self.fold(&mut result)?;
+                    decided = Some(result);
+                    break;
+                }
+                Some(_) => {}
+                None => {
+                    self.fold(&mut result)?;
+                    kept.push((condition, result));
+                }
+            }
+        }
+        match decided {
+            Some(result) => **otherwise = result,
+            None => self.fold(otherwise)?,
+        }
+        if kept.is_empty() {
+            let result = std::mem::replace(&mut **otherwise, Expr::Const { value: Datum::Null, ty: *ty });
+            *expr = result;
+        } else {
+            *whens = kept;
+        }
+        Ok(())
+    }
+
+    fn fold_coalesce(&self, expr: &mut Expr) -> PgResult<()> {
+        let Expr::Coalesce { args, ty } = expr else { unreachable!("only called on COALESCE") };
+        let mut kept = Vec::with_capacity(args.len());
+        for mut arg in std::mem::take(args) {
+            self.fold(&mut arg)?;
+            match &arg {
+                Expr::Const { value: Datum::Null, .. } => {}
+                Expr::Const { .. } => {
+                    kept.push(arg);
+                    break;
+                }
+                _ => kept.push(arg),
+            }
+        }
+        *expr = match kept.len() {
+            0 => Expr::Const { value: Datum::Null, ty: *ty },
+            1 => kept.remove(0),
+            _ => Expr::Coalesce { args: kept, ty: *ty },
+        };
+        Ok(())
+    }
+
+    /// AND and OR: nested ones are flattened, decided arguments dropped, a deciding one ends it.
+    fn fold_connective(&self, expr: &mut Expr) -> PgResult<()> {
+        let and = matches!(expr, Expr::And(_));
+        let (Expr::And(args) | Expr::Or(args)) = expr else { unreachable!("only called on AND and OR") };
+        let mut kept = Vec::with_capacity(args.len());
+        let mut unknown = false;
+        let mut pending: Vec<Expr> = std::mem::take(args);
+        pending.reverse();
+        while let Some(mut arg) = pending.pop() {
+            match arg {
+                Expr::And(inner) if and => pending.extend(inner.into_iter().rev()),
+                Expr::Or(inner) if !and => pending.extend(inner.into_iter().rev()),
+                _ => {
+                    self.fold(&mut arg)?;
+                    match arg {
+                        Expr::And(inner) if and => kept.extend(inner),
+                        Expr::Or(inner) if !and => kept.extend(inner),
+                        arg => match crate::planner::inspect::constant_bool(&arg) {
+                            Some(Some(value)) if value == and => {}
+                            Some(Some(value)) => {
+                                *expr = bool_const(value);
+                                return Ok(());
+                            }
+                            Some(None) => unknown = true,
+                            None => kept.push(arg),
+                        },
+                    }
+                }
+            }
+        }
+        if unknown {
+            kept.push(Expr::Const { value: Datum::Null, ty: BOOL_TYPE });
+        }
+        *expr = match kept.len() {
+            0 => bool_const(and),
+            1 => kept.remove(0),
+            _ if and => Expr::And(kept),
+            _ => Expr::Or(kept),
+        };
+        Ok(())
+    }
+}
+
+/// A boolean constant expression.
+pub(crate) fn bool_const(value: bool) -> Expr {
+    Expr::Const { value: Datum::Bool(value), ty: BOOL_TYPE }
+}
+
+fn is_null_const(expr: &Expr) -> bool {
+    matches!(expr, Expr::Const { value: Datum::Null, .. })
+}
+
+fn fold_not(arg: &Expr) -> Option<Expr> {
+    match arg {
+        Expr::Const { value: Datum::Bool(value), .. } => Some(bool_const(!value)),
+        Expr::Const { value: Datum::Null, .. } => Some(arg.clone()),
+        Expr::Not(inner) => Some((**inner).clone()),
+        Expr::IsNull { arg, negated, row: false } => {
+            Some(Expr::IsNull { arg: arg.clone(), negated: !negated, row: false })
+        }
+        Expr::BooleanTest { arg, value, negated } => {
+            Some(Expr::BooleanTest { arg: arg.clone(), value: *value, negated: !negated })
+        }
+        _ => None,
+    }
+}
+
+fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: ColumnType) -> Option<Expr> {
+    let values: Option<Vec<Datum>> = elements
+        .iter()
+        .map(|element| match element {
+            Expr::Const { value, .. } => Some(value.clone()),
+            _ => None,
+        })
+        .collect();
+    let array = ArrayValue::from_elems(element_type, values?);
+    Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
+}
+
+/// Types whose text form depends on no setting.
+fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
+    matches!(
+        type_oid,
+        types::BOOL
+            | types::CHAR
+            | types::NAME
+            | types::INT2
+            | types::INT4
+            | types::INT8
+            | types::TEXT
+            | types::VARCHAR
+            | types::BPCHAR
+            | types::NUMERIC
+            | types::FLOAT4
+            | types::FLOAT8
+            | types::OID
+            | types::UUID
+    )
+}
+
+/// Takes fields out of rows that are made of columns, as a view's whole row is.
+fn fields_to_columns(expr: &mut Expr) {
+    visit::rewrite(expr, 0, &mut |node, depth| {
+        if let (Expr::FieldSelect { arg: row, field, ty, .. }, 0) = (&*node, depth)
+            && let Expr::Row { fields, .. } = &**row
+            && let Some(column @ Expr::Var(_)) = fields.get(*field as usize - 1)
+            && column.ty() == *ty
+            && !crate::planner::inspect::is_volatile(row)
+            && !crate::planner::inspect::returns_set(row)
+            && !crate::planner::inspect::has_aggregate(row)
+            && !crate::planner::inspect::has_window(row)
+        {
+            *node = column.clone();
+        }
+        depth == 0
+    });
+}
+
+/// A field of a constant row.
+fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
+    let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
+    record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
+}

@@ -1,0 +1,321 @@
+//! A subquery that only equalities link with the outer row is computed for all keys at once, and joined, if it has one
+//! answer for each: it aggregates, is asked whether it has a row, or finds its row by a unique key.
+//!
+//! That computes groups which nobody asks for, so nothing in the subquery may be able to fail.
+
+use crate::builder::{Builder, column_var};
+use crate::facts::IndexColumn;
+use crate::join::JoinType;
+use crate::planner::conditions::clause::{conjuncts, operator_of};
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::inspect;
+use crate::planner::level::{JoinTree, LevelPlanner};
+use crate::planner::plan::sublink::{outer_ranges, simplify_exists};
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+
+/// Strategy numbers.
+const LESS: u8 = 1;
+const EQUAL: u8 = 3;
+
+/// A subquery taken apart.
+struct Grouped {
+    /// Its columns are the keys, then what the value is made of.
+    query: Query,
+    /// For each key: its equality with an outer column, and which argument the key is.
+    links: Vec<(Call, usize)>,
+    value: Value,
+}
+
+/// What a subquery gives for a key.
+enum Value {
+    /// An expression over aggregates, each of which is a column.
+    Aggregates(Expr),
+    /// Whether there is a row.
+    Exists,
+    /// The last column.
+    Unique,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Joins the subqueries in conditions and in the select list.
+    pub(crate) fn join_grouped_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
+        let query = &self.query;
+        if query.command != CommandType::Select || !query.row_marks.is_empty() {
+            return Ok(());
+        }
+        let is_grouped = query.has_aggs || !query.group_by.is_empty() || query.grouping_sets.is_some();
+        let keys = keys_with_own_subqueries(query);
+        let mut targets = std::mem::take(&mut self.query.target_list);
+        let (mut known, mut done) = (Vec::new(), Ok(()));
+        self.join_in_conditions(tree, &mut known)?;
+        for (at, target) in targets.iter_mut().enumerate() {
+            let is_grouped = is_grouped && !keys.contains(&at);
+            visit::rewrite(&mut target.expr, 0, &mut |node, depth| {
+                let is_of_rows =
+                    !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
+                if is_of_rows && done.is_ok() {
+                    done = self.join_in(node, tree, &mut known);
+                }
+                !is_of_rows && !matches!(node, Expr::SubLink(_))
+            });
+        }
+        self.query.target_list = targets;
+        if !matches!(tree, JoinTree::From { .. }) {
+            *tree = JoinTree::From { items: vec![take(tree)], quals: Vec::new() };
+        }
+        super::prepare::reduce_outer_joins(tree);
+        done
+    }
+
+    fn join_in_conditions(&mut self, tree: &mut JoinTree, known: &mut Vec<Joined>) -> PgResult<()> {
+        let mut quals = match tree {
+            JoinTree::Rel(_) => return Ok(()),
+            JoinTree::From { items, quals } => {
+                items.iter_mut().try_for_each(|item| self.join_in_conditions(item, &mut Vec::new()))?;
+                std::mem::take(quals)
+            }
+            JoinTree::Join { left, right, .. } => {
+                self.join_in_conditions(left, &mut Vec::new())?;
+                return self.join_in_conditions(right, &mut Vec::new());
+            }
+        };
+        quals.iter_mut().try_for_each(|qual| self.join_in(qual, tree, known))?;
+        match tree {
+            JoinTree::From { quals: own, .. } => *own = quals,
+            joined => *joined = JoinTree::From { items: vec![take(joined)], quals },
+        }
+        Ok(())
+    }
+
+    /// Replaces the subqueries of an expression over `tree` by columns of what is joined to it.
+    fn join_in(&mut self, expr: &mut Expr, tree: &mut JoinTree, known: &mut Vec<Joined>) -> PgResult<()> {
+        let mut done = Ok(());
+        visit::rewrite(expr, 0, &mut |node, _| {
+            let Expr::SubLink(link) = node else { return done.is_ok() };
+            if !known.iter().any(|(known, _)| known == &**link) {
+                match self.builder.grouped(link, &tree.relids()) {
+                    Ok(grouped) => known.extend(grouped.map(|it| ((**link).clone(), self.join(it, tree)))),
+                    Err(error) => done = Err(error),
+                }
+            }
+            if let Some((_, value)) = known.iter().find(|(known, _)| known == &**link) {
+                *node = value.clone();
+            }
+            false
+        });
+        done
+    }
+
+    fn join(&mut self, Grouped { query, links, value }: Grouped, tree: &mut JoinTree) -> Expr {
+        let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
+        let range = self.add_subquery(query, &columns, "EXPR_subquery");
+        self.builder.used.insert(range, (1..=columns.len() as i16).collect());
+        let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
+        let first_key = next.clone().next().expect("a subquery is linked by a key");
+        let linked = links.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
+            call.args[side] = key;
+            Expr::Call(Box::new(call))
+        });
+        let (quals, right) = (linked.collect(), Box::new(JoinTree::Rel(range)));
+        *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take(tree)), right, quals };
+        let mut value = match value {
+            Value::Aggregates(value) => value,
+            Value::Exists => return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false },
+            Value::Unique => return next.next().expect("the value has a column"),
+        };
+        visit::rewrite(&mut value, 0, &mut |node, _| {
+            let Expr::Aggregate(aggregate) = node else { return true };
+            let (column, ty) = (next.next().expect("each aggregate has a column"), aggregate.ty);
+            *node = match &*aggregate.name {
+                "count" => {
+                    Expr::Coalesce { args: vec![column, Expr::Const { value: Datum::Int8(0), ty }], ty }
+                }
+                _ => column,
+            };
+            false
+        });
+        value
+    }
+}
+
+/// A subquery, and what stands for it.
+type Joined = (SubLink, Expr);
+
+/// The targets that a query groups by, unless another place could repeat a subquery of theirs: that has to stay equal.
+fn keys_with_own_subqueries(query: &Query) -> Vec<usize> {
+    let keys: Vec<_> = query.group_by.iter().map(|key| key.target).collect();
+    let others = query.target_list.iter().enumerate().filter(|(at, _)| !keys.contains(at));
+    let mut is_repeated = query.grouping_sets.is_some();
+    for expr in others.map(|(_, entry)| &entry.expr).chain(&query.having) {
+        visit::visit(expr, 0, &mut |node, _| {
+            is_repeated |= matches!(node, Expr::SubLink(_));
+            !is_repeated && !matches!(node, Expr::Aggregate(_))
+        });
+    }
+    if is_repeated { Vec::new() } else { keys }
+}
+
+fn take(tree: &mut JoinTree) -> JoinTree {
+    std::mem::replace(tree, JoinTree::Rel(0))
+}
+
+impl Builder<'_> {
+    fn grouped(&mut self, link: &SubLink, available: &RelSet) -> PgResult<Option<Grouped>> {
+        let (outer, mut query) = (outer_ranges(&link.query), link.query.clone());
+        match link.kind {
+            SubLinkKind::Exists => simplify_exists(&mut query),
+            SubLinkKind::Expr => {}
+            _ => return Ok(None),
+        }
+        let has_its_targets = query.target_list.len() == usize::from(link.kind == SubLinkKind::Expr);
+        if !has_its_targets || !is_over_tables(&query) || outer.is_empty() || !outer.is_subset_of(available) {
+            return Ok(None);
+        }
+        self.fold_query(&mut query)?;
+        let target = query.target_list.pop().map(|entry| entry.expr);
+        let links = self.group_by_links(&mut query, &outer)?;
+        let Some(value) = self.value_of(target, &mut query)? else { return Ok(None) };
+        if links.is_empty()
+            || !outer_ranges(&query).is_empty()
+            || visit::any_in_query(&query, &mut |node, _| !self.cannot_fail(node))
+            // Two copies of one subquery would share the slots of its tables.
+            || self.grouped_subqueries.contains(&link.query.jointree.items)
+        {
+            return Ok(None);
+        }
+        self.grouped_subqueries.push(link.query.jointree.items.clone());
+        Ok(Some(Grouped { query, links, value }))
+    }
+
+    /// Takes the equalities with outer columns out of a query without targets, and has it deliver their own sides.
+    fn group_by_links(&self, query: &mut Query, outer: &RelSet) -> PgResult<Vec<(Call, usize)>> {
+        let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
+        query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));
+        for condition in conditions {
+            match self.key_of(&condition, outer, links.len())? {
+                Some((call, side, key)) => {
+                    query.target_list.push(column(call.args[side].clone()));
+                    query.group_by.push(key);
+                    links.push((call.clone(), side));
+                }
+                None => rest.push(condition),
+            }
+        }
+        query.jointree.quals = (!rest.is_empty()).then_some(Expr::And(rest));
+        Ok(links)
+    }
+
+    /// Adds what a subquery's target needs to the columns of its keys.
+    fn value_of(&self, target: Option<Expr>, query: &mut Query) -> PgResult<Option<Value>> {
+        let Some(target) = target else { return Ok((!query.has_aggs).then_some(Value::Exists)) };
+        if !query.has_aggs {
+            let is_unique = self.has_unique_keys(query)?;
+            query.group_by.clear();
+            query.target_list.push(column(target));
+            return Ok(is_unique.then_some(Value::Unique));
+        }
+        visit::visit(&target, 0, &mut |node, _| {
+            let is_aggregate = matches!(node, Expr::Aggregate(_));
+            query.target_list.extend(is_aggregate.then(|| column(node.clone())));
+            !is_aggregate
+        });
+        let has_subquery = visit::any(&target, &mut |node, _| matches!(node, Expr::SubLink(_)));
+        Ok((!has_subquery && !inspect::is_volatile(&target)).then_some(Value::Aggregates(target)))
+    }
+
+    /// Whether a query reads one table, in which no two rows have equal targets.
+    fn has_unique_keys(&self, query: &Query) -> PgResult<bool> {
+        let &[FromItem::Rte(range)] = &query.jointree.items[..] else { return Ok(false) };
+        let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.ranges[range].kind else {
+            return Ok(false);
+        };
+        let (catalog, mut keys) = (self.ctx.catalog, Vec::new());
+        for TargetEntry { expr, .. } in &query.target_list {
+            if let Expr::Var(var) = strip_relabel(expr) {
+                keys.push((
+                    var.attno,
+                    catalog.default_btree_family(expr.ty().type_oid)?,
+                    expr.ty().collation,
+                ));
+            }
+        }
+        let is_key = |column: &IndexColumn| {
+            keys.iter().any(|&(attno, family, collation)| {
+                (attno, family) == (column.attno, column.family)
+                    && attno != 0
+                    && self.same_equality(collation, column.collation)
+            })
+        };
+        let is_covered = catalog.indexes(relid)?.iter().any(|index| {
+            index.unique
+                && index.immediate
+                && index.valid
+                && index.predicate.is_none()
+                && index.columns[..index.key_columns].iter().all(is_key)
+        });
+        Ok(is_covered && catalog.inheritance_tree(relid)?.is_none())
+    }
+
+    /// An equality of an own column with an outer one: which side is the own, and how to group by it as that target.
+    fn key_of<'e>(
+        &self,
+        condition: &'e Expr,
+        outer: &RelSet,
+        target: usize,
+    ) -> PgResult<Option<(&'e Call, usize, SortGroup)>> {
+        let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
+        let is_outer = |side: usize| match strip_relabel(&call.args[side]) {
+            Expr::Var(var) => Some(outer.contains(var.rt)),
+            _ => None,
+        };
+        let side = match (is_outer(0), is_outer(1)) {
+            (Some(false), Some(true)) => 0,
+            (Some(true), Some(false)) => 1,
+            _ => return Ok(None),
+        };
+        let (catalog, own) = (self.ctx.catalog, call.args[side].ty());
+        let family = catalog.default_btree_family(own.type_oid)?;
+        let members = catalog.btree_members(operator)?;
+        let Some(member) = members.iter().find(|member| (member.family, member.strategy) == (family, EQUAL))
+        else {
+            return Ok(None);
+        };
+        let compared = [member.left_type, member.right_type][side];
+        let is_hashed = catalog.operator(operator)?.is_some_and(|facts| facts.can_hash);
+        if !is_hashed || call.input_collation != own.collation || inspect::is_polymorphic(compared) {
+            return Ok(None);
+        }
+        let of = |strategy| catalog.btree_operator(family, strategy, compared, compared);
+        let (sort_operator, eq_operator) = (of(LESS)?, of(EQUAL)?);
+        let key = SortGroup { target, descending: false, nulls_first: false, sort_operator, eq_operator };
+        Ok((call.proc_oid < FIRST_NORMAL_OID).then_some((call, side, key)))
+    }
+}
+
+/// Whether a query only filters, joins and perhaps aggregates tables.
+fn is_over_tables(query: &Query) -> bool {
+    let is_table = |entry: &RangeTblEntry| {
+        let is_own = matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'p' | 'm', .. } | RteKind::Join);
+        is_own && entry.sample.is_none()
+    };
+    super::pullup::is_plain(&Query { has_aggs: false, ..query.clone() })
+        && query.limit_count.is_none()
+        && query.distinct.is_none()
+        && query.sort.is_empty()
+        && query.ctes.is_empty()
+        && query.rtable.iter().all(is_table)
+}
+
+fn column(expr: Expr) -> TargetEntry {
+    let name = match &expr {
+        Expr::Aggregate(aggregate) => aggregate.name.clone(),
+        _ => "key".into(),
+    };
+    TargetEntry { expr, name, junk: false, target_attno: 0, origin: (0, 0) }
+}

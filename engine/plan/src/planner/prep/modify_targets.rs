@@ -1,0 +1,107 @@
+//! What INSERT, UPDATE and DELETE need of every row: a value for each column that is written, and where the row is.
+
+use crate::builder::Builder;
+use crate::facts::column_type;
+use crate::planner::plan::modify::Target;
+use crate::range::RangeKind;
+use redoubt_analyze::query::*;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+
+impl Builder<'_> {
+    /// Completes the target list: defaults for DEFAULT and for columns left out of an INSERT.
+    pub(crate) fn fill_targets(&mut self, query: &mut Query, target: &Target) -> PgResult<()> {
+        self.fill_values_defaults(query, target)?;
+        for entry in &mut query.target_list {
+            if let Expr::SetToDefault(ty) = entry.expr {
+                entry.expr = self.default_of(target, entry.target_attno, ty)?;
+            }
+        }
+        if query.command == CommandType::Insert {
+            for at in 0..target.desc.len() {
+                let attno = at as i16 + 1;
+                let attr = &target.desc.attrs[at];
+                if query.target_list.iter().any(|entry| entry.target_attno == attno) {
+                    continue;
+                }
+                let ty = column_type(&target.desc, attno);
+                let expr = if attr.dropped || attr.generated != 0 {
+                    Expr::Const { value: Datum::Null, ty }
+                } else {
+                    self.default_of(target, attno, ty)?
+                };
+                query.target_list.push(TargetEntry {
+                    expr,
+                    name: attr.name.clone(),
+                    junk: false,
+                    target_attno: attno,
+                    origin: (0, 0),
+                });
+            }
+        } else if target.rules.relation.kind != 'v' {
+            let is_source = |item: &FromItem| contains_range(item, target.range);
+            if !query.jointree.items.iter().any(is_source) {
+                query.jointree.items.insert(0, FromItem::Rte(target.range));
+            }
+            query.target_list.push(junk(system_var(target.range, -1)));
+            // An index alone does not say where rows are.
+            self.used.entry(target.range).or_default().insert(-1);
+        }
+        if let Some(conflict) = &mut query.on_conflict {
+            for entry in &mut conflict.set {
+                if let Expr::SetToDefault(ty) = entry.expr {
+                    entry.expr = self.default_of(target, entry.target_attno, ty)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces DEFAULT inside VALUES lists by the default of the column that the value goes to.
+    fn fill_values_defaults(&mut self, query: &mut Query, target: &Target) -> PgResult<()> {
+        let mut destinations: Vec<(usize, usize, i16)> = Vec::new();
+        for entry in &query.target_list {
+            if let Expr::Var(var) = &entry.expr
+                && var.attno > 0
+                && matches!(self.ranges[var.rt].kind, RangeKind::Values)
+            {
+                destinations.push((var.rt, var.attno as usize - 1, entry.target_attno));
+            }
+        }
+        for (range, column, attno) in destinations {
+            let local = self.local_index[range];
+            let RteKind::Values(rows) = &mut query.rtable[local].kind else { continue };
+            if !rows.iter().any(|row| matches!(row.get(column), Some(Expr::SetToDefault(_)))) {
+                continue;
+            }
+            let default = self.default_of(target, attno, column_type(&target.desc, attno))?;
+            for row in rows {
+                if matches!(row.get(column), Some(Expr::SetToDefault(_))) {
+                    row[column] = default.clone();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn default_of(&self, target: &Target, attno: i16, ty: ColumnType) -> PgResult<Expr> {
+        let found = self.ctx.catalog.column_default(target.relid, attno)?;
+        Ok(found.unwrap_or(Expr::Const { value: Datum::Null, ty }))
+    }
+}
+
+fn contains_range(item: &FromItem, range: usize) -> bool {
+    match item {
+        FromItem::Rte(of) => *of == range,
+        FromItem::Join { left, right, .. } => contains_range(left, range) || contains_range(right, range),
+    }
+}
+
+fn system_var(range: usize, attno: i16) -> Expr {
+    let ty = ColumnType { type_oid: redoubt_functions::types::TID, typmod: -1, collation: 0 };
+    crate::builder::column_var(range, attno, ty)
+}
+
+fn junk(expr: Expr) -> TargetEntry {
+    TargetEntry { expr, name: "ctid".into(), junk: true, target_attno: 0, origin: (0, 0) }
+}

@@ -1,0 +1,273 @@
+//! Less work on the nullable side of left joins: constants reach it, and it goes if nothing depends on it.
+
+use crate::facts::Rewrite;
+use crate::join::JoinType;
+use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::equivalence::{Member, strip_relabel};
+use crate::planner::inspect;
+use crate::planner::level::{JoinTree, LevelPlanner};
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use std::rc::Rc;
+
+/// Strategy number of `=` in B-tree operator families.
+const EQUAL: u8 = 3;
+
+impl LevelPlanner<'_, '_> {
+    /// In `a LEFT JOIN b ON a.x = b.y WHERE a.x = 5` only rows with `b.y = 5` can match.
+    pub(crate) fn carry_constants(&mut self) -> PgResult<()> {
+        if self.special.is_empty() {
+            return Ok(());
+        }
+        let clauses = self.from.iter().flat_map(|range| &self.bases[&range].join_clauses);
+        let mut clauses: Vec<Rc<Clause>> = clauses.filter(|clause| !clause.pushed_down).cloned().collect();
+        clauses.sort_by_key(|clause| clause.serial);
+        clauses.dedup_by_key(|clause| clause.serial);
+        clauses.iter().try_for_each(|clause| self.carry_constant(clause))
+    }
+
+    fn carry_constant(&mut self, clause: &Clause) -> PgResult<()> {
+        let (Some(equality), Some((call, _))) = (&clause.equality, clause.operator()) else { return Ok(()) };
+        let (left, right) = (strip_relabel(&call.args[0]), strip_relabel(&call.args[1]));
+        // Other expressions may have a value where a lower join has made their columns NULL.
+        if !call.strict || !matches!((left, right), (Expr::Var(_), Expr::Var(_))) {
+            return Ok(());
+        }
+        let nullable = clause.relids.difference(&clause.outer_relids);
+        let (outer, inner, type_oid) = match clause.joins(&clause.outer_relids, &nullable) {
+            Some(true) => (left, right, equality.right_type),
+            Some(false) => (right, left, equality.left_type),
+            None => return Ok(()),
+        };
+        // A LATERAL reference may name a relation that is on neither side.
+        if !self
+            .special
+            .iter()
+            .any(|join| join.left == clause.outer_relids && nullable.is_subset_of(&join.right))
+        {
+            return Ok(());
+        }
+        let members = |expr| {
+            self.find_class(expr, &equality.families, call.input_collation)
+                .map(|class| &self.classes[class].members)
+        };
+        let Some(constant) = members(outer).into_iter().flatten().find(|member| member.constant).cloned()
+        else {
+            return Ok(());
+        };
+        let column = Member { expr: inner.clone(), relids: nullable, constant: false, type_oid };
+        let columns = members(inner).cloned().unwrap_or_else(|| vec![column]);
+        if columns.iter().any(|member| member.constant) {
+            return Ok(());
+        }
+        for column in columns.into_iter().filter(|member| matches!(member.expr, Expr::Var(_))) {
+            self.restrict_to(column, &constant, equality.families[0], call.input_collation)?;
+        }
+        // All rows that are left satisfy it.
+        clause.selectivity.set(1.0);
+        Ok(())
+    }
+
+    fn restrict_to(
+        &mut self,
+        column: Member,
+        constant: &Member,
+        family: Oid,
+        collation: Oid,
+    ) -> PgResult<()> {
+        let operator =
+            self.builder.ctx.catalog.btree_operator(family, EQUAL, column.type_oid, constant.type_oid)?;
+        if let Some(expr) = self.operator_expr(operator, column.expr, constant.expr.clone(), collation)? {
+            let clause = self.make_clause(expr, true, false, None, RelSet::new())?;
+            self.place_clause(Rc::new(clause));
+        }
+        Ok(())
+    }
+
+    /// Removes left joins that neither add rows nor deliver a column, as views have many of.
+    pub(crate) fn remove_useless_joins(&self, tree: &mut JoinTree) -> PgResult<()> {
+        if self.builder.rechecks || !self.query.row_marks.is_empty() || !has_left_join(tree) {
+            return Ok(());
+        }
+        let mut mentions = vec![0; self.builder.ranges.len()];
+        visit::visit_query(&self.query, 0, &mut |node, _| {
+            if let Expr::Var(var) = node {
+                mentions[var.rt] += 1;
+            }
+            true
+        });
+        super::pullup::each_qual(tree, &mut |qual| inspect::each_var(qual, &mut |var| mentions[var.rt] += 1));
+        if self.builder.allows(Rewrite::AntiJoins) {
+            self.find_anti_joins(tree, &mut mentions);
+        }
+        if self.builder.allows(Rewrite::JoinRemoval) {
+            self.remove_below(tree, &mut mentions)?;
+        }
+        Ok(())
+    }
+
+    /// `mentions` counts the references to each relation.
+    fn remove_below(&self, tree: &mut JoinTree, mentions: &mut [usize]) -> PgResult<()> {
+        match tree {
+            JoinTree::Rel(_) => Ok(()),
+            JoinTree::From { items, .. } => {
+                items.iter_mut().try_for_each(|item| self.remove_below(item, mentions))
+            }
+            JoinTree::Join { join, left, right, quals } => {
+                let mut own = Vec::new();
+                quals.iter().for_each(|qual| inspect::each_var(qual, &mut |var| own.push(var.rt)));
+                let mut inside = quals.clone();
+                super::pullup::each_qual(right, &mut |qual| {
+                    inspect::each_var(qual, &mut |var| own.push(var.rt));
+                });
+                let tables = right.relids();
+                let is_unread = |range| mentions[range] == own.iter().filter(|of| **of == range).count();
+                if *join == JoinType::Left
+                    && tables.iter().all(is_unread)
+                    && inner_conditions(right, &mut inside)
+                    && self.matches_once(tables, &inside)?
+                {
+                    own.into_iter().for_each(|range| mentions[range] -= 1);
+                    *tree = std::mem::replace(&mut **left, JoinTree::Rel(0));
+                    return self.remove_below(tree, mentions);
+                }
+                self.remove_below(right, mentions)?;
+                self.remove_below(left, mentions)
+            }
+        }
+    }
+
+    /// Whether the conditions leave at most one row of the join of these tables: one after the other is found by a unique key.
+    fn matches_once(&self, mut open: RelSet, conditions: &[Expr]) -> PgResult<bool> {
+        if conditions.iter().any(inspect::is_volatile) {
+            return Ok(false);
+        }
+        while !open.is_empty() {
+            let mut found = RelSet::new();
+            for range in open.iter() {
+                if self.has_key_given(range, &open, conditions)? {
+                    found.insert(range);
+                }
+            }
+            if found.is_empty() {
+                return Ok(false);
+            }
+            open = open.difference(&found);
+        }
+        Ok(true)
+    }
+
+    fn has_key_given(&self, range: usize, open: &RelSet, conditions: &[Expr]) -> PgResult<bool> {
+        if let RteKind::Subquery(query) = &self.query.rtable[self.builder.local_index[range]].kind {
+            return self.has_group_given(range, query, open, conditions);
+        }
+        let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.builder.ranges[range].kind else {
+            return Ok(false);
+        };
+        let catalog = self.builder.ctx.catalog;
+        if catalog.inheritance_tree(relid)?.is_some() {
+            return Ok(false);
+        }
+        for index in catalog.indexes(relid)? {
+            let mut given = index.unique && index.immediate && index.valid && index.predicate.is_none();
+            for column in &index.columns[..index.key_columns] {
+                given = given
+                    && self.is_given(
+                        (range, column.attno),
+                        (column.family, column.collation),
+                        open,
+                        conditions,
+                    )?;
+            }
+            if given {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The same of a subquery that has one row for each key of its DISTINCT or GROUP BY, and no effects.
+    fn has_group_given(
+        &self,
+        range: usize,
+        query: &Query,
+        open: &RelSet,
+        conditions: &[Expr],
+    ) -> PgResult<bool> {
+        let keys = match &query.distinct {
+            Some(Distinct::All(keys) | Distinct::On(keys)) => keys,
+            None if query.grouping_sets.is_none() && (query.has_aggs || !query.group_by.is_empty()) => {
+                &query.group_by
+            }
+            None => return Ok(false),
+        };
+        if query.has_target_srfs
+            || crate::planner::plan::sublink::outer_ranges(query).overlaps(open)
+            || inspect::may_have_effects(&mut query.clone())
+        {
+            return Ok(false);
+        }
+        for key in keys {
+            let (target, families) =
+                (&query.target_list[key.target], self.builder.ctx.catalog.btree_families(key.sort_operator)?);
+            let attno = query.target_list[..=key.target].iter().filter(|entry| !entry.junk).count() as i16;
+            let Some(&family) = families.first().filter(|_| !target.junk) else { return Ok(false) };
+            if !self.is_given((range, attno), (family, target.expr.ty().collation), open, conditions)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether a condition equates a key column with something that does not depend on the `open` relations.
+    fn is_given(
+        &self,
+        (range, attno): (usize, i16),
+        (family, collation): (Oid, Oid),
+        open: &RelSet,
+        conditions: &[Expr],
+    ) -> PgResult<bool> {
+        let gives = |key: &Expr, value: &Expr| {
+            matches!(strip_relabel(key), Expr::Var(var) if var.rt == range && var.attno == attno && var.attno > 0)
+                && !visit::any(value, &mut |node, _| matches!(node, Expr::Var(var) if open.contains(var.rt)))
+        };
+        for (call, operator) in conditions.iter().filter_map(operator_of) {
+            if (gives(&call.args[0], &call.args[1]) || gives(&call.args[1], &call.args[0]))
+                && self.builder.ctx.catalog.strategy(operator, family)? == Some(EQUAL.into())
+                && self.builder.same_equality(collation, call.input_collation)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn has_left_join(tree: &JoinTree) -> bool {
+    match tree {
+        JoinTree::Rel(_) => false,
+        JoinTree::From { items, .. } => items.iter().any(has_left_join),
+        JoinTree::Join { join, left, right, .. } => {
+            *join == JoinType::Left || has_left_join(left) || has_left_join(right)
+        }
+    }
+}
+
+/// Collects the conditions of a tree of inner joins; false if it has other joins.
+fn inner_conditions(tree: &JoinTree, into: &mut Vec<Expr>) -> bool {
+    match tree {
+        JoinTree::Rel(_) => true,
+        JoinTree::From { items, quals } => {
+            into.extend_from_slice(quals);
+            items.iter().all(|item| inner_conditions(item, into))
+        }
+        JoinTree::Join { join, left, right, quals } => {
+            into.extend_from_slice(quals);
+            *join == JoinType::Inner && inner_conditions(left, into) && inner_conditions(right, into)
+        }
+    }
+}

@@ -1,0 +1,547 @@
+//! Simple subqueries in FROM dissolve into the query around them.
+//!
+//! After `pull_up_subqueries` (PostgreSQL's
+//! src/backend/optimizer/prep/prepjointree.c). Since range-table numbers are statement-wide,
+//! moving an expression up changes nothing in it; only references to the dissolved subquery's
+//! columns are replaced.
+
+use super::common_conjuncts::canonical_conjuncts;
+use super::placeholder::{self, PRESENCE};
+use super::prepare::join_tree;
+use crate::facts::Rewrite;
+use crate::join::JoinType;
+use crate::planner::inspect;
+use crate::planner::level::{JoinTree, LevelPlanner};
+use crate::planner::path::base::empty_query;
+use crate::planner::plan::sublink::outer_ranges;
+use crate::planner::relset::RelSet;
+use crate::range::{PlanRange, RangeKind};
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use std::sync::Arc;
+
+impl LevelPlanner<'_, '_> {
+    /// Pulls up what can be joined directly instead of being run as a subquery.
+    pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
+        let tree = self.pull_up_sublinks(tree, &RelSet::new());
+        self.make_constants_subqueries();
+        // The rest of the tree is kept where substitutions find it.
+        let mut holder = tree;
+        self.pull_up_subqueries(&mut holder)?;
+        // A subquery that stays locks its own rows.
+        let ranges = &self.builder.ranges;
+        self.query.row_marks.retain(|mark| matches!(ranges[mark.rt].kind, RangeKind::Relation { .. }));
+        Ok(holder)
+    }
+
+    /// The call of a function in FROM that returns no set.
+    pub(crate) fn lone_value(&self, range: usize) -> Option<&Expr> {
+        lone_value(&self.query.rtable[self.builder.local_index[range]])
+    }
+
+    /// A function in FROM that was folded to a constant is pulled up as `(SELECT constant)`.
+    fn make_constants_subqueries(&mut self) {
+        for entry in &mut self.query.rtable {
+            if let Some(value @ Expr::Const { ty, .. }) = lone_value(entry)
+                && entry.columns == [*ty]
+                && ty.type_oid != redoubt_functions::types::RECORD
+            {
+                let target = TargetEntry {
+                    expr: value.clone(),
+                    name: entry.column_names[0].clone(),
+                    junk: false,
+                    target_attno: 0,
+                    origin: (0, 0),
+                };
+                entry.kind =
+                    RteKind::Subquery(Box::new(Query { target_list: vec![target], ..empty_query() }));
+            }
+        }
+    }
+
+    /// Makes a subquery a range-table entry of this level.
+    pub(crate) fn add_subquery(&mut self, query: Query, columns: &[ColumnType], alias: &str) -> usize {
+        let range = self.builder.ranges.len();
+        let names: Vec<std::sync::Arc<str>> =
+            query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.name.clone()).collect();
+        self.builder.ranges.push(PlanRange {
+            sample: None,
+            alias: alias.into(),
+            column_names: names.clone(),
+            columns: columns.to_vec(),
+            kind: RangeKind::Subquery,
+            parent: None,
+        });
+        self.builder.local_index.push(self.query.rtable.len());
+        self.query.rtable.push(own_entry(RteKind::Subquery(Box::new(query)), alias, names, columns));
+        range
+    }
+
+    /// Moves the range-table entries of a pulled-up tree to this level.
+    pub(crate) fn adopt_ranges(&mut self, tree: &JoinTree, from: &mut Query) {
+        for range in tree.relids().iter() {
+            let local = self.builder.local_index[range];
+            let kind = std::mem::replace(&mut from.rtable[local].kind, RteKind::Join);
+            let entry = RangeTblEntry { kind, ..from.rtable[local].clone() };
+            self.builder.local_index[range] = self.query.rtable.len();
+            self.query.rtable.push(entry);
+        }
+    }
+
+    fn pull_up_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
+        // An outer join that becomes an inner one frees its nullable side; what is pulled up may reduce further joins.
+        loop {
+            super::prepare::reduce_outer_joins(tree);
+            self.unwrap_placeholders(tree);
+            if let Some(range) = self.join_by_lateral_conditions(tree, &tree.relids()) {
+                self.dissolve(tree, range)?;
+            } else if self.find_simple(tree, false, false, None).is_none() {
+                return Ok(());
+            }
+            while let Some(range) = self.find_simple(tree, false, false, None) {
+                self.dissolve(tree, range)?;
+            }
+            self.unwrap_placeholders(tree);
+            // Columns may have become constants.
+            self.fold_tree(tree)?;
+        }
+    }
+
+    /// Finds `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that is simple once the conditions on the left side are the
+    /// join's, and makes them so. The subquery must be dissolved next.
+    fn join_by_lateral_conditions(&mut self, tree: &mut JoinTree, level: &RelSet) -> Option<usize> {
+        match tree {
+            JoinTree::Rel(_) => None,
+            JoinTree::From { items, .. } => {
+                items.iter_mut().find_map(|item| self.join_by_lateral_conditions(item, level))
+            }
+            JoinTree::Join { join, left, right, quals } => {
+                if let (JoinType::Left, &JoinTree::Rel(range)) = (*join, &**right)
+                    && self.builder.allows(Rewrite::LateralPullup)
+                    && let Some(lateral) = self.take_lateral_conditions(range, &left.relids(), level)
+                {
+                    quals.extend(lateral);
+                    return Some(range);
+                }
+                [left, right].into_iter().find_map(|side| self.join_by_lateral_conditions(side, level))
+            }
+        }
+    }
+
+    fn take_lateral_conditions(&mut self, range: usize, left: &RelSet, level: &RelSet) -> Option<Vec<Expr>> {
+        let local = self.builder.local_index[range];
+        let mut entry = self.query.rtable.get(local).filter(|entry| entry.lateral)?.clone();
+        let RteKind::Subquery(query) = &mut entry.kind else { return None };
+        if inspect::is_volatile_query(query) || outer_ranges(query).overlaps(&level.difference(left)) {
+            return None;
+        }
+        let mut own = Vec::new();
+        if let Some(condition) = query.jointree.quals.take() {
+            crate::planner::conditions::clause::conjuncts(condition, &mut own);
+        }
+        let lateral = Vec::from_iter(own.extract_if(.., |condition| inspect::mentions(condition, left)));
+        query.jointree.quals = Some(Expr::And(own));
+        // Columns that read the left side become placeholders.
+        let targets = std::mem::take(&mut query.target_list);
+        if outer_ranges(query).overlaps(level) || lateral.iter().any(has_level_up) {
+            return None;
+        }
+        query.target_list = targets;
+        entry.lateral = false;
+        let written = std::mem::replace(&mut self.query.rtable[local], entry);
+        if !self.is_simple(range, true) {
+            self.query.rtable[local] = written;
+            return None;
+        }
+        Some(lateral)
+    }
+
+    fn fold_tree(&self, tree: &mut JoinTree) -> PgResult<()> {
+        let quals = match tree {
+            JoinTree::Rel(_) => return Ok(()),
+            JoinTree::From { items, quals } => {
+                items.iter_mut().try_for_each(|item| self.fold_tree(item))?;
+                quals
+            }
+            JoinTree::Join { join, left, right, quals } => {
+                self.fold_tree(left)?;
+                self.fold_tree(right)?;
+                // A full join needs its equalities as they are.
+                if *join == JoinType::Full {
+                    return Ok(());
+                }
+                quals
+            }
+        };
+        for mut qual in std::mem::take(quals) {
+            self.builder.fold_condition(&mut qual)?;
+            canonical_conjuncts(qual, quals);
+        }
+        Ok(())
+    }
+
+    /// Whether an expression is a column of these relations, under casts that let NULL pass.
+    fn is_column_of(&self, expr: &Expr, from: &RelSet) -> bool {
+        match expr {
+            Expr::Var(var) => from.contains(var.rt),
+            Expr::Relabel { arg, ty, .. } if self.query.grouping_sets.is_none() => {
+                matches!(self.builder.ctx.catalog.has_constraints(ty.type_oid), Ok(false))
+                    && self.is_column_of(arg, from)
+            }
+            _ => false,
+        }
+    }
+
+    /// A subquery of the tree that may be pulled up. What is `fixed` is a side of a join other than an inner one:
+    /// it must not vanish, since its one row is what the other side's rows are joined to.
+    /// `within` is the lowest such join above.
+    fn find_simple(
+        &self,
+        tree: &JoinTree,
+        nullable: bool,
+        fixed: bool,
+        within: Option<&JoinTree>,
+    ) -> Option<usize> {
+        // Beside a table, a subquery without FROM is not what keeps its side in being.
+        let is_table = |range: usize| matches!(self.builder.ranges[range].kind, RangeKind::Relation { .. });
+        let fixed = fixed
+            && !(matches!(tree, JoinTree::Join { join: JoinType::Inner, .. })
+                && tree.relids().iter().any(is_table));
+        match tree {
+            JoinTree::Rel(range) => {
+                let pulled = self.is_simple(*range, nullable)
+                    && !(fixed && self.has_no_from(*range))
+                    && !within.is_some_and(|join| self.refers_beyond(*range, join));
+                pulled.then_some(*range)
+            }
+            JoinTree::From { items, .. } => {
+                items.iter().find_map(|item| self.find_simple(item, nullable, fixed, within))
+            }
+            JoinTree::Join { join, left, right, .. } => {
+                let (left_nullable, right_nullable) = match join {
+                    JoinType::Left | JoinType::Anti => (nullable, true),
+                    JoinType::Full => (true, true),
+                    _ => (nullable, nullable),
+                };
+                let within = if *join == JoinType::Inner { within } else { Some(tree) };
+                self.find_simple(left, left_nullable, fixed || *join != JoinType::Inner, within)
+                    .or_else(|| self.find_simple(right, right_nullable, fixed, within))
+            }
+        }
+    }
+
+    /// Whether a LATERAL subquery's columns come from outside of a join, whose conditions would then speak of that.
+    fn refers_beyond(&self, range: usize, join: &JoinTree) -> bool {
+        let entry = &self.query.rtable[self.builder.local_index[range]];
+        matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_ranges(query).is_subset_of(&join.relids()))
+    }
+
+    fn has_no_from(&self, range: usize) -> bool {
+        match self.query.rtable.get(self.builder.local_index[range]).map(|entry| &entry.kind) {
+            Some(RteKind::Subquery(query)) => query.jointree.items.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// PostgreSQL's `is_simple_subquery`.
+    fn is_simple(&self, range: usize, nullable: bool) -> bool {
+        let Some(entry) = self.query.rtable.get(self.builder.local_index[range]) else { return false };
+        let RteKind::Subquery(query) = &entry.kind else { return false };
+        let is_locked_here = !nullable && self.query.row_marks.iter().any(|mark| mark.rt == range);
+        if entry.security_barrier
+            || !is_plain_but_for_locks(query)
+            || !(query.row_marks.is_empty() || is_locked_here)
+            || !query.sort.is_empty()
+            || query.limit_count.is_some()
+            || query.distinct.is_some()
+        {
+            return false;
+        }
+        if !query.ctes.is_empty() || reads_changing_store(query) || entry.lateral && nullable {
+            return false;
+        }
+        if entry.lateral && has_outer_condition(query) {
+            return false;
+        }
+        if query.jointree.items.is_empty() && (nullable || query.jointree.quals.is_some()) {
+            return false;
+        }
+        self.are_columns_replaceable(range, query, nullable)
+            && !self.builder.ctes.iter().any(|cte| {
+                cte.definition.as_ref().is_some_and(|cte| outer_ranges(&cte.query).contains(range))
+            })
+    }
+
+    /// Whether expressions can stand for the columns of a subquery.
+    fn are_columns_replaceable(&self, range: usize, query: &Query, nullable: bool) -> bool {
+        let (used, from) = (self.builder.used_columns(range), from_ranges(query));
+        let has_sets = self.query.grouping_sets.is_some();
+        // A value that becomes NULL where it is no key of a grouping set has to be a column.
+        let may_compute = !has_sets
+            && !self.much_copied.contains(&(range, 0))
+            && (!nullable
+                || self.builder.allows(Rewrite::Placeholders) && placeholder::witness_of(query).is_some());
+        if !may_compute && (used.contains(&0) || self.witnesses.contains(range)) {
+            return false;
+        }
+        let mut seen = Vec::new();
+        for (attno, target) in (1..).zip(query.target_list.iter().filter(|entry| !entry.junk)) {
+            if inspect::is_volatile(&target.expr) {
+                return false;
+            }
+            if !(nullable || has_sets) || !(used.contains(&attno) || used.contains(&0)) {
+                continue;
+            }
+            // Two names of one column are two keys of grouping sets. PostgreSQL 15 takes them for one.
+            if has_sets
+                && seen.contains(&&target.expr)
+                && redoubt_version::Behavior::OpaqueGroupingKeys.is_on()
+            {
+                return false;
+            }
+            seen.push(&target.expr);
+            let may_compute = may_compute && !self.much_copied.contains(&(range, attno));
+            if !(self.is_column_of(&target.expr, &from) || may_compute && self.fits_placeholder(&target.expr))
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Replaces a subquery by its FROM and WHERE, and its columns by their expressions.
+    fn dissolve(&mut self, tree: &mut JoinTree, range: usize) -> PgResult<()> {
+        let local = self.builder.local_index[range];
+        let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
+            unreachable!("only subqueries are dissolved")
+        };
+        let mut query = std::mem::replace(&mut **query, empty_query());
+        let lateral = self.query.rtable[local].lateral;
+        self.query.rtable[local].kind = RteKind::Join;
+        self.query.row_marks.append(&mut query.row_marks);
+        crate::planner::path::cte::drop_unused_targets(&mut query, &self.builder.used_columns(range));
+        self.builder.fold_query(&mut query)?;
+        let values: Vec<Expr> =
+            query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
+        let (from, witness) =
+            (from_ranges(&query), placeholder::witness_of(&query).filter(|_| is_nullable(tree, range)));
+        let is_column =
+            Vec::from_iter(witness.iter().flat_map(|_| &values).map(|value| self.is_column_of(value, &from)));
+        let inner = join_tree(std::mem::take(&mut query.jointree));
+        self.adopt_ranges(&inner, &mut query);
+        if lateral {
+            // What the subquery refers to, its FROM items refer to now.
+            for adopted in inner.relids().iter() {
+                self.query.rtable[self.builder.local_index[adopted]].lateral = true;
+            }
+        }
+        let beside = if lateral { tree.relids() } else { RelSet::new() };
+        let inner = self.pull_up_sublinks(inner, &beside);
+        let mut inner = Some(inner);
+        replace_rel(tree, range, &mut inner);
+        let names = &self.builder.ranges[range].column_names;
+        let witnesses = &mut self.witnesses;
+        let mut replace = |var: &Var| {
+            let value = match var.attno {
+                _ if var.rt != range => return None,
+                PRESENCE => super::fold::bool_const(true),
+                0 => {
+                    let ty = ColumnType { type_oid: var.type_oid, typmod: -1, collation: 0 };
+                    Expr::Row { fields: values.clone(), ty, names: names.clone() }
+                }
+                attno => values[usize::try_from(attno - 1).ok()?].clone(),
+            };
+            let Some(witness) = witness.filter(|_| var.attno <= 0 || !is_column[var.attno as usize - 1])
+            else {
+                return Some(value);
+            };
+            witnesses.insert(witness);
+            Some(if var.attno == PRESENCE {
+                placeholder::presence(witness)
+            } else {
+                placeholder::new(witness, value)
+            })
+        };
+        each_qual(tree, &mut |qual| inspect::replace_vars(qual, &mut replace));
+        let mut replace_node = |node: &mut Expr, _: usize| {
+            if let Expr::Var(var) = node {
+                if let Some(value) = replace(var) {
+                    *node = value;
+                }
+                return false;
+            }
+            true
+        };
+        visit::rewrite_query(&mut self.query, 0, &mut replace_node);
+        if witness.is_some() {
+            self.count_copies(tree, &from);
+        }
+        Ok(())
+    }
+}
+
+/// Whether an outer join in the query, or something below it, speaks of the query around it: pulled up, that would decide
+/// about rows which the join keeps (`jointree_contains_lateral_outer_refs`).
+fn has_outer_condition(query: &Query) -> bool {
+    let own = from_ranges(query);
+    let has_lateral = query.rtable.iter().any(|entry| entry.lateral);
+    query.jointree.items.iter().any(|item| speaks_of_others(item, &own, has_lateral, false))
+}
+
+fn speaks_of_others(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer: bool) -> bool {
+    let FromItem::Join { kind, left, right, quals, .. } = item else { return below_outer && has_lateral };
+    let below_outer = below_outer || *kind != JoinKind::Inner;
+    let mut found = false;
+    if below_outer && let Some(quals) = quals {
+        inspect::each_var(quals, &mut |var| found |= !own.contains(var.rt));
+    }
+    found
+        || speaks_of_others(left, own, has_lateral, below_outer)
+        || speaks_of_others(right, own, has_lateral, below_outer)
+}
+
+/// Nothing but FROM, WHERE and a target list (and what the caller looks at itself).
+pub(crate) fn is_plain(query: &Query) -> bool {
+    is_plain_but_for_locks(query) && query.row_marks.is_empty()
+}
+
+fn is_plain_but_for_locks(query: &Query) -> bool {
+    query.command == CommandType::Select
+        && query.set_operation.is_none()
+        && !query.has_aggs
+        && query.group_by.is_empty()
+        && query.grouping_sets.is_none()
+        && query.having.is_none()
+        && query.windows.is_empty()
+        && !query.has_target_srfs
+        && query.limit_offset.is_none()
+}
+
+/// Whether the query reads a working table, or a stored WITH query that depends on an outer row: such a store
+/// is kept for as long as this query's own scan goes on.
+pub(crate) fn reads_changing_store(query: &Query) -> bool {
+    fn reads(inner: &Query, query: &Query) -> bool {
+        inner.rtable.iter().any(|entry| match &entry.kind {
+            RteKind::Cte { outer, .. } => outer
+                .iter()
+                .any(|input| matches!(input, Expr::Var(var) if outer_ranges(query).contains(var.rt))),
+            RteKind::Subquery(inner) => reads(inner, query),
+            _ => false,
+        })
+    }
+    query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
+        || reads(query, query)
+        || visit::any_in_query(
+            query,
+            &mut |node, _| matches!(node, Expr::SubLink(link) if reads(&link.query, query)),
+        )
+}
+
+/// Whether the expression holds an aggregate or GROUPING of the level above.
+pub(crate) fn has_level_up(expr: &Expr) -> bool {
+    visit::any(expr, &mut |node, depth| match node {
+        Expr::Aggregate(aggregate) => aggregate.levels_up > depth,
+        Expr::Grouping { levels_up, .. } => *levels_up > depth,
+        _ => false,
+    })
+}
+
+/// Whether an outer join of the tree may put NULLs in the place of a relation's row.
+fn is_nullable(tree: &JoinTree, range: usize) -> bool {
+    match tree {
+        JoinTree::Rel(_) => false,
+        JoinTree::From { items, .. } => items.iter().any(|item| is_nullable(item, range)),
+        JoinTree::Join { join: JoinType::Full, .. } => tree.relids().contains(range),
+        JoinTree::Join { join: JoinType::Left | JoinType::Anti, left, right, .. } => {
+            right.relids().contains(range) || is_nullable(left, range)
+        }
+        JoinTree::Join { left, right, .. } => is_nullable(left, range) || is_nullable(right, range),
+    }
+}
+
+fn from_ranges(query: &Query) -> RelSet {
+    let mut ranges = RelSet::new();
+    query.jointree.items.iter().for_each(|item| item_ranges(item, &mut ranges));
+    ranges
+}
+
+fn item_ranges(item: &FromItem, into: &mut RelSet) {
+    match item {
+        FromItem::Rte(range) => into.insert(*range),
+        FromItem::Join { left, right, .. } => {
+            item_ranges(left, into);
+            item_ranges(right, into);
+        }
+    }
+}
+
+fn replace_rel(tree: &mut JoinTree, range: usize, with: &mut Option<JoinTree>) {
+    match tree {
+        JoinTree::Rel(of) if *of == range => {
+            if let Some(with) = with.take() {
+                *tree = with;
+            }
+        }
+        JoinTree::Rel(_) => {}
+        JoinTree::From { items, .. } => items.iter_mut().for_each(|item| replace_rel(item, range, with)),
+        JoinTree::Join { left, right, .. } => {
+            replace_rel(left, range, with);
+            replace_rel(right, range, with);
+        }
+    }
+}
+
+pub(crate) fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
+    match tree {
+        JoinTree::Rel(_) => {}
+        JoinTree::From { items, quals } => {
+            items.iter_mut().for_each(|item| each_qual(item, f));
+            quals.iter_mut().for_each(f);
+        }
+        JoinTree::Join { left, right, quals, .. } => {
+            each_qual(left, f);
+            each_qual(right, f);
+            quals.iter_mut().for_each(f);
+        }
+    }
+}
+
+fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
+    let RteKind::Function { functions, .. } = &entry.kind else { return None };
+    if let [only] = &functions[..]
+        && !inspect::returns_set(&only.call)
+    {
+        Some(&only.call)
+    } else {
+        None
+    }
+}
+
+/// A range-table entry that the planner adds.
+pub(crate) fn own_entry(
+    kind: RteKind,
+    alias: &str,
+    column_names: Vec<Arc<str>>,
+    columns: &[ColumnType],
+) -> RangeTblEntry {
+    RangeTblEntry {
+        kind,
+        alias: alias.into(),
+        column_names,
+        columns: columns.to_vec(),
+        lateral: false,
+        security_barrier: false,
+        security_quals: Vec::new(),
+        in_from_clause: false,
+        required_perms: Perms(0),
+        selected_columns: Vec::new(),
+        modified_columns: Vec::new(),
+        also_updated: Vec::new(),
+        perms_relid: 0,
+        check_as_user: 0,
+        for_invoker: false,
+        sample: None,
+        only: false,
+    }
+}

@@ -1,0 +1,251 @@
+//! Conditions on the columns of a subquery move into it, where they can use indexes and keep rows out of joins, groups
+//! and sorts. A condition moves only if dropping rows early cannot change the rows that stay.
+
+use crate::builder::Builder;
+use crate::facts::Rewrite;
+use crate::planner::conditions::clause::conjuncts;
+use crate::planner::inspect;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::{Oid, builtin_type, collation};
+use redoubt_version::Behavior;
+
+/// How much of a subquery tests a condition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pushed {
+    Nowhere,
+    /// Some branches of a UNION ALL do.
+    Partly,
+    Wholly,
+}
+
+/// Copies a condition over `range` into the subquery that `range` stands for.
+pub(crate) fn push_down(
+    builder: &Builder<'_>,
+    query: &mut Query,
+    range: usize,
+    condition: &Expr,
+) -> PgResult<Pushed> {
+    let mut columns = Vec::new();
+    inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
+    // DataFusion does not run all that a subquery may end up in, and has no index to gain.
+    let has_subquery = || visit::any(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
+    let moves = builder.allows(Rewrite::SubqueryPushdown)
+        && is_repeatable(condition)
+        && !(builder.ctx.settings.groups_subqueries && has_subquery())
+        && !super::pullup::has_level_up(condition);
+    if moves { push_into(builder, query, range, &columns, condition) } else { Ok(Pushed::Nowhere) }
+}
+
+fn push_into(
+    builder: &Builder<'_>,
+    query: &mut Query,
+    range: usize,
+    columns: &[i16],
+    condition: &Expr,
+) -> PgResult<Pushed> {
+    if accepts(query, columns) && !(merges_rows(query) && may_split_groups(builder, condition)?) {
+        insert(query, range, condition);
+        return Ok(Pushed::Wholly);
+    }
+    let mut pushed = Pushed::Nowhere;
+    if is_plain_union_all(query) {
+        let types = types_of(query, columns);
+        for entry in &mut query.rtable {
+            if let RteKind::Subquery(branch) = &mut entry.kind
+                && types_of(branch, columns) == types
+                && push_into(builder, branch, range, columns, condition)? != Pushed::Nowhere
+            {
+                pushed = Pushed::Partly;
+            }
+        }
+    }
+    Ok(pushed)
+}
+
+/// Whether the query's rows are all those of its branches.
+pub(crate) fn is_plain_union_all(query: &Query) -> bool {
+    query.set_operation.as_ref().is_some_and(crate::planner::path::cte::is_union_all)
+        && query.limit_count.is_none()
+        && query.limit_offset.is_none()
+}
+
+fn types_of(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
+    let type_of = |attno: &i16| target_of(query, *attno).map(|at| query.target_list[at].expr.ty().type_oid);
+    columns.iter().map(type_of).collect()
+}
+
+/// Whether it takes equal rows together other than by GROUP BY, for which [`having_to_where`] decides.
+fn merges_rows(query: &Query) -> bool {
+    let in_leaves = || {
+        query.rtable.iter().any(|entry| matches!(&entry.kind, RteKind::Subquery(leaf) if merges_rows(leaf)))
+    };
+    query.distinct.is_some()
+        || !query.windows.is_empty()
+        || query
+            .set_operation
+            .as_ref()
+            .is_some_and(|operation| !crate::planner::path::cte::is_union_all(operation) || in_leaves())
+}
+
+/// Moves what HAVING asks of the keys alone to WHERE.
+pub(crate) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgResult<()> {
+    if query.group_by.is_empty() || query.grouping_sets.is_some() {
+        return Ok(());
+    }
+    let Some(having) = query.having.take() else { return Ok(()) };
+    let mut conditions = Vec::new();
+    conjuncts(having, &mut conditions);
+    for condition in conditions {
+        let of_groups = visit::any(&condition, &mut |node, depth| match node {
+            Expr::Aggregate(call) => depth == 0 || call.levels_up >= depth,
+            other => matches!(other, Expr::Grouping { .. }),
+        });
+        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition)?;
+        add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
+    }
+    Ok(())
+}
+
+/// Whether a condition may tell apart values that a grouping by one of its columns takes for equal.
+fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
+    let mut failure = None;
+    let found = visit::any(condition, &mut |node, _| {
+        collation::may_be_nondeterministic(node.ty().collation)
+            || visit::own_calls(node).any(|call| {
+                has_other_equality(builder, node, call).unwrap_or_else(|error| {
+                    failure = Some(error);
+                    true
+                })
+            })
+    });
+    failure.map_or(Ok(found), Err)
+}
+
+/// Whether a node's call compares by a B-tree operator family that is not the default of its operands, as `*=` does.
+fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResult<bool> {
+    let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
+    let catalog = builder.ctx.catalog;
+    let mut families = catalog.btree_families(oid)?;
+    if families.is_empty()
+        && let Some(facts) = catalog.operator(oid)?.filter(|facts| facts.negator != 0)
+    {
+        families = catalog.btree_families(facts.negator)?;
+    }
+    if families.is_empty() {
+        return Ok(false);
+    }
+    // These have the equality of the built-in string types.
+    let is_pattern = families.iter().copied().all(collation::is_pattern_family);
+    for (at, operand) in call.args.iter().enumerate() {
+        if !visit::any(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
+            continue;
+        }
+        let mut type_oid = source_type(builder, operand)?;
+        if at == 1
+            && matches!(node, Expr::ScalarArrayOp { .. })
+            && let Some(array) = builder.ctx.env.type_info(type_oid)?
+        {
+            type_oid = builder.base_type(array.elem)?;
+        }
+        let family = catalog.default_btree_family(type_oid)?;
+        if !(families.contains(&family) || is_pattern && builtin_type(type_oid).is_some()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The base type of an operand before it was relabelled. PostgreSQL relabels `citext` as `text`, which here takes a call.
+fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
+    match operand {
+        Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return source_type(builder, arg),
+        Expr::Call(call) if Behavior::CastKeysKeepGroups.is_on() => {
+            if let (CallForm::ExplicitCast | CallForm::ImplicitCast, [arg]) = (&call.form, &call.args[..]) {
+                let source = source_type(builder, arg)?;
+                if builtin_type(source).is_none() {
+                    return Ok(source);
+                }
+            }
+        }
+        _ => {}
+    }
+    builder.base_type(operand.ty().type_oid)
+}
+
+/// Whether a copy of the expression has the same value, at little cost.
+fn is_repeatable(expr: &Expr) -> bool {
+    !inspect::is_volatile(expr)
+        && !inspect::returns_set(expr)
+        && !visit::any(expr, &mut |node, depth| {
+            depth == 0 && matches!(node, Expr::SubLink(link) if !inspect::runs_once(link))
+        })
+}
+
+/// The place in the target list of an output column; none for the whole row.
+pub(crate) fn target_of(query: &Query, attno: i16) -> Option<usize> {
+    let mut shown = (0..query.target_list.len()).filter(|at| !query.target_list[*at].junk);
+    shown.nth(usize::try_from(attno - 1).ok()?)
+}
+
+/// Whether the query can test a condition over these output columns itself.
+fn accepts(query: &Query, columns: &[i16]) -> bool {
+    if query.limit_count.is_some() || query.limit_offset.is_some() || query.grouping_sets.is_some() {
+        return false;
+    }
+    let Some(operation) = &query.set_operation else {
+        return columns
+            .iter()
+            .all(|attno| target_of(query, *attno).is_some_and(|at| accepts_target(query, at)));
+    };
+    !has_except(operation)
+        && query.rtable.iter().all(|entry| match &entry.kind {
+            RteKind::Subquery(leaf) => {
+                accepts(leaf, columns) && types_of(leaf, columns) == types_of(query, columns)
+            }
+            _ => true,
+        })
+}
+
+/// Windows and DISTINCT ON look at a row's neighbours: only whole partitions may go.
+fn accepts_target(query: &Query, target: usize) -> bool {
+    let is_in = |keys: &[SortGroup]| keys.iter().any(|key| key.target == target);
+    is_repeatable(&query.target_list[target].expr)
+        && query.windows.iter().all(|window| is_in(&window.partition_by))
+        && !matches!(&query.distinct, Some(Distinct::On(keys)) if !is_in(keys))
+}
+
+/// A condition may tell apart values that EXCEPT takes for equal, such as 1.0 and 1.00.
+fn has_except(operation: &SetOperation) -> bool {
+    match operation {
+        SetOperation::Leaf(_) => false,
+        SetOperation::Node { op, left, right, .. } => {
+            *op == SetOp::Except || has_except(left) || has_except(right)
+        }
+    }
+}
+
+fn insert(query: &mut Query, range: usize, condition: &Expr) {
+    if query.set_operation.is_some() {
+        for entry in &mut query.rtable {
+            if let RteKind::Subquery(leaf) = &mut entry.kind {
+                insert(leaf, range, condition);
+            }
+        }
+        return;
+    }
+    let mut condition = condition.clone();
+    inspect::replace_vars(&mut condition, &mut |var| {
+        let target = target_of(query, var.attno).filter(|_| var.rt == range)?;
+        Some(query.target_list[target].expr.clone())
+    });
+    add(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
+}
+
+fn add(conditions: &mut Option<Expr>, condition: Expr) {
+    *conditions = Some(match conditions.take() {
+        Some(known) => Expr::And(vec![known, condition]),
+        None => condition,
+    });
+}

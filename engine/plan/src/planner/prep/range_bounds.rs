@@ -1,0 +1,68 @@
+//! `x <@ '[1,5)'` is `x >= 1 AND x < 5`, which B-trees, partitions and estimates understand.
+
+use super::fold::bool_const;
+use crate::builder::Builder;
+use crate::facts::{Rewrite, operator_call};
+use crate::planner::inspect;
+use redoubt_analyze::query::{Call, ColumnType, Expr, SqlValueFunction};
+use redoubt_error::PgResult;
+use redoubt_functions::collation::is_pattern_family;
+use redoubt_functions::{Bound, Datum, Oid, builtin_type};
+
+const RANGE_CONTAINS_ELEM: Oid = 3858;
+const ELEM_CONTAINED_BY_RANGE: Oid = 3860;
+/// B-tree strategies for an inclusive and an exclusive bound.
+const ABOVE: [u8; 2] = [4, 5];
+const BELOW: [u8; 2] = [2, 1];
+/// A value that costs more operators is not computed twice.
+const MAX_OPERATORS: f64 = 10.0;
+
+impl Builder<'_> {
+    /// The comparisons that a call stands for, if it asks whether a constant range contains a value.
+    pub(crate) fn range_as_bounds(&self, call: &Call) -> PgResult<Option<Expr>> {
+        let ((RANGE_CONTAINS_ELEM, [Expr::Const { value: Datum::Range(range), .. }, value])
+        | (ELEM_CONTAINED_BY_RANGE, [value, Expr::Const { value: Datum::Range(range), .. }])) =
+            (call.proc_oid, &call.args[..])
+        else {
+            return Ok(None);
+        };
+        let (catalog, type_oid) = (self.ctx.catalog, range.subtype);
+        let Some((family, collation)) = catalog.range_order(range.type_oid)? else { return Ok(None) };
+        let compares_alike = is_pattern_family(family)
+            || family == catalog.default_btree_family(type_oid)?
+                && (collation == 0 || self.is_by_code_point(collation));
+        if !self.allows(Rewrite::RangeBounds)
+            || !compares_alike
+            || value.ty().type_oid != type_oid
+            || builtin_type(type_oid).is_none()
+        {
+            return Ok(None);
+        }
+        let mut tests = Vec::new();
+        for (bound, strategies) in
+            range.spans.iter().flat_map(|span| [(&span.lower, ABOVE), (&span.upper, BELOW)])
+        {
+            let Some(end) = bound.value() else { continue };
+            let end = Expr::Const { value: end.clone(), ty: ColumnType { type_oid, typmod: -1, collation } };
+            let strategy = strategies[usize::from(matches!(bound, Bound::Exclusive(_)))];
+            let operator = catalog.btree_operator(family, strategy, type_oid, type_oid)?;
+            let Some(test) = operator_call(catalog, operator, value.clone(), end, collation)? else {
+                return Ok(None);
+            };
+            tests.push(test);
+        }
+        let is_cheap = self.expr_cost(value)?.total < MAX_OPERATORS * self.ctx.settings.cpu_operator_cost;
+        Ok(match tests.len() {
+            0 => is_never_null(value).then(|| bool_const(!range.spans.is_empty())),
+            1 => tests.pop(),
+            _ => (is_cheap && !inspect::is_volatile(value) && !inspect::returns_set(value))
+                .then_some(Expr::And(tests)),
+        })
+    }
+}
+
+/// Whether NULL is in a range is unknown, even if the range is empty or has no bounds.
+fn is_never_null(value: &Expr) -> bool {
+    use SqlValueFunction::{CurrentDate, CurrentTimestamp, LocalTimestamp};
+    matches!(value, Expr::SqlValue { function: CurrentDate | CurrentTimestamp | LocalTimestamp, .. })
+}

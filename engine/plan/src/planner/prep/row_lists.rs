@@ -1,0 +1,102 @@
+//! A long `(a, b) IN ((1, 2), ...)` in WHERE is an OR with an arm for each row. It is planned as `(a, b) IN (VALUES ...)`,
+//! which becomes a join: by hashing, or by an index.
+
+use super::pullup::own_entry;
+use crate::builder::column_var;
+use crate::planner::conditions::clause::operator_of;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::path::base::empty_query;
+use crate::planner::plan::sublink::symbol;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use std::sync::Arc;
+
+/// Fewer arms are cheap, and their estimates are better.
+const MIN_ARMS: usize = 64;
+
+/// Does it in all of a statement, before its range tables are numbered.
+pub(crate) fn make_subqueries(statement: &mut Query) {
+    visit::each_query(statement, 0, &mut |query, _| {
+        if let Some(condition) = &mut query.jointree.quals {
+            convert(condition, &query.rtable);
+        }
+    });
+}
+
+fn convert(condition: &mut Expr, rtable: &[RangeTblEntry]) {
+    match condition {
+        Expr::And(parts) => parts.iter_mut().for_each(|part| convert(part, rtable)),
+        Expr::Or(arms) if arms.len() >= MIN_ARMS => {
+            if let Some(link) = as_subquery(arms, rtable) {
+                *condition = Expr::SubLink(Box::new(link));
+            }
+        }
+        _ => {}
+    }
+}
+
+fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
+    let Expr::And(first) = &arms[0] else { return None };
+    // Constants choose partitions and go to foreign servers; a join would not.
+    let is_of_table = |expr: &Expr| {
+        matches!(strip_relabel(expr), Expr::Var(var)
+            if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: 'r' | 'm', .. }))
+    };
+    let equality = |test| operator_of(test).filter(|(call, _)| symbol(call) == "=" && call.volatility == 'i');
+    let models: Vec<_> = first.iter().map(equality).collect::<Option<_>>()?;
+    if !models.iter().all(|(call, _)| is_of_table(&call.args[0])) {
+        return None;
+    }
+    let columns: Vec<ColumnType> = models.iter().map(|(call, _)| call.args[1].ty()).collect();
+    let row_of = |arm: &Expr| {
+        let Expr::And(tests) = arm else { return None };
+        let value = |((test, (model, operator)), ty): ((&Expr, &(&Call, _)), &ColumnType)| {
+            let (call, _) = operator_of(test).filter(|(_, own)| own == operator)?;
+            let is_like = call.args[0] == model.args[0] && call.input_collation == model.input_collation;
+            (is_like && call.args[1].ty() == *ty && is_value(&call.args[1])).then(|| call.args[1].clone())
+        };
+        (tests.len() == models.len()).then(|| tests.iter().zip(&models).zip(&columns).map(value).collect())?
+    };
+    let rows: Vec<Vec<Expr>> = arms.iter().map(row_of).collect::<Option<_>>()?;
+    let test = |(call, _): &(&Call, _)| {
+        let (left, column) = (call.args[0].clone(), Expr::CaseTest(call.args[1].ty()));
+        SubLinkTest { call: Call { args: vec![left.clone(), column], ..Call::clone(call) }, left }
+    };
+    let (query, tests) = (values(rows, &columns), models.iter().map(test).collect());
+    Some(SubLink {
+        identity: Default::default(),
+        kind: SubLinkKind::Any,
+        query,
+        tests,
+        ty: BOOL_TYPE,
+        assignment: None,
+    })
+}
+
+/// A constant or a parameter, perhaps widened.
+fn is_value(expr: &Expr) -> bool {
+    match strip_relabel(expr) {
+        Expr::Const { .. } | Expr::Param { .. } => true,
+        Expr::Call(call) => {
+            call.form == CallForm::ImplicitCast && call.volatility == 'i' && call.args.iter().all(is_value)
+        }
+        _ => false,
+    }
+}
+
+fn values(rows: Vec<Vec<Expr>>, columns: &[ColumnType]) -> Query {
+    let names: Vec<Arc<str>> = (1..=columns.len()).map(|number| format!("column{number}").into()).collect();
+    let target = |(attno, (name, ty)): (i16, (&Arc<str>, &ColumnType))| TargetEntry {
+        expr: column_var(0, attno, *ty),
+        name: name.clone(),
+        junk: false,
+        target_attno: 0,
+        origin: (0, 0),
+    };
+    Query {
+        target_list: (1..).zip(names.iter().zip(columns)).map(target).collect(),
+        rtable: vec![own_entry(RteKind::Values(rows), "*VALUES*", names, columns)],
+        jointree: FromExpr { items: vec![FromItem::Rte(0)], quals: None },
+        ..empty_query()
+    }
+}
